@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
+from functools import partial
 from typing import Any
 
 import click
@@ -11,16 +11,25 @@ import click
 from holon_actors.cli.cluster_client import failure_of
 from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.exits import ExitCode
+from holon_actors.cli.job_stream import print_output
 from holon_actors.cli.output.durable_views import check_text, details_text, job_rows, schedule_row
+from holon_actors.cli.output.progress import job_progress
 from holon_actors.cli.output.reporting import note, visible
 from holon_actors.cli.output.table import table_text
-from holon_actors.cli.output.writing import data_only_stdout, render, terminal_width
+from holon_actors.cli.output.writing import data_only_stdout, json_line, render, terminal_width
 from holon_actors.cli.servers.durable_file import DurableFile
 from holon_actors.cli.store_client import responding
 from holon_actors.distributed import JobError
-from holon_actors.durable import ConfigError, DurableEngine, JobInfo, JobNotFound
-from holon_actors.durable.admin import check_jobs, plain_result
-from holon_actors.durable.client import CANCEL_WAIT_S
+from holon_actors.durable import DurableEngine, JobInfo
+from holon_actors.durable.admin import (
+    check_jobs,
+    check_resumable,
+    plain_input,
+    plain_progress,
+    plain_result,
+    plain_value,
+)
+from holon_actors.durable.client import CANCEL_WAIT_S, JobFilter, JobStore, info_of, position_of
 from holon_actors.jobs import FINISHED
 from holon_actors.typed_values.to_json import dump_json
 
@@ -28,7 +37,6 @@ __all__ = ["RESUMABLE", "StoredJobs"]
 
 RESUMABLE = ("paused", "failed")
 _PAGE = 1_000
-_AT_ONCE = 20  # jobs that are resumed
 
 
 @dataclass
@@ -40,66 +48,105 @@ class StoredJobs:
     as_json: bool
     exit_code: ExitCode = ExitCode.OK
 
-    def _print(self, data: Any, text: str) -> None:
-        click.echo(dump_json(data) if self.as_json else visible(text))
+    @property
+    def store(self) -> JobStore:
+        """The jobs of the store."""
+        return self.engine._jobs
 
-    async def list_jobs(self, limit: int, status: str | None, flow: str | None) -> None:
+    def print(self, data: Any, text: str) -> None:
+        """Print the data with `--json`, and otherwise the text."""
+        click.echo(json_line(data) if self.as_json else visible(text))
+
+    async def list_jobs(self, limit: int, selected: JobFilter) -> None:
         """List the newest jobs."""
-        jobs = await self._newest(limit, status, flow)
-        if self.as_json:
-            click.echo(dump_json(jobs))
-        else:
-            click.echo(table_text(list(job_rows(jobs)), of="jobs", width=terminal_width()))
-
-    async def _newest(
-        self, limit: int | None, status: str | None, flow: str | None
-    ) -> list[JobInfo]:
-        found: list[JobInfo] = []
-        while most := _PAGE if limit is None else min(_PAGE, limit - len(found)):
+        jobs = await self._newest(limit, selected)
+        progress = list[Any]()
+        for at in range(0, len(jobs), _PAGE):
             async with responding(self.engine, self.timeout_s):
-                before = found[-1] if found else None
-                page = await self.engine.jobs(most, status=status, flow=flow, before=before)
-            if not page:
+                progress += await plain_progress(self.store, [j.id for j in jobs[at : at + _PAGE]])
+        async with responding(self.engine, self.timeout_s):
+            suspended = await self.engine.suspended()
+        if self.as_json:
+            listed = [
+                _fields_of(job) | {"progress": value, "suspended": job.flow in suspended}
+                for job, value in zip(jobs, progress, strict=True)
+            ]
+            click.echo(json_line(listed))
+            return
+        rows = job_rows(jobs, progress)
+        click.echo(table_text(rows, of="jobs", width=terminal_width(), whole=["id"]))
+        if suspended:
+            note(f"suspended flows: {', '.join(suspended)}")
+
+    async def _newest(self, limit: int, selected: JobFilter) -> list[JobInfo]:
+        found: list[JobInfo] = []
+        while size := min(_PAGE, limit - len(found)):
+            before = position_of(found[-1].accepted_at, found[-1].id) if found else None
+            async with responding(self.engine, self.timeout_s):
+                page = await self.store.listed.newest(size, selected, before)
+            found += map(info_of, page)
+            if len(page) < size:
                 break
-            found += page
         return found
 
     async def show(self, job_id: str) -> None:
-        """Show a job with its steps, and its result if it has one."""
+        """Show a job with its input and its steps, and its result if it has one."""
         async with responding(self.engine, self.timeout_s):
-            details = await self.engine.describe(job_id)
+            details = await self.store.describe(job_id)
+            flow = details.info.flow
+            given = await plain_input(self.store, job_id, flow)
+            details = replace(details, input=given, progress=await self._progress(job_id))
+            is_suspended = flow in await self.engine.suspended()
             is_done = details.info.status == "done"
             result = await plain_result(self.engine, job_id) if is_done else None
         if self.as_json:
-            data = {each.name: getattr(details, each.name) for each in fields(details)}
-            click.echo(dump_json(data | ({"result": result} if is_done else {})))
+            data = _fields_of(details) | {"suspended": is_suspended}
+            click.echo(json_line(data | ({"result": result} if is_done else {})))
         else:
-            click.echo(details_text(details, result, terminal_width()))
+            click.echo(details_text(details, result, terminal_width(), is_suspended=is_suspended))
 
-    async def warn_if_unclaimed(self, job_id: str) -> None:
-        """Say on stderr why no engine runs a job, if that is so."""
+    async def _progress(self, job_id: str) -> Any:
+        return await self.store.streams.progress(job_id, plain_value)
+
+    async def warn_if_unclaimed(self, job_id: str, *, is_by_name: bool) -> None:
+        """Warn if a new job's flow is suspended, or if no engine has a flow of that name."""
         async with responding(self.engine, self.timeout_s):
-            details = await self.engine.describe(job_id)
-        is_paused = details.info.status == "paused" or details.paused_child
-        if details.reason and not is_paused and not self.as_json:
-            note(f"warning: {details.reason}")
+            head = (await self.store.find(job_id)).head
+            if self.as_json or head.status != "queued":
+                return
+            if head.flow in await self.engine.suspended():
+                note(f"warning: flow {head.flow!r} is suspended, so the job does not start yet")
+            if is_by_name and (reason := (await self.store.peers()).why_queued(head)):
+                note(f"warning: {reason}")
 
     async def result(self, job_id: str, patience_s: float | None) -> None:
         """Wait for a job and print its result. Raises its error, or `JobPaused`."""
         async with responding(self.engine, self.timeout_s):
-            flow = (await self.engine._jobs.find(job_id)).head.flow
+            flow = (await self.store.find(job_id)).head.flow
         async with time_limit(f"job {job_id!r}", patience_s):
             try:
-                result = await plain_result(self.engine, job_id)
+                with job_progress(flow, partial(self._progress, job_id)):
+                    result = await plain_result(self.engine, job_id)
             except Exception as error:
                 raise failure_of(flow, error) from error
         form: Any = "json" if self.as_json else "auto"
         click.echo(render(result, form, compact=self.as_json, terminal_width=terminal_width()))
 
-    async def cancel(self, job_id: str) -> None:
+    async def stream(self, job_id: str, after: int, patience_s: float | None) -> None:
+        """Print the output of a job until it has finished or paused."""
+        async with time_limit(f"job {job_id!r}", patience_s):
+            await print_output(self.store, job_id, after, as_json=self.as_json)
+
+    async def cancel(self, job_id: str, *, dry_run: bool) -> None:
         """Cancel a job. Raises `JobError` if it finishes in another way."""
+        if dry_run:
+            async with responding(self.engine, self.timeout_s):
+                job = info_of((await self.store.find(job_id)).head)
+            _require_not_finished(job)
+            self._print_dry_run("cancel", job, applies=job.status != "cancelled")
+            return
         async with responding(self.engine, self.timeout_s + CANCEL_WAIT_S):
-            had_finished = (await self.engine._jobs.find(job_id)).head.status in FINISHED
+            had_finished = (await self.store.find(job_id)).head.status in FINISHED
             job = await self.engine.cancel(job_id)
         if job.status == "failed" and not had_finished:
             raise JobError(f"job {job_id!r} has failed while it was cancelled: {job.error}")
@@ -109,62 +156,74 @@ class StoredJobs:
             text = f"cancelled {job_id}"
         elif job.error:
             text = f"cancelling {job_id}, but it needs `resume` or `terminate`: {job.error}"
-        self._print({"cancelled": job_id, "status": job.status}, text)
+        self.print({"cancelled": job_id, "status": job.status}, text)
 
     async def terminate(self, job_id: str) -> None:
         """Terminate a job. Raises `JobError` if it has finished in another way."""
         async with responding(self.engine, self.timeout_s):
             job = await self.engine.terminate(job_id)
         _require_not_finished(job)
-        self._print({"terminated": job_id, "status": job.status}, f"terminated {job_id}")
+        self.print({"terminated": job_id, "status": job.status}, f"terminated {job_id}")
 
     async def send(self, job_id: str, name: str, value: Any, key: str | None) -> None:
         """Send an event. Raises `JobError` if the job has finished."""
         async with responding(self.engine, self.timeout_s):
             if not await self.engine.send_event(job_id, name, value, key):
                 raise JobError(f"job {job_id!r} has already finished: the event was not stored")
-        self._print({"id": job_id, "sent": name}, f"sent {name} to {job_id}")
+        self.print({"id": job_id, "sent": name}, f"sent {name} to {job_id}")
 
-    async def resume(self, job_id: str, *, force: bool) -> None:
+    async def resume(self, job_id: str, *, force: bool, dry_run: bool) -> None:
         """Resume a job. Raises `ConfigError` if it cannot be resumed, or requires `force`."""
         async with responding(self.engine, self.timeout_s):
-            details = await self.engine.describe(job_id)
-            await self.engine.resume(job_id, force)
+            details = await self.store.describe(job_id)
+            if dry_run:
+                await check_resumable(self.store, job_id, force=force)
+            else:
+                await self.engine.resume(job_id, force)
         status = details.info.status
-        if status in RESUMABLE or details.paused_child:
-            self._print({"resumed": [job_id], "refused": []}, f"resumed {job_id}")
+        applies = status in RESUMABLE or details.paused_child is not None
+        data = {"resumed": [job_id] if applies else [], "refused": []}
+        if dry_run:
+            self._print_dry_run("resume", details.info, data, applies=applies)
         else:
-            self._print({"resumed": [], "refused": []}, f"{job_id} is already {status}")
+            self.print(data, f"resumed {job_id}" if applies else f"{job_id} is already {status}")
 
-    async def resume_flow(self, flow: str, status: str | None, *, force: bool) -> None:
-        """Resume the paused and failed jobs of a flow, oldest first. One that is refused does not
-        stop the others.
-        """
-        statuses = RESUMABLE if status is None else (status,)
-        jobs = [job for each in statuses for job in await self._newest(None, each, flow)]
-        ids = list(dict.fromkeys(job.id for job in sorted(jobs, key=lambda job: job.accepted_at)))
-        resumed, refused = list[str](), list[dict[str, str]]()
-        for at in range(0, len(ids), _AT_ONCE):
-            batch = ids[at : at + _AT_ONCE]
-            async with responding(self.engine, self.timeout_s):
-                errors = await asyncio.gather(*(self._refusal(each, force) for each in batch))
-            for job_id, error in zip(batch, errors, strict=True):
-                if error is None:
-                    resumed.append(job_id)
-                else:
-                    refused.append({"id": job_id, "message": error})
-        for each in () if self.as_json else refused:
-            note(f"not resumed: {each['message']}")
-        text = f"resumed {len(resumed)} of {len(ids)} {' or '.join(statuses)} jobs of {flow}"
-        self._print({"resumed": resumed, "refused": refused}, text)
-        self.exit_code = ExitCode.FAILED if refused else ExitCode.OK
+    async def delete(self, job_id: str, patience_s: float | None, *, dry_run: bool) -> None:
+        """Delete a job. Raises `ConfigError` if it or its parent is unfinished."""
+        async with time_limit(f"deleting job {job_id!r}", patience_s):
+            await self.store.selections.delete(job_id, dry_run=dry_run)
+        verb = "would delete" if dry_run else "deleted"
+        self.print({"count": 1, "dry_run": dry_run, "skipped": 0}, f"{verb} {job_id}")
 
-    async def _refusal(self, job_id: str, force: bool) -> str | None:
-        try:
-            await self.engine.resume(job_id, force)
-        except (ConfigError, JobNotFound) as error:
-            return str(error)
-        return None
+    def _print_dry_run(
+        self, verb: str, job: JobInfo, more: dict[str, Any] | None = None, *, applies: bool
+    ) -> None:
+        text = f"would {verb} {job.id}" if applies else f"{job.id} is already {job.status}"
+        self.print({"count": int(applies), "dry_run": True} | (more or {}), text)
+
+    async def suspend(self, flow: str) -> None:
+        """Suspend a flow. Warn if the store knows no such flow, as the name may be misspelled."""
+        async with responding(self.engine, self.timeout_s):
+            is_changed = await self.engine.suspend(flow)
+            is_known = (await self.store.peers()).has(flow) or await self.engine.jobs(1, flow=flow)
+        text = f"suspended {flow}" if is_changed else f"{flow} is already suspended"
+        self.print({"suspended": flow, "changed": is_changed}, text)
+        if not is_known and not self.as_json:
+            note(f"warning: flow {flow!r} has no jobs, and no running engine has it")
+
+    async def unsuspend(self, flow: str) -> None:
+        """Let engines start the jobs of a flow again."""
+        async with responding(self.engine, self.timeout_s):
+            is_changed = await self.engine.unsuspend(flow)
+        text = f"unsuspended {flow}" if is_changed else f"{flow} is not suspended"
+        self.print({"unsuspended": flow, "changed": is_changed}, text)
+
+    async def suspended(self) -> None:
+        """List the suspended flows."""
+        async with responding(self.engine, self.timeout_s):
+            flows = await self.engine.suspended()
+        lines = "\n".join(map(visible, flows)) or "(no suspended flows)"
+        click.echo(json_line(flows) if self.as_json else lines)
 
     async def check(self, file: DurableFile) -> None:
         """List the jobs that would not continue on the code of a file."""
@@ -182,6 +241,10 @@ class StoredJobs:
         else:
             rows = [schedule_row(each) for each in found]
             click.echo(table_text(rows, of="schedules", width=terminal_width()))
+
+
+def _fields_of(report: Any) -> dict[str, Any]:
+    return {each.name: getattr(report, each.name) for each in fields(report)}
 
 
 def _require_not_finished(job: JobInfo) -> None:

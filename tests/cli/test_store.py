@@ -182,7 +182,7 @@ def test_only_a_valid_submission_creates_a_store(holon, shop, tmp_path, words):
         ("jobs logs a --store a", "is for a coordinator"),
         ("jobs schedules --on tcp://127.0.0.1:1", "requires --store"),
         ("jobs cancel a --store a --force", "--force is an option of"),
-        ("jobs resume a --flow b --store a", "either a job ID or --flow"),
+        ("jobs resume a --flow b --store a", "either a job ID or filters"),
     ],
 )
 def test_an_option_without_a_meaning_is_rejected(holon, shop, words, text):

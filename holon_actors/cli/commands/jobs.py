@@ -16,15 +16,25 @@ from holon_actors.cli.attach.options import access_options
 from holon_actors.cli.cluster_client import cluster_at, failure_of
 from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.each import split_outcomes
+from holon_actors.cli.errors import Interrupted
+from holon_actors.cli.exits import exit_code_of
 from holon_actors.cli.input.arguments import data_of
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options.cluster import on_option
 from holon_actors.cli.options.durable import (
     KEY_OPTIONS,
+    NEEDS_STORE,
     NOT_WITH_STORE,
     reject,
     store_option,
     store_or_coordinator,
+)
+from holon_actors.cli.options.job_filters import (
+    FILTER_FLAGS,
+    FILTERS,
+    filter_of,
+    filter_options,
+    only_value,
 )
 from holon_actors.cli.options.params import input_format_option, max_input_option
 from holon_actors.cli.output.job_views import (
@@ -42,34 +52,49 @@ from holon_actors.cli.output.writing import render, terminal_width
 from holon_actors.distributed import Job, JobDetails, JobError, JobNotFound, LogLine
 from holon_actors.distributed.client.api import LISTED_MAX, JobApi
 from holon_actors.flows.keep_going import name_within
-from holon_actors.jobs import STATUSES
 from holon_actors.typed_values.to_json import dump_json
 
 if TYPE_CHECKING:
     from holon_actors.cli.stored_jobs import StoredJobs
+
+    _Action = Callable[[StoredJobs], Awaitable[None]]
 
 __all__ = ["command", "patience_of", "print_result"]
 
 BAR_S = 0.2
 # The words that follow each verb.
 VERBS = {
-    **dict.fromkeys(("show", "result", "logs", "trace", "cancel"), ("ID",)),
+    **dict.fromkeys(("show", "result", "logs", "trace", "cancel", "stream"), ("ID",)),
     "send": ("ID", "NAME"),
-    "resume": ("ID",),
-    "terminate": ("ID",),
+    **dict.fromkeys(("resume", "terminate", "delete"), ("ID",)),
+    "count": (),
+    **dict.fromkeys(("suspend", "unsuspend"), ("FLOW",)),
+    "suspended": (),
     "check": ("FILE",),
     "schedules": (),
 }
-_WORDS = {"ID": "a job ID", "NAME": "the name of an event", "FILE": "a file"}
-_OF_STORE = ("send", "resume", "terminate", "check", "schedules")
+_WORDS = {
+    "ID": "a job ID",
+    "NAME": "the name of an event",
+    "FLOW": "the name of a flow",
+    "FILE": "a file",
+}
+_OF_BOTH = ("", "show", "result", "cancel")
 _OF_COORDINATOR = ("logs", "trace")
+_BY_FILTER = ("cancel", "resume", "delete")  # instead of an ID
+_FILTERED = ("", "count", *_BY_FILTER)
+# The verbs with which scripts for 0.2.0 may repeat an option. The last one counts.
+_REPEATABLE = {"status": ("", "resume"), "flow": ("", "resume"), "job_key": ("send",)}
 # The options that only some verbs have; "" is the list.
 _OPTIONS = {
     ("limit",): ("",),
-    ("status", "flow"): ("", "resume"),
+    ("status", "flow", "tag", "since", "until"): _FILTERED,
+    ("job_key",): (*_FILTERED, "send"),
+    ("dry_run",): _BY_FILTER,
+    ("after",): ("stream",),
     ("follow",): ("logs",),
     ("force",): ("resume",),
-    ("source", "input_format", "max_input", "event_key"): ("send",),
+    ("source", "input_format", "max_input"): ("send",),
 }
 
 
@@ -85,8 +110,19 @@ _OPTIONS = {
     metavar="N",
     help="List only the N most recent jobs.",
 )
-@click.option("--status", type=click.Choice(STATUSES), help="Only the jobs with this status.")
-@click.option("--flow", metavar="NAME", help="Only the jobs of this flow.")
+@filter_options
+@click.option(
+    "--dry-run",
+    is_flag=True,
+    help="With `cancel`, `resume` or `delete`, change nothing, and print what would change.",
+)
+@click.option(
+    "--after",
+    type=click.IntRange(min=0),
+    default=0,
+    metavar="N",
+    help="With `stream`, start behind the value with this ID.",
+)
 @click.option(
     "--follow", "-f", is_flag=True, help="With `logs`, print new lines until the job ends."
 )
@@ -98,12 +134,6 @@ _OPTIONS = {
 )
 @input_format_option
 @max_input_option("event", "16MB")
-@click.option(
-    "--key",
-    "event_key",
-    metavar="KEY",
-    help="With `send`, deliver only the first event with this name and key.",
-)
 @click.option(
     "--force",
     is_flag=True,
@@ -123,31 +153,38 @@ def command(
     Without arguments, lists the jobs of the coordinator (--on) or the store (--store).
 
     \b
-    show ID        Show a job.
-    result ID      Wait for a job and print its result; indefinitely without --timeout.
-    cancel ID      Cancel a job.
+    show ID         Show a job.
+    result ID       Wait for a job and print its result; indefinitely without --timeout.
+    cancel ID       Cancel a job.
 
     \b
     With a coordinator:
-    logs ID        Print the latest log lines of the job's tasks.
-    trace ID       Show a breakdown of the job's time.
+    logs ID         Print the latest log lines of the job's tasks.
+    trace ID        Show a breakdown of the job's time.
 
     \b
     With a store:
-    send ID NAME   Send an event to a job.
-    resume ID      Continue a failed or paused job, or with --flow NAME all of a flow.
-    terminate ID   End a job and its child jobs at once, without their cleanup.
-    check FILE     List the unfinished jobs that would not continue on this code.
-    schedules      List the schedules.
+    count           Count the jobs.
+    stream ID       Print a job's output as it arrives, until the job ends.
+    send ID NAME    Send an event to a job.
+    resume ID       Continue a failed or paused job.
+    terminate ID    End a job and its child jobs at once, without their cleanup.
+    delete ID       Delete a finished job, with its child jobs and all their data.
+    suspend FLOW    Start no more jobs of a flow.
+    unsuspend FLOW  Start its jobs again.
+    suspended       List the suspended flows.
+    check FILE      List the unfinished jobs that would not continue on this code.
+    schedules       List the schedules.
+
+    With a store, cancel, resume and delete also take filters instead of an ID, and then apply to
+    all jobs that match all filters.
     """
     verb, *rest = words or ("",)
-    _check_words(verb, rest, options)
+    for name in FILTERS:
+        takes_last = verb in _REPEATABLE.get(name, ())
+        options[name] = only_value(name, options[name], takes_last=takes_last)
     store = store_or_coordinator(store_address, where)
-    if verb in (_OF_STORE if store is None else _OF_COORDINATOR):
-        text = (
-            "requires --store" if store is None else "is for a coordinator: use `holon jobs show`"
-        )
-        raise click.UsageError(f"`holon jobs {verb}` {text}")
+    _check_words(verb, rest, options, has_store=store is not None)
     if store is not None:
         reject(KEY_OPTIONS, NOT_WITH_STORE)
         _with_store(store, verb, rest, access.timeout_s, options)
@@ -158,24 +195,42 @@ def command(
         click.echo(text)
 
 
-def _check_words(verb: str, rest: list[str], options: dict[str, Any]) -> None:
-    """Raise UsageError unless the arguments and options fit the verb."""
+def _check_words(verb: str, rest: list[str], options: dict[str, Any], *, has_store: bool) -> None:
+    """Raise UsageError unless the arguments and options are valid for the verb."""
     if verb not in VERBS and (verb or rest):
         raise click.UsageError(f"expected one of {', '.join(VERBS)}, followed by its arguments")
-    if verb == "resume":
-        if len(rest) != (options["flow"] is None):
-            raise click.UsageError("expected resume, followed by either a job ID or --flow NAME")
-        if options["status"] is not None and (
-            rest or options["status"] not in ("paused", "failed")
-        ):
-            raise click.UsageError("with `resume`, --status is paused or failed, and needs --flow")
+    if has_store and verb in _OF_COORDINATOR:
+        raise click.UsageError(f"`holon jobs {verb}` is for a coordinator: use `holon jobs show`")
+    if not has_store and verb not in (*_OF_BOTH, *_OF_COORDINATOR):
+        raise click.UsageError(f"`holon jobs {verb}` {NEEDS_STORE}")
+    for names, verbs in _OPTIONS.items():
+        if verb not in verbs:
+            reject(names, f"is an option of {_forms_of(verbs)}")
+    if not has_store:
+        filters = [name for name in FILTERS if verb or name not in ("status", "flow")]
+        reject([*filters, "dry_run"], NEEDS_STORE)
+    if has_store and verb in _BY_FILTER:
+        _check_selection(verb, rest, options)
     elif verb and len(rest) != len(VERBS[verb]):
         wanted = " and ".join(_WORDS[each] for each in VERBS[verb]) or "nothing"
         raise click.UsageError(f"expected {verb}, followed by {wanted}")
-    for names, verbs in _OPTIONS.items():
-        if verb not in verbs:
-            forms = (" ".join(("holon jobs", each, *VERBS.get(each, ()))).strip() for each in verbs)
-            reject(names, f"is an option of {' and '.join(f'`{form}`' for form in forms)}")
+
+
+def _forms_of(verbs: tuple[str, ...]) -> str:
+    first, *others = verbs
+    words = (first, *(() if others else VERBS.get(first, ())))
+    forms = [f"`{' '.join(('holon jobs', *words)).strip()}`", *(f"`{each}`" for each in others)]
+    return " and ".join(filter(None, (", ".join(forms[:-1]), forms[-1])))
+
+
+def _check_selection(verb: str, rest: list[str], options: dict[str, Any]) -> None:
+    has_filter = any(options[name] is not None for name in FILTERS)
+    if len(rest) != (0 if has_filter else 1):
+        either = f"either a job ID or filters ({FILTER_FLAGS})"
+        both = ", but not both" if has_filter else ""
+        raise click.UsageError(f"expected {verb}, followed by {either}{both}")
+    if verb == "resume" and options["status"] not in (None, "paused", "failed"):
+        raise click.UsageError("with `resume`, --status is paused or failed")
 
 
 def patience_of(timeout_s: float) -> float | None:
@@ -198,38 +253,53 @@ def _with_store(
             await act(jobs)
             return jobs.exit_code
 
-    with readable_logs():
-        code = run_interruptible(run())
+    try:
+        with readable_logs():
+            code = run_interruptible(run(), "" if verb == "stream" else "cancelling")
+    except Interrupted as interrupted:
+        if verb != "stream":
+            raise
+        code = exit_code_of(interrupted)  # the usual way to stop following, so no message
     if code:
         click.get_current_context().exit(code)
 
 
-def _action(
-    verb: str, rest: list[str], timeout_s: float, options: dict[str, Any]
-) -> Callable[[StoredJobs], Awaitable[None]]:
+def _action(verb: str, rest: list[str], timeout_s: float, options: dict[str, Any]) -> _Action:
     """Read the files that a verb needs, and return what it does with the store."""
+    from holon_actors.cli.selected_jobs import Selection  # noqa: PLC0415  # as above
     from holon_actors.cli.servers.durable_file import load_durable  # noqa: PLC0415  # as above
 
     first = rest[0] if rest else ""
-    flow, status, force = options["flow"], options["status"], options["force"]
+    force, dry_run = options["force"], options["dry_run"]
+    patience_s = patience_of(timeout_s)
     if verb == "check":
         file = load_durable(first)
         return lambda jobs: jobs.check(file)
     if verb == "send":
         value = data_of(options["source"], options["max_input"], options["input_format"])
-        return lambda jobs: jobs.send(first, rest[1], value, options["event_key"])
-    if verb == "resume" and flow is not None:
-        return lambda jobs: jobs.resume_flow(flow, status, force=force)
-    actions: dict[str, Callable[[StoredJobs], Awaitable[None]]] = {
-        "": lambda jobs: jobs.list_jobs(options["limit"], status, flow),
+        return lambda jobs: jobs.send(first, rest[1], value, options["job_key"])
+    selection = Selection(filter_of(options), dry_run, patience_s)
+    by_filter: dict[str, _Action] = {
+        "": lambda jobs: jobs.list_jobs(options["limit"], selection.selected),
+        "count": selection.count,
+        "cancel": selection.cancel,
+        "resume": partial(selection.resume, force=force),
+        "delete": selection.delete,
+    }
+    others: dict[str, _Action] = {
         "show": lambda jobs: jobs.show(first),
-        "result": lambda jobs: jobs.result(first, patience_of(timeout_s)),
-        "cancel": lambda jobs: jobs.cancel(first),
+        "result": lambda jobs: jobs.result(first, patience_s),
+        "stream": lambda jobs: jobs.stream(first, options["after"], patience_s),
+        "cancel": lambda jobs: jobs.cancel(first, dry_run=dry_run),
         "terminate": lambda jobs: jobs.terminate(first),
-        "resume": lambda jobs: jobs.resume(first, force=force),
+        "resume": lambda jobs: jobs.resume(first, force=force, dry_run=dry_run),
+        "delete": lambda jobs: jobs.delete(first, patience_s, dry_run=dry_run),
+        "suspend": lambda jobs: jobs.suspend(first),
+        "unsuspend": lambda jobs: jobs.unsuspend(first),
+        "suspended": lambda jobs: jobs.suspended(),
         "schedules": lambda jobs: jobs.schedules(),
     }
-    return actions[verb]
+    return by_filter[verb] if verb in by_filter and not rest else others[verb]
 
 
 async def _ask(

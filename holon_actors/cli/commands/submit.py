@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 
 import click
@@ -26,6 +26,7 @@ from holon_actors.cli.options.durable import (
     store_option,
     store_or_coordinator,
 )
+from holon_actors.cli.options.job_filters import DELAY
 from holon_actors.cli.options.params import (
     DURATION,
     flow_argument,
@@ -42,6 +43,9 @@ from holon_actors.flows.inputs import NamedInput
 from holon_actors.flows.keep_going import keep_going as with_failures
 from holon_actors.flows.schema import ExternalInput
 from holon_actors.typed_values.to_json import dump_json
+
+if TYPE_CHECKING:
+    from holon_actors.durable.client import SubmitOptions
 
 __all__ = ["command"]
 
@@ -79,9 +83,31 @@ _OF_COORDINATOR = ("each", "keep_going", "partition", "reduce", "wait_for_worker
 )
 @click.option(
     "--delay",
-    type=DURATION,
-    metavar="DURATION",
-    help="With --store, start the job no earlier than this from now.",
+    type=DELAY,
+    metavar="DURATION|TIME",
+    help="With --store, start the job no earlier than this from now, or than a time with a zone, "
+    "such as 2027-01-04T07:00Z.",
+)
+@click.option(
+    "--key",
+    "job_key",
+    metavar="KEY",
+    help="With --store, the job's key, such as a tenant. The jobs of a flow and key form a queue.",
+)
+@click.option(
+    "--tag",
+    "tags",
+    multiple=True,
+    metavar="TAG",
+    help="With --store, a tag by which `holon jobs` finds the job. Can be repeated.",
+)
+@click.option(
+    "--if-queued",
+    type=click.Choice(["append", "skip", "replace"]),
+    default="append",
+    show_default=True,
+    help="With --key, what to do if a job that was submitted with skip or replace has not started: "
+    "keep that job, or give it this input.",
 )
 @click.option("--caller", metavar="NAME", help="Identity that current_call().caller returns.")
 @click.option(
@@ -101,7 +127,7 @@ def command(
         reject(_OF_COORDINATOR, NOT_WITH_STORE)
         work = _store(store, *_flow_and_input(target, options), access.timeout_s, options)
     else:
-        reject(["delay"], NEEDS_STORE)
+        reject(["delay", "job_key", "tags", "if_queued"], NEEDS_STORE)
         work = _submit(where or "", *_flow_and_items(target, options), access, options)
     if options["caller"] is not None:
         click.get_current_context().with_resource(as_caller(options["caller"]))
@@ -161,26 +187,47 @@ async def _store(
 ) -> None:
     from holon_actors.cli.store_client import client_at, responding  # noqa: PLC0415  # only here
     from holon_actors.cli.stored_jobs import StoredJobs  # noqa: PLC0415  # as above
-    from holon_actors.durable.client import check_id, new_job  # noqa: PLC0415  # as above
+    from holon_actors.durable.client import new_job  # noqa: PLC0415  # as above
 
-    job_id = uuid4().hex if options["job_id"] is None else options["job_id"]
-    check_id("--id", job_id)
-    job = new_job(
-        job_id, uuid4().bytes, flow, value
-    )  # first, so that invalid input creates no store
-    settings = {"timeout": options["deadline"], "priority": options["priority"]}
+    # First, so that invalid input creates no store.
+    settings = _submit_options(options)
+    job = new_job(options["job_id"] or uuid4().hex, uuid4().bytes, flow, value)
+    settings.apply_to(job.head)
+    own_id = job.head.id if settings.if_queued == "append" else None
     async with client_at(address, timeout_s, create=True) as engine:
-        async with responding(engine, timeout_s, job_id):
-            await engine._store_job(job, delay=options["delay"] or 0, **settings)
         jobs = StoredJobs(engine, timeout_s, options["as_json"])
+        async with responding(engine, timeout_s, own_id):
+            job_id = (await jobs.store.submit(job, settings)).id
         if options["wait"]:
             _note_waiting(job_id, options)
+        else:
+            _print_id(job_id, options)
+        with suppress(HolonError):  # the job is stored
+            is_by_name = isinstance(flow, str) and not options["wait"]
+            await jobs.warn_if_unclaimed(job_id, is_by_name=is_by_name)
+        if options["wait"]:
             await jobs.result(job_id, patience_of(timeout_s))
-            return
-        _print_id(job_id, options)
-        if isinstance(flow, str):  # nothing has checked the name
-            with suppress(HolonError):  # the job is stored
-                await jobs.warn_if_unclaimed(job_id)
+
+
+def _submit_options(options: dict[str, Any]) -> SubmitOptions:
+    """Raises `ConfigError` and UsageError, which name the flag."""
+    from holon_actors.durable import client  # noqa: PLC0415  # only with a store
+
+    job_id, key, if_queued = options["job_id"], options["job_key"], options["if_queued"]
+    for flag, text in (("--id", job_id), ("--key", key)):
+        if text is not None:
+            client.check_id(flag, text)
+    if if_queued != "append" and (key is None or job_id is not None):
+        raise click.UsageError(f"--if-queued {if_queued} requires --key, and takes no --id")
+    return client.SubmitOptions.checked(
+        "submit",
+        timeout=options["deadline"],
+        priority=options["priority"],
+        delay=options["delay"] or 0,
+        key=key,
+        tags=client.check_tags("--tag", options["tags"]),
+        if_queued=if_queued,
+    )
 
 
 def _print_id(job_id: str, options: dict[str, Any]) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Sequence
 from typing import Any
 
 from holon_actors.cli.output.job_views import field_lines, time_text, took_s
@@ -11,36 +11,50 @@ from holon_actors.cli.output.table import table_text
 from holon_actors.durable import DurableJobDetails, JobInfo, ScheduleInfo, StepInfo
 from holon_actors.durable.admin import CheckReport
 from holon_actors.typed_values.to_json import dump_json
+from holon_actors.util.progress_values import shown_progress
 
 __all__ = ["check_text", "details_text", "job_rows", "schedule_row"]
 
 _STEPS_SHOWN = 200
+_CELL_SHOWN = 40  # characters
 _VALUE_SHOWN = 2_000  # characters
 
 
-def job_rows(jobs: Iterable[JobInfo]) -> Iterator[dict[str, Any]]:
-    """Yield a row for each job."""
-    for job in jobs:
-        yield {
+def job_rows(jobs: Sequence[JobInfo], progress: Sequence[Any]) -> list[dict[str, Any]]:
+    """Return a row for each job. A column that is empty for all jobs is left out."""
+    rows = [
+        {
             "id": job.id,
             "flow": job.flow,
+            "key": shortened(job.key or "", _CELL_SHOWN),
+            "tags": shortened(", ".join(job.tags)),
             "status": job.status,
+            "progress": shortened(str(shown_progress(value)), _CELL_SHOWN),
             "steps": job.done,
             "priority": job.priority,
             "accepted": time_text(job.accepted_at),
             "took s": took_s(job),
-            **({"error": shortened(job.error)} if job.error else {}),
+            "error": shortened(job.error),
         }
+        for job, value in zip(jobs, progress, strict=True)
+    ]
+    used = {name for row in rows for name, value in row.items() if value != ""}
+    return [{name: value for name, value in row.items() if name in used} for row in rows]
 
 
-def details_text(details: DurableJobDetails, result: Any, width: int | None) -> str:
+def details_text(
+    details: DurableJobDetails, result: Any, width: int | None, *, is_suspended: bool
+) -> str:
     """Return what is known of a job. `result` counts if it is done."""
     job = details.info
     values = [
         ("id", job.id),
-        ("flow", job.flow),
+        ("flow", f"{job.flow} (suspended)" if is_suspended else job.flow),
         ("version", details.version),
+        ("key", job.key),
+        ("tags", ", ".join(job.tags) or None),
         ("status", job.status),
+        ("progress", str(shown_progress(details.progress)) or None),
         ("reason", details.reason),
         ("step", details.step),
         ("priority", job.priority),
@@ -50,6 +64,7 @@ def details_text(details: DurableJobDetails, result: Any, width: int | None) -> 
         ("parent", details.parent),
         ("caller", details.caller),
         ("error", job.error if job.error and job.error != details.reason else None),
+        ("input", shortened(dump_json(details.input), _VALUE_SHOWN)),
         ("result", shortened(dump_json(result), _VALUE_SHOWN) if job.status == "done" else None),
     ]
     lines = list(field_lines(values))

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import re
 import shutil
 import sys
 import tempfile
@@ -28,6 +29,7 @@ __all__ = [
     "check_writable",
     "data_only_stdout",
     "emit",
+    "json_line",
     "render",
     "terminal_width",
     "write_file",
@@ -37,6 +39,9 @@ Format = Literal["auto", "json", "table"]
 
 STDOUT_FD = 1
 STDERR_FD = 2
+
+# Controls of a terminal, or of the direction of text, that JSON does not have to escape.
+_CONTROLS = re.compile(r"[\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
 
 
 def render(
@@ -61,13 +66,18 @@ def render(
     return _json(with_marks(content) if keep_bytes else content, None if compact else 2)
 
 
+def json_line(value: Any) -> str:
+    """Return `value` as one line of JSON that is safe on a terminal. Raises ResultNotJson."""
+    return _json(plain(value), None)
+
+
 def _json(content: Any, indent: int | None) -> str:
     text = escape_bytes(json.dumps(content, ensure_ascii=False, indent=indent))
     try:
         text.encode(sys.stdout.encoding or "utf-8")
     except UnicodeEncodeError:  # half a surrogate pair, or a stdout that is not UTF-8
         return escape_bytes(json.dumps(content, indent=indent))
-    return text
+    return _CONTROLS.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
 
 
 def terminal_width() -> int | None:

@@ -1,0 +1,130 @@
+"""The options that select jobs of a store, and the types for points in time."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import click
+
+from holon_actors.cli.options.params import DURATION
+from holon_actors.errors import ConfigError
+from holon_actors.jobs import STATUSES
+
+if TYPE_CHECKING:
+    from holon_actors.durable.client import JobFilter
+
+    TimeType = click.ParamType[datetime | float]
+else:  # older versions of click have no generic class
+    TimeType = click.ParamType
+
+__all__ = ["DELAY", "FILTERS", "FILTER_FLAGS", "filter_of", "filter_options", "only_value"]
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+# The parameters. "key" is that of --security.
+FILTERS = ("status", "flow", "job_key", "tag", "since", "until")
+FILTER_FLAGS = "--status, --flow, --key, --tag, --since or --until"
+
+_EXAMPLES = "such as 2027-01-04T07:00Z or 2027-01-04T08:00+01:00"
+
+
+class _DelayType(TimeType):
+    """A duration in seconds, or a time with a zone."""
+
+    name = "time"
+
+    def convert(
+        self, value: Any, param: click.Parameter | None, ctx: click.Context | None
+    ) -> datetime | float:
+        text = str(value).strip()
+        if not (text[:4].isdigit() and text[4:5] == "-"):
+            return DURATION.convert(value, param, ctx)
+        try:
+            time = datetime.fromisoformat(text.upper())
+        except ValueError:
+            self.fail(f"{value!r} is not a valid time, {_EXAMPLES}", param, ctx)
+        if time.tzinfo is None:
+            self.fail(f"{value!r} has no time zone: write a time {_EXAMPLES}", param, ctx)
+        return time
+
+
+class _PastType(_DelayType):
+    """A time with a zone, or a duration that counts back from now."""
+
+    def convert(
+        self, value: Any, param: click.Parameter | None, ctx: click.Context | None
+    ) -> datetime:
+        try:
+            found = super().convert(value, param, ctx)
+        except click.BadParameter:
+            if str(value).strip()[4:5] == "-":
+                raise
+            found = None
+        if isinstance(found, datetime):
+            return found
+        # A bare number may be meant as a year or a Unix time, and would select other jobs.
+        if found is None or not str(value).strip()[-1].isalpha():
+            expected = f"a time, {_EXAMPLES}, nor a duration with a unit, such as 2h"
+            self.fail(f"{value!r} is neither {expected}", param, ctx)
+        try:
+            return datetime.now(UTC) - timedelta(seconds=found)
+        except OverflowError:
+            self.fail(f"{value!r} is too long ago", param, ctx)
+
+
+DELAY = _DelayType()
+
+
+def filter_options(function: F) -> F:
+    """Add the options of `FILTERS`. Each is passed on as a tuple, for `only_value`."""
+    described: dict[tuple[str, ...], dict[str, Any]] = {
+        ("--status",): {"type": click.Choice(STATUSES), "help": "Only the jobs with this status."},
+        ("--flow",): {"metavar": "NAME", "help": "Only the jobs of this flow."},
+        ("--key", "job_key"): {
+            "metavar": "KEY",
+            "help": "Only the jobs with this key. With `send`, deliver only the first event with "
+            "this name and key.",
+        },
+        ("--tag",): {"metavar": "TAG", "help": "Only the jobs with this tag."},
+        ("--since",): {
+            "type": _PastType(),
+            "help": "Only the jobs submitted at this time or later: 2027-01-04T07:00Z, or 2h for "
+            "two hours ago.",
+        },
+        ("--until",): {"type": _PastType(), "help": "Only the jobs submitted before this time."},
+    }
+    for names, settings in reversed(described.items()):
+        function = click.option(*names, multiple=True, **settings)(function)
+    return function
+
+
+def only_value(name: str, values: tuple[Any, ...], *, takes_last: bool) -> Any:
+    """Return the value of a filter, or None. Raises UsageError if it was given more than once, as
+    an ignored condition would select more jobs.
+    """
+    if len(set(values)) > 1 and not takes_last:
+        raise click.UsageError(f"--{name.removeprefix('job_')} can be given only once")
+    return values[-1] if values else None
+
+
+def filter_of(options: dict[str, Any]) -> JobFilter:
+    """Return the filter for the values of `only_value`. Raises `ConfigError`."""
+    from holon_actors.durable import client  # noqa: PLC0415  # only with a store
+
+    status, flow, key, tag, since, until = (options[name] for name in FILTERS)
+    if key is not None:
+        client.check_id("--key", key)
+    if tag is not None:
+        client.check_tags("--tag", [tag])
+    if since is not None and until is not None and since > until:
+        raise ConfigError("--since is later than --until, so no job can match")
+    return client.JobFilter(
+        statuses=STATUSES if status is None else [status],
+        flow=flow,
+        key=key,
+        tag=tag,
+        since=since and since.timestamp(),
+        until=until and until.timestamp(),
+    )

@@ -1,0 +1,71 @@
+"""Writes to a stdout that may be a pipe, for commands that follow something for a long time.
+
+A blocking write to a full pipe would hold up Ctrl-C and `--timeout`. And a command with nothing to
+write would never notice that its reader, such as `head`, has gone.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import select
+import stat
+import sys
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+
+__all__ = ["until_stdout_closes", "write_stdout"]
+
+
+def _pipe() -> int | None:
+    """Return the descriptor of stdout if it is a pipe that the event loop can watch."""
+    with suppress(OSError, ValueError):  # it has no descriptor
+        descriptor = sys.stdout.fileno()
+        if sys.platform != "win32" and stat.S_ISFIFO(os.fstat(descriptor).st_mode):
+            return descriptor
+    return None
+
+
+async def write_stdout(text: str) -> None:
+    """Write and flush. Raises `BrokenPipeError`."""
+    pipe = _pipe()
+    if pipe is None:
+        sys.stdout.write(text)
+        sys.stdout.flush()
+        return
+    loop = asyncio.get_running_loop()
+    rest = memoryview(text.encode(sys.stdout.encoding))
+    while rest:
+        is_writable = asyncio.Event()
+        loop.add_writer(pipe, is_writable.set)
+        try:
+            await is_writable.wait()
+        finally:
+            loop.remove_writer(pipe)
+        rest = rest[os.write(pipe, rest[: select.PIPE_BUF]) :]  # so much does not block
+
+
+@asynccontextmanager
+async def until_stdout_closes() -> AsyncIterator[None]:
+    """Cancel the block and raise `BrokenPipeError` when the reader of stdout closes its pipe."""
+    pipe = _pipe()
+    if pipe is None:
+        yield
+        return
+    loop = asyncio.get_running_loop()
+    limit = asyncio.timeout(None)
+
+    def on_closed() -> None:
+        loop.remove_reader(pipe)
+        limit.reschedule(loop.time())
+
+    try:
+        async with limit:
+            loop.add_reader(pipe, on_closed)  # the only event of the writing end is its error
+            yield
+    except TimeoutError:
+        if not limit.expired():
+            raise
+        raise BrokenPipeError from None
+    finally:
+        loop.remove_reader(pipe)
