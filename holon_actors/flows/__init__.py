@@ -147,6 +147,9 @@ if TYPE_CHECKING:  # with the imports above the one list of public names; see `l
     from holon_actors.flows.steps import (
         step as step,
     )
+    from holon_actors.flows.submitting import (
+        submit as submit,
+    )
 
 
 def __getattr__(name: str) -> object:

@@ -18,6 +18,7 @@ from weakref import WeakKeyDictionary
 from holon_actors.flows._shared_error import SharedError
 from holon_actors.flows.combinators.group import HoldingExits, original_of
 from holon_actors.flows.context import Context, context_variable
+from holon_actors.flows.job_output import current_sink
 from holon_actors.flows.resource_set import current_resources
 from holon_actors.flows.running import (
     current_caller,
@@ -95,6 +96,8 @@ def start_for(
     step = shared_step([caller.get(current_step) for caller in callers], open_ended=open_ended)
     if step is not None:
         context.run(current_step.set, step)
+        if step.job_id:  # the callers are steps of one job
+            context.run(current_sink.set, callers[0].get(current_sink))
     if earlier := max(caller.get(earlier_attempts, 0) for caller in callers):
         context.run(earlier_attempts.set, earlier)
     executions = [caller.get(current_execution) for caller in callers]

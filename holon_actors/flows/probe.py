@@ -54,6 +54,10 @@ class Recorder:
         """Run a flow, sync or async, for `flows.step`."""
         raise NotImplementedError
 
+    def submit(self, target: Any, data: Any, options: dict[str, Any]) -> Awaitable[str]:
+        """Submit a job, for `flows.submit`."""
+        raise NotImplementedError
+
     def enter(self, path: str, flow: Flow[Any, Any], value: Any) -> Any:
         """See `Probe`."""
         return value

@@ -31,7 +31,7 @@ __all__ = [
 ]
 
 WAIT_MAX_S = 100 * 365.25 * 86_400  # the timers of the operating system overflow at 292 years
-_GIVEN_UP = "_holon_given_up"  # True, also in a stored copy and on another node
+_GIVEN_UP = "holon_given_up"  # True, also in a stored copy and on another node
 _GIVEN_UP_BY = "_holon_given_up_by"  # equal to nothing in a copy
 
 _outer_numbers: ContextVar[AttemptNumbers | None] = ContextVar("holon_outer_retry", default=None)
@@ -94,16 +94,16 @@ class RetryAfter(HolonError):
             time zone.
     """
 
-    # Plain values, as only those reach another node.
+    # Only plain values under public names reach another node.
     seconds: float | None = None
-    _until_text: str | None = None
+    holon_until: str | None = None
 
     def __init__(self, duration_or_datetime: Duration | datetime) -> None:
         given, setting = duration_or_datetime, "RetryAfter(duration_or_datetime)"
         if isinstance(given, datetime):
             require(setting, given, given.utcoffset() is not None, "a datetime with a time zone")
-            self._until_text = datetime.isoformat(given)
-            super().__init__(f"retry at {self._until_text}")
+            self.holon_until = datetime.isoformat(given)
+            super().__init__(f"retry at {self.holon_until}")
         else:
             self.seconds = float(seconds_of(setting, given, zero=True))
             require(setting, given, self.seconds <= WAIT_MAX_S, "at most 100 years")
@@ -112,7 +112,7 @@ class RetryAfter(HolonError):
     @property
     def until(self) -> datetime | None:
         """The time of the next attempt, if one was given."""
-        return None if self._until_text is None else datetime.fromisoformat(self._until_text)
+        return None if self.holon_until is None else datetime.fromisoformat(self.holon_until)
 
 
 def asked_backoff(error: BaseException | None, layer: object = None) -> Backoff | None:

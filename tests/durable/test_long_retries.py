@@ -10,7 +10,7 @@ import pytest
 from holon_actors import flow, flows
 from holon_actors.durable.admin.job_timeline import Window, read_timeline
 from holon_actors.durable.client import StoreConnection, read_records
-from holon_actors.durable.replay import combinators
+from holon_actors.durable.replay import retries
 from tests.durable.kit import durable, simulated
 
 
@@ -42,7 +42,7 @@ async def test_a_long_retry_keeps_few_records_one_key_and_the_number_of_attempts
 
 
 @simulated
-async def test_a_long_retry_stops_at_its_limit_and_resume_makes_one_more_attempt(world):
+async def test_a_long_retry_stops_at_its_limit_and_continues_after_a_resume(world):
     job = flow(retried(world.step("poll", failures=13), 12), name="job")
     await world.start(job)
     submitted = await world.client.submit(job, 1)
@@ -85,7 +85,7 @@ async def test_a_retry_continues_whose_attempts_have_all_kept_their_records(worl
     job = flow(retried(world.step("poll", failures=1_000), 29), name="job")
     await world.start(job)
     with monkeypatch.context() as patch:
-        patch.setattr(combinators, "ATTEMPTS_KEPT", 1_000)  # as in 0.2.0
+        patch.setattr(retries, "ATTEMPTS_KEPT", 1_000)  # as in 0.2.0
         submitted = await world.client.submit(job, 1)
         await asyncio.sleep(9.5 * 60)
     with pytest.raises(ValueError, match="poll failed"):

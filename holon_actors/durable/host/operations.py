@@ -14,9 +14,10 @@ from holon_actors.durable.host.children import Children
 from holon_actors.durable.host.journal import RECORDS_MAX
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_run import RunningJob, StepRun
+from holon_actors.durable.host.submits import SubmitOnce
 from holon_actors.durable.host.timeouts import Timeouts
 from holon_actors.durable.host.waits import WaitResult, Waits
-from holon_actors.durable.replay import Call, Pause, pause_for
+from holon_actors.durable.replay import Call, Pause, Submission, is_submission, pause_for
 from holon_actors.durable.rows import Event, Outcome, Record, keys
 from holon_actors.flows import FlowTimeout
 from holon_actors.flows.retrying import WAIT_MAX_S
@@ -131,6 +132,9 @@ class Operations:
                 self._drop_attempts(record, call.subject)
             for each in journal.replay.finish_iteration(record):
                 journal.rows.discard(each)
+                if is_submission(each) and not call.place.is_retried:  # else it may be repeated
+                    head = journal.head
+                    journal.rows.put(keys.receipt(head.id, head.nonce, each.key), None)
             journal.succeed(record, data)
             record.name = call.name
             record.order = None
@@ -174,6 +178,8 @@ class Operations:
             )
             self._run.pause(Pause("poison", call.name, detail, record))
         elif not self._run.is_closing:
+            if type(call.value) is Submission:
+                call.value.store = SubmitOnce(self._journal, self._services, call.key.text).store
             self.steps[call] = StepRun(self._run, self._services, call, self._timeouts)
 
     # --- finishing ---

@@ -7,6 +7,7 @@ from holon_actors.durable.replay.job_loop import is_running_job_code
 from holon_actors.durable.replay.matching import Pause, Replay, Start
 from holon_actors.durable.replay.program import Finished, Program, ReadResult, pause_for
 from holon_actors.durable.replay.registry import Registry, flows_named_in
+from holon_actors.durable.replay.submissions import Submission, is_submission
 
 __all__ = [
     "LATE_ATTEMPT",
@@ -21,10 +22,12 @@ __all__ = [
     "Replay",
     "Start",
     "Step",
+    "Submission",
     "can_find_cleanup",
     "compiled",
     "flows_named_in",
     "is_running_job_code",
+    "is_submission",
     "mark_as_message",
     "pause_for",
 ]

@@ -71,7 +71,7 @@ class Step(NamedTuple):
     isolation: Any  # of the composition around it, or None
     limits: tuple[Limit, ...]
     at_most_once: bool
-    is_message: bool  # to an entity, which may apply it whatever becomes of the step
+    is_message: bool  # to an entity, or a submit: it may take effect whatever becomes of the step
     pacing_limit: Limit | None = None  # on the steps that wait in `pacing`, or for `limits`
 
 

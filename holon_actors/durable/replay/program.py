@@ -17,6 +17,7 @@ from holon_actors.durable.replay.failures import Causes, Failures
 from holon_actors.durable.replay.job_code import JobCode
 from holon_actors.durable.replay.job_loop import Unwind
 from holon_actors.durable.replay.matching import Pause, Replay, Start
+from holon_actors.durable.replay.submissions import Submission, submit_as_step
 from holon_actors.durable.replay.tasks import current_job_task
 from holon_actors.durable.rows import Head, JobInput, JobSpan, Kind, Record
 from holon_actors.errors import ConfigError
@@ -238,6 +239,10 @@ class Program(Recorder):
         """Run the flow of a `flows.step`."""
         is_one_input = flow._direct is None and len(arguments.args) == 1 and not arguments.kwargs
         return await self._call(flow, arguments.args[0] if is_one_input else arguments)
+
+    async def submit(self, target: Any, data: Any, options: dict[str, Any]) -> str:
+        """Run a `flows.submit`."""
+        return await submit_as_step(Submission(target, data, options))
 
     async def _call(self, flow: Flow[Any, Any], value: Any, *, is_job: bool = False) -> Any:
         try:

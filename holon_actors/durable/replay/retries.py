@@ -105,6 +105,7 @@ class _Retry:
             self._uncounted = max(self._uncounted, backoff.record.uncounted)
             if stored is not None:  # a backoff that 0.2.0 has finished has no result
                 self._failed = stored
+                self.place.program.replay.starts.add(backoff.record)
                 self._late = LateAttempts(self.place, backoff, self._flow, self._value)
                 self.place = self._late.place_after(stored)
         self._attempts.start_next()

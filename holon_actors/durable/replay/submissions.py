@@ -1,0 +1,67 @@
+"""`flows.submit` as a step. A replay matches it by the flow, the input, the id and the key, so a
+change of its other options does not pause a job.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from functools import lru_cache
+from typing import Any
+
+from holon_actors.durable.replay.calls import Step, current_place
+from holon_actors.durable.replay.compiling import step_name
+from holon_actors.durable.rows import Record
+from holon_actors.flows import flow
+from holon_actors.flows.decorator import to_flow
+
+__all__ = ["Submission", "is_submission", "submit_as_step"]
+
+_NAME_START = "submit("
+
+
+@dataclass(slots=True, eq=False, repr=False)
+class Submission:
+    """The input of such a step. The owner of the job sets `store`, which returns the job's id."""
+
+    target: Any
+    data: Any
+    options: dict[str, Any]
+    store: Callable[[Submission], Awaitable[str]] | None = None
+
+
+async def submit_as_step(submission: Submission) -> str:
+    """Return the id of the submitted job."""
+    target = submission.target
+    step = _step_for(target if isinstance(target, str) else step_name(to_flow(target)))
+    program = current_place.get().program
+    names = (submission.options[each] for each in ("id", "key"))
+    identity = [submission.data, *(each if isinstance(each, str) else None for each in names)]
+    digest = program.digest(step.name, step.flow, identity)
+    call = program.request("step", step.name, digest, step, submission, has_effects=True)
+    job_id: str = await program.result_of(call)
+    return job_id
+
+
+def is_submission(record: Record) -> bool:
+    """Return whether a record has the name of such a step."""
+    return record.name.startswith(_NAME_START)
+
+
+async def _store(submission: Any) -> str:
+    job_id: str = await submission.store(submission)
+    return job_id
+
+
+@lru_cache(maxsize=1_024)
+def _step_for(flow_name: str) -> Step:
+    name = f"{_NAME_START}{flow_name})"
+    return Step(
+        name=name,
+        flow=flow(_store, name="flows.submit", isolation="loop"),
+        pacing=(),
+        isolation=None,
+        limits=(),
+        at_most_once=False,
+        is_message=True,
+    )
