@@ -144,7 +144,8 @@ def _is_plumbing(variable: ContextVar[Any]) -> bool:
     """Return True for Holon's own variables that say where a run takes place and is traced. The run
     takes them from its first caller.
     """
-    return variable.name.startswith("holon_") and variable not in (current_caller, current_origin)
+    of_one_caller = (current_caller, current_origin, current_sink)
+    return variable.name.startswith("holon_") and variable not in of_one_caller
 
 
 def _agreed_values(own: Context, others: list[Any]) -> Context:

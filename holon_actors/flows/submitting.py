@@ -43,7 +43,7 @@ async def submit(
             "flows.submit() works only in a function with durable=True that runs as a job of a"
             " DurableEngine, and not inside its steps: elsewhere use DurableEngine.submit()"
         )
-    is_valid = callable(flow_or_name) or (isinstance(flow_or_name, str) and bool(flow_or_name))
+    is_valid = bool(flow_or_name) if isinstance(flow_or_name, str) else callable(flow_or_name)
     require("flows.submit(flow)", flow_or_name, is_valid, "a flow or the name of one")
     options = {
         "id": id,

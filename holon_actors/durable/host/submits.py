@@ -5,8 +5,8 @@ the job, and a later attempt of the step returns the id in it.
 
 An engine that has lost the submitter may still have such a write in flight. So the receipt is read
 after the row that guards the write, and that row has to exist: an absent one would be absent again
-once the job is deleted. A *placeholder* is put there first. For the job's own row, this looks like a
-job that is being deleted, which readers ignore and any engine removes.
+once the job is deleted. A *placeholder* is put there first: a job that is being deleted, which
+readers ignore and any engine removes.
 """
 
 from __future__ import annotations
@@ -114,7 +114,11 @@ class SubmitOnce:
 
 def _placeholder(head: Head, write: Write, row_version: int) -> Write:
     """Return the write that creates the row which guards another write, without a job."""
-    if write.key != keys.head(head.id):  # the row of `if_queued`, which may name a missing job
-        return Write(write.key, ABSENT, row_version, write.value)
-    deleted = replace(head, status="cancelled", expires_at=0.0, key=None, tags=None, span=None)
-    return JobRows(deleted).write(row_version)
+    deleted = replace(head, status="cancelled", expires_at=0.0, tags=None, span=None)
+    if write.key == keys.head(head.id):
+        return JobRows(deleted).write(row_version)
+    # The row of `if_queued` is deleted with the job that it names, so that is another one.
+    deleted.id = f"{head.id}-{row_version:x}"
+    own = JobRows(deleted).write(row_version)
+    puts = [(own.key, deleted.packed()), *own.puts]
+    return Write(write.key, ABSENT, row_version, pack(deleted.id), puts)
