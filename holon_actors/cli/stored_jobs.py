@@ -12,13 +12,13 @@ from holon_actors.cli.cluster_client import failure_of
 from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.job_stream import print_output
-from holon_actors.cli.output.durable_views import check_text, details_text, job_rows, schedule_row
+from holon_actors.cli.output.durable_views import check_text, details_text, jobs_text
 from holon_actors.cli.output.progress import job_progress
 from holon_actors.cli.output.reporting import note, visible
-from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import data_only_stdout, json_line, render, terminal_width
 from holon_actors.cli.servers.durable_file import DurableFile
 from holon_actors.cli.store_client import responding
+from holon_actors.cli.stored_schedules import list_schedules
 from holon_actors.distributed import JobError
 from holon_actors.durable import DurableEngine, JobInfo
 from holon_actors.durable.admin import (
@@ -73,8 +73,7 @@ class StoredJobs:
             ]
             click.echo(json_line(listed))
             return
-        rows = job_rows(jobs, progress)
-        click.echo(table_text(rows, of="jobs", width=terminal_width(), whole=["id"]))
+        click.echo(jobs_text(jobs, progress, terminal_width()))
         if suspended:
             note(f"suspended flows: {', '.join(suspended)}")
 
@@ -234,13 +233,7 @@ class StoredJobs:
 
     async def schedules(self) -> None:
         """List the schedules."""
-        async with responding(self.engine, self.timeout_s):
-            found = await self.engine.schedules()
-        if self.as_json:
-            click.echo(dump_json(found))
-        else:
-            rows = [schedule_row(each) for each in found]
-            click.echo(table_text(rows, of="schedules", width=terminal_width()))
+        await list_schedules(self.engine, self.timeout_s, as_json=self.as_json)
 
 
 def _fields_of(report: Any) -> dict[str, Any]:

@@ -248,6 +248,16 @@ def test_keys_tags_progress_and_output_stay_text(store):
     assert "progress   1/4 [bold]" in store.jobs("show", "a").out
 
 
+def test_a_narrow_terminal_gets_whole_ids_and_fewer_columns(store, monkeypatch):
+    store.submit("a" * 32, "ok", "--key", "ada", "--tag", "customer:17")
+    wide = store.jobs().out
+    monkeypatch.setattr("holon_actors.cli.stored_jobs.terminal_width", lambda: 80)
+    assert "priority" in wide
+    row = store.jobs().out.splitlines()[-1]
+    assert row.split() == ["a" * 32, "task", "ada", "customer:17", "queued"]
+    assert store.jobs("suspend", "").code == 2
+
+
 ON = "--on tcp://127.0.0.1:1"
 
 

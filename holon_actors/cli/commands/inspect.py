@@ -37,7 +37,7 @@ def command(target: str, as_json: bool) -> None:
     schedules = [
         {
             "name": each.name,
-            "flow": each.flow.meta.name,
+            "flow": each.flow if isinstance(each.flow, str) else each.flow.meta.name,
             "expression": each.expression,
             "tz": each.tz,
         }

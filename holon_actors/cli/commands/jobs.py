@@ -211,7 +211,7 @@ def _check_words(verb: str, rest: list[str], options: dict[str, Any], *, has_sto
         reject([*filters, "dry_run"], NEEDS_STORE)
     if has_store and verb in _BY_FILTER:
         _check_selection(verb, rest, options)
-    elif verb and len(rest) != len(VERBS[verb]):
+    elif verb and (len(rest) != len(VERBS[verb]) or (verb == "suspend" and not rest[0])):
         wanted = " and ".join(_WORDS[each] for each in VERBS[verb]) or "nothing"
         raise click.UsageError(f"expected {verb}, followed by {wanted}")
 

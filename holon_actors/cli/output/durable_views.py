@@ -8,20 +8,22 @@ from typing import Any
 from holon_actors.cli.output.job_views import field_lines, time_text, took_s
 from holon_actors.cli.output.reporting import printable, shortened, visible
 from holon_actors.cli.output.table import table_text
-from holon_actors.durable import DurableJobDetails, JobInfo, ScheduleInfo, StepInfo
+from holon_actors.durable import DurableJobDetails, JobInfo, StepInfo
 from holon_actors.durable.admin import CheckReport
 from holon_actors.typed_values.to_json import dump_json
 from holon_actors.util.progress_values import shown_progress
 
-__all__ = ["check_text", "details_text", "job_rows", "schedule_row"]
+__all__ = ["check_text", "details_text", "jobs_text"]
 
 _STEPS_SHOWN = 200
 _CELL_SHOWN = 40  # characters
+_WORD_SHOWN = 16  # characters, on a narrow terminal
 _VALUE_SHOWN = 2_000  # characters
+_LEFT_OUT_FIRST = ("priority", "took s", "steps", "accepted", "tags", "key", "progress")
 
 
-def job_rows(jobs: Sequence[JobInfo], progress: Sequence[Any]) -> list[dict[str, Any]]:
-    """Return a row for each job. A column that is empty for all jobs is left out."""
+def jobs_text(jobs: Sequence[JobInfo], progress: Sequence[Any], width: int | None) -> str:
+    """Return a table without the columns that are empty, or for which `width` has no space."""
     rows = [
         {
             "id": job.id,
@@ -38,8 +40,24 @@ def job_rows(jobs: Sequence[JobInfo], progress: Sequence[Any]) -> list[dict[str,
         }
         for job, value in zip(jobs, progress, strict=True)
     ]
-    used = {name for row in rows for name, value in row.items() if value != ""}
-    return [{name: value for name, value in row.items() if name in used} for row in rows]
+    widths = _column_widths(rows)
+    for name in _LEFT_OUT_FIRST:
+        if width is not None and sum(widths.values()) > width:
+            widths.pop(name, None)
+    shown = [{name: value for name, value in row.items() if name in widths} for row in rows]
+    return table_text(shown, of="jobs", width=width, whole=["id", "status"])
+
+
+def _column_widths(rows: Sequence[dict[str, Any]]) -> dict[str, int]:
+    """Return the width that each column with a value needs, with its margin."""
+    widths: dict[str, int] = {}
+    for row in rows:
+        for name, value in row.items():
+            if value != "":
+                needed = max(map(len, str(value).split() or [""]))  # lines break at spaces
+                needed = len(str(value)) if name in ("id", "accepted") else min(needed, _WORD_SHOWN)
+                widths[name] = max(widths.get(name, 0), len(name) + 3, needed + 3)
+    return widths
 
 
 def details_text(
@@ -98,20 +116,6 @@ def _step_row(step: StepInfo) -> dict[str, Any]:
         "started": time_text(step.started_at),
         "took s": step.finished_at and round(max(step.finished_at - step.started_at, 0.0), 3),
     } | {name: value for name, value in optional.items() if value}
-
-
-def schedule_row(schedule: ScheduleInfo) -> dict[str, Any]:
-    """Return the row of a schedule. One that no running engine declares has no next time."""
-    return {
-        "name": schedule.name,
-        "flow": schedule.flow,
-        "when": schedule.expression,
-        "tz": schedule.tz,
-        "active": schedule.active,
-        "next": time_text(schedule.next_at) if schedule.active and schedule.next_at else None,
-        "last job": schedule.last_job,
-        "missed": schedule.missed,
-    }
 
 
 def check_text(report: CheckReport) -> str:

@@ -73,13 +73,13 @@ async def check_jobs(
     Raises `StoreUnavailable`, and `ConfigError` if the store does not exist or cannot be used.
     """
     served = list(Catalog(flows))
-    schedules = list(schedules)
-    all_flows = [each.flow for each in served] + [each.flow for each in schedules]
+    scheduled = [(each.flow, each.name) for each in schedules if not isinstance(each.flow, str)]
+    all_flows = [each.flow for each in served] + [flow for flow, _ in scheduled]
     registry = Registry((), {label for flow in all_flows for label in labels_of(flow)})
     for each in served:
         registry.add(each.name, each.flow)
-    for schedule in schedules:
-        registry.adopt(schedule.flow, schedule.name)
+    for flow, name in scheduled:
+        registry.adopt(flow, name)
     registry.find_fallbacks()
     opened = store_at(store, create=False)
     jobs = JobStore(opened, 0.0)

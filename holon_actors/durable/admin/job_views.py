@@ -49,6 +49,7 @@ _PAUSED_SHOWN = 5
 _FAILED_READ = 20
 _RECENT_S = 900.0  # for which a failed job needs attention
 _EVENTS_SHOWN = 20
+_SCHEDULES_SHOWN = 100
 _ERROR_MAX = 300  # characters, in a list
 _VALUE_MAX = 100_000  # characters
 _OUTPUT_PAGE = 100  # values
@@ -268,13 +269,15 @@ async def engines(jobs: JobStore) -> dict[str, Any]:
     return {"engines": found}
 
 
-async def schedules(jobs: JobStore) -> dict[str, Any]:
-    """Return the schedules, each with the status of its last job if that is still stored."""
-    found = await read_schedules(jobs.connection)
-    rows = await jobs.connection.get([keys.head(each.last_job or "") for each in found])
+async def schedules(jobs: JobStore, prefix: str = "", after: str | None = None) -> dict[str, Any]:
+    """Return a page of schedules, each with the status of its last job if that is still stored."""
+    found = await read_schedules(jobs.connection, _SCHEDULES_SHOWN + 1, prefix=prefix, after=after)
+    page = found[:_SCHEDULES_SHOWN]
+    rows = await jobs.connection.get([keys.head(each.last_job or "") for each in page])
     return {
         "schedules": [
             asdict(each) | {"last_status": row and Head.of(row.value).status}
-            for each, row in zip(found, rows, strict=True)
-        ]
+            for each, row in zip(page, rows, strict=True)
+        ],
+        "next": page[-1].name if len(found) > len(page) else None,
     }

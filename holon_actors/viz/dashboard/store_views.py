@@ -163,6 +163,10 @@ async def _step(jobs: JobStore, query: Query, with_values: bool) -> Data:
     return await job_views.step_details(jobs, job_id, seq, with_values=with_values)
 
 
+async def _schedules(jobs: JobStore, query: Query, _: bool) -> Data:
+    return await job_views.schedules(jobs, query.get("prefix", ""), query.get("after"))
+
+
 async def _entities(jobs: JobStore, query: Query, _: bool) -> Data:
     entity_type, prefix = query.get("type", ""), query.get("prefix", "")
     return await store_entities.entities(jobs.connection, entity_type, prefix, query.get("after"))
@@ -187,7 +191,7 @@ _VIEWS: Mapping[str, Callable[[JobStore, Query, bool], Awaitable[Data]]] = {
     "output": _output,
     "step": _step,
     "engines": lambda jobs, *_: job_views.engines(jobs),
-    "schedules": lambda jobs, *_: job_views.schedules(jobs),
+    "schedules": _schedules,
     "types": lambda jobs, *_: store_entities.types(jobs.connection),
     "entities": _entities,
     "entity": _entity,

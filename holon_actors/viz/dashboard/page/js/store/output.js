@@ -11,6 +11,7 @@ const NEAR_END_PX = 8;
 export class OutputPanel {
   constructor(id) {
     this.id = id;
+    this.pages = {}; // the `after` of each button
     this.body = h("div");
     this.element = panel("Output", null, this.body);
     this.element.hidden = true;
