@@ -16,14 +16,22 @@ from weakref import WeakKeyDictionary
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable.client import NewJob, check_id, new_job, with_paused_children
+from holon_actors.durable.client import (
+    NewJob,
+    StreamPosition,
+    StreamUpdate,
+    check_id,
+    new_job,
+    progress_of,
+    with_paused_children,
+)
 from holon_actors.durable.codec import load_error, values
 from holon_actors.durable.connection import POLL_S, UNAVAILABLE_S, current_engine
 from holon_actors.durable.engine import DurableEngine
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.host import prepare_steps
 from holon_actors.durable.replay import compiled
-from holon_actors.durable.rows import Head, Outcome, keys
+from holon_actors.durable.rows import Head, Outcome, keys, output_rows
 from holon_actors.errors import ConfigError, OutcomeUnknown
 from holon_actors.flows import Flow, FlowInputError
 from holon_actors.flows.flow import goes_by_kind
@@ -37,8 +45,10 @@ from holon_actors.serving.call import Answer, Call, Code
 from holon_actors.serving.catalog import ServedFlow
 from holon_actors.serving.jobs import JobState, job_id_of
 from holon_actors.serving.rejections import is_rejection, rejection_code
+from holon_actors.storage.store import Row
 from holon_actors.telemetry.tracer import Tracer
 from holon_actors.trace_context import current_trace
+from holon_actors.typed_values.results import ResultEncoder
 
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
@@ -52,6 +62,7 @@ _RETRY_S = 1.0
 _STORING_MIN_S = 2.0  # that a call with a shorter timeout gets to store its job
 _DEFAULT_STEPS = 200  # `DurableEngine(max_concurrency)`
 _SCHEDULED = re.compile(r"@\d{4}-\d\d-\d\dT[\d:.]+Z")  # follows the name of a schedule
+_UNTYPED = ResultEncoder(Any)
 
 _log = logging.getLogger("holon_actors.durable")
 
@@ -272,7 +283,7 @@ class ServedJobs:
                 may_repeat = is_named
                 if call.idempotency_key == job_id:
                     return await self._create_for_key(job, flow)
-                return await jobs.create(job, 0.0, None)
+                return await jobs.create(job)
         except errors.KeyReused:
             return Answer(Code.KEY_REUSED, error=errors.KeyReused(call.idempotency_key or job_id))
         except (errors.StoreUnavailable, ConfigError) as error:
@@ -291,11 +302,9 @@ class ServedJobs:
             of_key, of_derived = await jobs.connection.get([keys.head(key), keys.head(derived)])
             holder = None if of_key is None else Head.of(of_key.value)
             if of_derived is not None or (holder and not self._is_job_of(holder, job, flow)):
-                return await jobs.create(
-                    NewJob(replace(job.head, id=derived), job.given), 0.0, None
-                )
+                return await jobs.create(NewJob(replace(job.head, id=derived), job.given))
             try:
-                return await jobs.create(job, 0.0, None)
+                return await jobs.create(job)
             except errors.KeyReused:
                 if holder is not None:
                     raise
@@ -332,31 +341,68 @@ class ServedJobs:
 
     async def find(self, job_id: str, caller: str | None, *, cancel: bool = False) -> Answer:
         """Return the `JobState` of a caller's job as the value of an `Answer`."""
-        jobs = self.durable._jobs
+
+        async def read_state() -> JobState:
+            state = await self._read(job_id, caller)
+            if not cancel or state.status in FINISHED:
+                return state
+            await self.durable._jobs.cancel(job_id)
+            return await self._read(job_id, caller)
+
+        return await self._answer_about(job_id, read_state)
+
+    async def follow(self, job_id: str, caller: str | None, after: int) -> Answer:
+        """Return a reader of a caller's job as the value of an `Answer`. See `Jobs.follow`."""
+
+        async def open_reader() -> object:
+            head, _, _ = await self._own_job(job_id, caller)
+            # With the job's row, the reader rejects a later job that has the same id.
+            return partial(self._next_update, StreamPosition(job_id, after, head))
+
+        return await self._answer_about(job_id, open_reader)
+
+    async def _next_update(self, position: StreamPosition) -> StreamUpdate | None:
         try:
-            async with jobs.connection.time_limit(job_id):
-                state = await self._read(job_id, caller)
-                if cancel and state.status not in FINISHED:
-                    await jobs.cancel(job_id)
-                    state = await self._read(job_id, caller)
+            return await self.durable._jobs.streams.next_update(position, _sent_value)
+        except JobNotFound:
+            return None
+        except (CodecError, ConfigError) as error:
+            _log.warning("the stream of job %r is closed: %s", position.job_id, error)
+            return None
+
+    async def _answer_about(self, job_id: str, read: Callable[[], Awaitable[object]]) -> Answer:
+        try:
+            async with self.durable._jobs.connection.time_limit(job_id):
+                return Answer(Code.OK, await read())
         except JobNotFound:
             return Answer(Code.NOT_FOUND, error=JobNotFound(f"there is no job {job_id!r}"))
         except (errors.StoreUnavailable, ConfigError) as error:
             _log.warning("%s", error)
             return _unavailable()
-        return Answer(Code.OK, state)
 
     async def _read(self, job_id: str, caller: str | None) -> JobState:
+        others = keys.outcome, output_rows.progress_key
+        head, flow, (outcome, progress) = await self._own_job(job_id, caller, others)
+        (head,) = await with_paused_children(self.durable._jobs.connection, [head])
+        state = _state_of(head, None if outcome is None else Outcome.of(outcome.value), flow)
+        return replace(state, progress=progress_of(progress, _sent_value))
+
+    async def _own_job(
+        self, job_id: str, caller: str | None, others: Iterable[Callable[[str], bytes]] = ()
+    ) -> tuple[Head, AnyFlow, list[Row | None]]:
+        """Return a job's row, its flow, and its rows with some other keys. Raises `JobNotFound`
+        also if the caller may not see the job.
+        """
         if not job_id or _SCHEDULED.search(job_id):
             raise JobNotFound(job_id)
-        row, outcome = await self.durable._jobs.connection.get(
-            [keys.head(job_id), keys.outcome(job_id)]
-        )
+        wanted = [key_of(job_id) for key_of in (keys.head, *others)]
+        row, *rows = await self.durable._jobs.connection.get(wanted)
         head = None if row is None else Head.of(row.value)
-        if head is None or head.caller != caller or (flow := self._flow_of(head)) is None:
+        if head is None or head.is_being_deleted or head.caller != caller:
             raise JobNotFound(job_id)
-        (head,) = await with_paused_children(self.durable._jobs.connection, [head])
-        return _state_of(head, None if outcome is None else Outcome.of(outcome.value), flow)
+        if (flow := self._flow_of(head)) is None:
+            raise JobNotFound(job_id)
+        return head, flow, rows
 
     def _flow_of(self, head: Head) -> AnyFlow | None:
         """Return the flow of a job. Without its result type, hidden fields would be shown."""
@@ -428,6 +474,16 @@ def _answer_of(outcome: Outcome, flow: AnyFlow) -> Answer:
     if isinstance(error, OutcomeUnknown):
         return Answer(Code.OUTCOME_UNKNOWN, error=errors.OutcomeUnknown(flow.meta.name))
     return Answer(Code.TIMED_OUT if isinstance(error, JobTimeout) else Code.FAILED, error=error)
+
+
+def _sent_value(data: bytes) -> Any:
+    """Return stored output or progress as JSON values and bytes. A part without a JSON form becomes
+    a string, as a reader could never get past an error.
+    """
+    try:
+        return _UNTYPED.values(values.load_as(data, Any))
+    except Exception:  # noqa: BLE001  # also of serializers of the user's
+        return values.load_plain(data)
 
 
 def _unavailable(unsure_id: str | None = None) -> Answer:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol
@@ -18,14 +18,14 @@ if TYPE_CHECKING:
     import os
 
     from holon_actors.actors import ActorSystem
-    from holon_actors.durable import DurableEngine
+    from holon_actors.durable import DurableEngine, Output
     from holon_actors.runtime import Engine
     from holon_actors.serving.call import Answer, Call
     from holon_actors.serving.catalog import ServedFlow
 
     StoreSetting = str | os.PathLike[str] | DurableEngine
 
-__all__ = ["JobState", "Jobs", "check_without_store", "job_id_of", "jobs_at"]
+__all__ = ["JobState", "Jobs", "StreamUpdate", "check_without_store", "job_id_of", "jobs_at"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +37,27 @@ class JobState:
     flow: Flow[Any, Any]
     status: str
     answer: Answer | None = None
+    progress: Any = None  # as JSON values and bytes; only `Jobs.find` reads it
+
+
+class StreamUpdate(Protocol):
+    """What is new in a job since the previous update of a reader."""
+
+    @property
+    def outputs(self) -> Sequence[Output]:
+        """The next values of the output."""
+
+    @property
+    def has_progress(self) -> bool:
+        """True if `progress` has changed."""
+
+    @property
+    def progress(self) -> Any:
+        """The new progress."""
+
+    @property
+    def status(self) -> str | None:
+        """None, except in the last update: the job has finished or paused."""
 
 
 class Jobs(Protocol):
@@ -64,6 +85,12 @@ class Jobs(Protocol):
 
     async def find(self, job_id: str, caller: str | None, *, cancel: bool = False) -> Answer:
         """Return the `JobState` of a caller's job as the value of an answer."""
+
+    async def follow(self, job_id: str, caller: str | None, after: int) -> Answer:
+        """Return a reader of a caller's job as the value of an answer. Each call of it waits for
+        the next `StreamUpdate`, whose values are JSON values and bytes. It returns None if the job
+        has been deleted, or cannot be read.
+        """
 
     def release(self) -> None:
         """Start no further step, and leave all jobs to other engines. Calls still store jobs."""

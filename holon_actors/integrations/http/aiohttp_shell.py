@@ -42,6 +42,7 @@ class Shell:
             read=body.read,
             feed=body.feed,
             certificate=body.certificate,
+            abort=body.abort,
             peer=given.remote or "",
         )
         if self._is_routed:  # below the path where it is mounted
@@ -151,6 +152,11 @@ class _Body:
     def certificate(self) -> Mapping[str, Any] | None:
         """Return the verified certificate of the client, or None."""
         return self._given.get_extra_info("peercert") or None
+
+    def abort(self) -> None:
+        """Close the connection, and drop what the client has not read."""
+        if (transport := self._given.transport) is not None:
+            transport.abort()
 
 
 async def _stream(request: web.Request, response: Response, body: Streamed) -> web.StreamResponse:

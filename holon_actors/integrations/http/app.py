@@ -25,6 +25,7 @@ from holon_actors.integrations.http.downloads import download, from_stored, to_s
 from holon_actors.integrations.http.events import event_stream
 from holon_actors.integrations.http.flow_headers import has_body, with_settings_of
 from holon_actors.integrations.http.forms import read_path, read_query
+from holon_actors.integrations.http.job_events import JobEvents
 from holon_actors.integrations.http.jobs import (
     JOBS,
     accepted,
@@ -66,8 +67,15 @@ class FlowApp:
     """
 
     def __init__(
-        self, server: FlowServer, routes: RouteTable, *, timeout: float | None, timeout_max: float
+        self,
+        server: FlowServer,
+        routes: RouteTable,
+        *,
+        timeout: float | None,
+        timeout_max: float,
+        job_events: JobEvents | None = None,
     ) -> None:
+        self._job_events = job_events
         self._server = server
         self._routes = routes
         self._timeout_s = timeout
@@ -75,8 +83,9 @@ class FlowApp:
 
     async def answer(self, request: Request) -> Response:
         """Return the response to a request. Raises `CallerLeft` if there is nobody to read it."""
-        if self._server.jobs is not None and request.path.startswith(JOBS):
-            response = await answer_about_job(self._server.jobs, request)
+        if self._job_events is not None and request.path.startswith(JOBS):
+            assert self._server.jobs is not None
+            response = await answer_about_job(self._server.jobs, self._job_events, request)
             return self.counted(
                 request, response, _CODES_OF_JOBS.get(response.status, Code.INVALID_INPUT)
             )

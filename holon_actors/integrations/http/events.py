@@ -22,24 +22,31 @@ from holon_actors.serving.errors import late_response
 from holon_actors.typed_values.responses import Response as FlowResponse
 from holon_actors.typed_values.results import ResultEncoder
 
-__all__ = ["event_stream"]
+__all__ = ["ALIVE_S", "COMMENT", "UNBUFFERED", "event_stream", "one_line", "server_sent_event"]
 
 Frame = Callable[[str, bytes], bytes]
 ALIVE_S = 15.0  # between two signs of life: proxies end connections that are silent for a minute
-_COMMENT = b":\n\n"  # readers of events ignore it
+COMMENT = b":\n\n"  # readers of events ignore it
+UNBUFFERED = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}  # headers for proxies
 # They end a line for some readers, such as `str.splitlines`, and JSON allows them in a text.
 _BREAKS = {text.encode(): f"\\u{ord(text):04x}".encode() for text in "\x85\u2028\u2029"}
 
 
-def _sse(event: str, data: bytes) -> bytes:
+def server_sent_event(event: str, data: bytes) -> bytes:
+    """Return an event whose data is one line. An "item" has no name."""
     named = f"event: {event}\n" if event != "item" else ""
     return b"%bdata: %b\n\n" % (named.encode(), data)
 
 
-def _line(event: str, data: bytes) -> bytes:
+def one_line(data: bytes) -> bytes:
+    """Return JSON text without the characters that some readers take for the end of a line."""
     for text, escaped in _BREAKS.items():
         data = data.replace(text, escaped)
-    return data + b"\n"
+    return data
+
+
+def _line(event: str, data: bytes) -> bytes:
+    return one_line(data) + b"\n"
 
 
 async def event_stream(
@@ -54,7 +61,8 @@ async def event_stream(
     flow has ended.
     """
     as_events = "event-stream" in request.headers.get("accept", "")
-    items = _Items(server, call, _sse if as_events else _line, endpoint.results, problem_of)
+    frame = server_sent_event if as_events else _line
+    items = _Items(server, call, frame, endpoint.results, problem_of)
     if files is not None:
         items.answering.add_done_callback(lambda _: files.close())
     first = await items.begin()
@@ -67,7 +75,7 @@ async def event_stream(
     if sends_items:
         kind = "text/event-stream" if as_events else "application/x-ndjson"
         response.headers["Content-Type"] = kind
-        response.headers |= {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}
+        response.headers |= UNBUFFERED
     with_settings_of(settings, response)
     instead = None if settings is None else unmet_condition(request, response)
     if sends_items and instead is None and request.method != "HEAD":
@@ -94,7 +102,7 @@ class _Items:
         self._frame = frame
         self._results = results
         self._problem_of = problem_of
-        self._alive_s = ALIVE_S if frame is _sse else None
+        self._alive_s = ALIVE_S if frame is server_sent_event else None
         self._item: bytes | None = None  # that the flow has made, and nobody has read
         self._changed = asyncio.Event()  # there is an item, or no more will come
         self._taken = asyncio.Event()
@@ -121,7 +129,7 @@ class _Items:
         try:
             await self._wait(self._alive_s)
         except TimeoutError:
-            self._item = self._item or _COMMENT
+            self._item = self._item or COMMENT
         except BaseException:
             await self.aclose()
             raise
@@ -143,7 +151,7 @@ class _Items:
         try:
             await self._wait(self._alive_s)
         except TimeoutError:
-            return _COMMENT
+            return COMMENT
         if self._item is not None:
             found, self._item = self._item, None
             self._taken.set()
@@ -154,7 +162,7 @@ class _Items:
             failed = self._problem_of(answer)
             assert isinstance(failed.body, bytes)
             return self._frame("error", failed.body)
-        if self._frame is _sse:
+        if self._frame is server_sent_event:
             return self._frame("end", b"null")
         raise StopAsyncIteration
 

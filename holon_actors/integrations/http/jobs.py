@@ -1,4 +1,4 @@
-"""Jobs over HTTP: the 202 of a durable flow, and `/jobs/ID`."""
+"""Jobs over HTTP: the 202 of a durable flow, and the paths below `/jobs`."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import asyncio
 import json
 import logging
 import re
+from functools import partial
 from typing import Any
 from urllib.parse import quote, unquote
 
@@ -14,6 +15,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows.result_type import result_encoder
 from holon_actors.integrations.content import UNTYPED
 from holon_actors.integrations.http.content import JSON, Format, wanted_format
+from holon_actors.integrations.http.job_events import JobEvents
 from holon_actors.integrations.http.messages import Request, Response
 from holon_actors.integrations.http.problems import new_instance, problem, problem_of
 from holon_actors.integrations.http.routes import RouteTable
@@ -26,7 +28,7 @@ __all__ = ["JOBS", "accepted", "answer_about_job", "check_routes", "job_problem"
 
 JOBS = "/jobs/"
 _WAIT = re.compile(r'(?:^|[,;])\s*wait\s*=\s*"?(\d{1,12}(?:\.\d+)?)"?\s*(?:$|[,;])', re.IGNORECASE)
-_ALLOWED = {"Allow": "GET, HEAD, DELETE, OPTIONS"}
+_STREAM = "/stream"
 
 _log = logging.getLogger("holon_actors")
 
@@ -49,28 +51,34 @@ def preferred_wait(request: Request) -> float:
 
 async def accepted(state: JobState, request: Request, writing: Format) -> Response:
     """Return the response to a call whose job is stored."""
-    response = await _described(state, 202, writing)
+    response = await _described(state, 202, writing, {})
     prefix = quote(request.prefix.rstrip("/"), errors="replace")
     response.headers["Location"] = f"{prefix}{JOBS}{quote(state.id, safe='')}"
     return response
 
 
-async def answer_about_job(jobs: Jobs, request: Request) -> Response:
+async def answer_about_job(jobs: Jobs, streams: JobEvents, request: Request) -> Response:
     """Return the response to a request for a path below `/jobs/`."""
-    if request.method == "OPTIONS":
-        return Response(status=204, headers=dict(_ALLOWED))
-    if request.method not in ("GET", "HEAD", "DELETE"):
-        text = f"a job accepts GET and DELETE, not {request.method}"
-        return problem(405, text, headers=_ALLOWED)
+    below = request.raw_path[1:].partition("/")[2]
+    job_id, is_stream = unquote(below.removesuffix(_STREAM)), below.endswith(_STREAM)
+    methods = ("GET", "HEAD") if is_stream else ("GET", "HEAD", "DELETE")
+    if request.method not in methods:
+        allowed = {"Allow": ", ".join((*methods, "OPTIONS"))}
+        if request.method == "OPTIONS":
+            return Response(status=204, headers=allowed)
+        rule = "the stream of a job accepts GET" if is_stream else "a job accepts GET and DELETE"
+        return problem(405, f"{rule}, not {request.method}", headers=allowed)
+    if is_stream:
+        return await streams.answer(job_id, request)
     writing = wanted_format(request.headers.get("accept", ""), JSON)
     if writing is None:
         return problem(406, "the response can only be application/json or application/msgpack")
-    job_id = unquote(request.raw_path[1:].partition("/")[2])
     cancel = request.method == "DELETE"
     answer = await jobs.find(job_id, request.caller, cancel=cancel)
     if answer.code is not Code.OK:
         return problem_of(answer, "jobs")
-    return await _described(answer.value, 202 if cancel else 200, writing)
+    state: JobState = answer.value
+    return await _described(state, 202 if cancel else 200, writing, {"progress": state.progress})
 
 
 def job_problem(state: JobState) -> Response:
@@ -86,15 +94,18 @@ def job_problem(state: JobState) -> Response:
     return problem_of(state.answer, state.name, key=state.id, logs=False)
 
 
-async def _described(state: JobState, status: int, writing: Format) -> Response:
+async def _described(
+    state: JobState, status: int, writing: Format, more: dict[str, Any]
+) -> Response:
+    fields = {"id": state.id, "flow": state.name, "status": state.status, **more}
+    write = partial(_body, state, writing, fields)
     is_long = state.answer is not None and is_large(state.answer.value)
-    body = await asyncio.to_thread(_body, state, writing) if is_long else _body(state, writing)
+    body = await asyncio.to_thread(write) if is_long else write()
     headers = {"Content-Type": writing.content_type, "Cache-Control": "no-store"}
     return Response(status=status, headers=headers, body=body)
 
 
-def _body(state: JobState, writing: Format) -> bytes:
-    fields: dict[str, Any] = {"id": state.id, "flow": state.name, "status": state.status}
+def _body(state: JobState, writing: Format, fields: dict[str, Any]) -> bytes:
     if state.answer is None:
         return writing.write(UNTYPED, fields)
     if state.answer.code is not Code.OK:

@@ -58,6 +58,7 @@ class Request:
     read: Callable[[], Awaitable[bytes]]
     feed: Callable[[Take], Awaitable[None]] | None = None
     certificate: Callable[[], Mapping[str, Any] | None] | None = None  # of the client
+    abort: Callable[[], None] | None = None  # closes the connection, and drops what is unsent
     peer: str = ""
     prefix: str = ""  # in front of `path`, where the server is mounted in an application
     # The application sets these.

@@ -87,12 +87,32 @@ _JOB = {
         "id": {"type": "string"},
         "flow": {"type": "string"},
         "status": {"type": "string", "enum": _STATUSES},
+        "progress": {"description": "The latest progress that the job has reported, or null"},
         "result": {"description": "The result of a job that is done"},
         "error": {"$ref": "#/components/schemas/Problem"},
     },
     "required": ["id", "flow", "status"],
 }
 _JOB_CONTENT = {"application/json": {"schema": {"$ref": "#/components/schemas/Job"}}}
+_EVENT_CONTENT = {"text/event-stream": {"schema": {"type": "string"}}}
+_EVENTS = (
+    "Server-sent events with JSON data: `output` has `value`, `step` and `attempt`, `progress` is"
+    " the latest value, and `end` has the `status`. If the stream closes without `end`, reconnect."
+)
+_LAST_IDS = [
+    {
+        "name": "Last-Event-ID",
+        "in": "header",
+        "description": "Continue after the `output` event with this id",
+        "schema": {"type": "string", "pattern": "^[0-9]+$"},
+    },
+    {
+        "name": "after",
+        "in": "query",
+        "description": "The same as Last-Event-ID, which has precedence",
+        "schema": {"type": "integer", "minimum": 0},
+    },
+]
 _ACCEPTED = {
     "description": "The job is stored",
     "headers": {"Location": {"description": "The job's path", "schema": {"type": "string"}}},
@@ -122,6 +142,7 @@ def openapi(
             "get": _job_operation("get_job", "Return a job's status, and its result or error", 200),
             "delete": _job_operation("cancel_job", "Cancel a job", 202),
         }
+        paths["/jobs/{id}/stream"] = {"get": _stream_operation()}
     every = [each for operations in paths.values() for each in operations.values()]
     _make_ids_unique(every)
     for operation in every:
@@ -166,6 +187,16 @@ def _job_operation(name: str, summary: str, status: int) -> Schema:
         ],
         "responses": {str(status): {"description": "The job", "content": _JOB_CONTENT}, **errors},
     }
+
+
+def _stream_operation() -> Schema:
+    operation = _job_operation("stream_job", "Stream a job's output and progress", 200)
+    operation["parameters"] += _LAST_IDS
+    operation["responses"] |= {
+        "200": {"description": _EVENTS, "content": _EVENT_CONTENT},
+        **_errors({400: "The id of the last event is invalid", 503: _ERRORS[503]}),
+    }
+    return operation
 
 
 def _operation(endpoint: Endpoint, method: str) -> Schema:
@@ -247,7 +278,7 @@ def _responses(endpoint: Endpoint) -> Schema:
         success["description"] = "The items: one line or event per array element"
         success["content"] = {
             "application/x-ndjson": {"schema": {"type": "array", "items": schema}},
-            "text/event-stream": {"schema": {"type": "string"}},
+            **_EVENT_CONTENT,
         }
     elif endpoint.sends_files:
         success["content"] = {BINARY: {"schema": _FILE}, "*/*": {"schema": _FILE}}

@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Coroutine, Mapping
 from contextvars import copy_context
+from math import inf
 from typing import TYPE_CHECKING, Any
 
 from holon_transports import EndpointInUse
@@ -24,6 +25,7 @@ from holon_actors.integrations.http.guards import (
     with_access_log,
     with_cors,
 )
+from holon_actors.integrations.http.job_events import JobEvents
 from holon_actors.integrations.http.jobs import check_routes
 from holon_actors.integrations.http.messages import Request, Response
 from holon_actors.integrations.http.pages import OPEN_PAGES, PAGES, Pages
@@ -74,7 +76,8 @@ class HttpServer(FlowServing):
     - `timeout`: the time limit of every call and stream; seconds, or a string such as "2min". A
       caller can only ask for less. Without it, a call has 30 seconds and a stream has no limit.
     - `max_timeout`: without `timeout`, caps the timeout that a caller asks for.
-    - `max_streams`: how many streams may be open. They do not count against the engine's limit.
+    - `max_streams`: how many streams of generators may be open, and how many of jobs. They do not
+      count against the engine's limit.
     - `idempotency_store`: stores the responses of calls with a key; in memory by default.
     - `store`: a store's address or a `DurableEngine`. Calls of durable flows become its jobs.
     - `tls`: an `ssl.SSLContext`.
@@ -144,6 +147,7 @@ class HttpServer(FlowServing):
         self._drain_delay_s = drain_delay
         self._tls = tls
         self._app: FlowApp | None = None
+        self._job_events: JobEvents | None = None
         self._context = copy_context()  # of the program, and not of a request
         self._loop: asyncio.AbstractEventLoop | None = None
         self._starting = asyncio.Lock()  # held while the engine starts
@@ -234,8 +238,15 @@ class HttpServer(FlowServing):
             max_streams=self._max_streams,
         )
         self._begin(server)
+        if self._jobs is not None:
+            is_asgi = self._shell is None
+            self._job_events = JobEvents(self._jobs, self._max_streams, observes_signals=is_asgi)
         self._app = FlowApp(
-            server, self._routes, timeout=self._timeout_s, timeout_max=self._max_timeout_s
+            server,
+            self._routes,
+            timeout=self._timeout_s,
+            timeout_max=self._max_timeout_s,
+            job_events=self._job_events,
         )
         return self._app
 
@@ -344,6 +355,18 @@ class HttpServer(FlowServing):
                 self._open()
                 self._is_leaving = True
         return await super().drain(timeout)
+
+    async def _tell_end(self) -> None:
+        self._close_job_streams(0.0)  # during `drain_delay`, new ones are still accepted
+
+    async def _drain_with_jobs(self, calls: Coroutine[Any, Any, int], timeout: float) -> int:
+        self._close_job_streams()
+        return await super()._drain_with_jobs(calls, timeout)
+
+    def _close_job_streams(self, seconds: float = inf) -> None:
+        """They may stay open for days, and their clients can continue on any other server."""
+        if self._job_events is not None:
+            self._job_events.close(seconds)
 
     async def stop(self) -> None:
         """Drain, and stop the server. Waits for a `start` that is in progress."""

@@ -51,6 +51,7 @@ class SharedPortHttpServer(HttpServer):
         assert self._shell is not None
         server, clock = self._runner.server, asyncio.get_running_loop().time
         self._closes_connections, self._drain_delay_s = True, 0.0
+        self._close_job_streams()
         began = clock()
         while server is not None and server.connections and clock() < began + timeout:
             if clock() > began + _IDLE_S and not self._shell.in_flight:

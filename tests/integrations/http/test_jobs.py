@@ -72,7 +72,8 @@ async def test_a_job_is_accepted_survives_its_server_and_has_its_declared_result
         assert (other.status, other.body["type"]) == (422, "urn:holon:key-reused")
         assert (await send("POST /approve", json=job_id)).body is True
         job = await ended(send, first.headers["Location"])
-        assert job == {"id": job_id, "flow": "order", "status": "done", "result": {"cents": 5000}}
+        assert job.pop("result") == {"cents": 5000}
+        assert job == {"id": job_id, "flow": "order", "status": "done", "progress": None}
 
 
 async def test_a_caller_that_prefers_to_wait_gets_the_usual_response():

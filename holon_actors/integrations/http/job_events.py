@@ -1,0 +1,205 @@
+"""`GET /jobs/ID/stream`: the output and the progress of a job, as server-sent events.
+
+Only a job that has finished or paused gives the event `end`. For any other cause, such as a
+shutdown, the stream just closes, and the client continues after its last id on any server. The next
+values are read only when the client has taken the last ones, so a slow client uses little memory.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Callable, Coroutine
+from contextlib import ExitStack
+from math import inf
+from typing import Any, Self, TypeVar
+from urllib.parse import parse_qsl
+
+from holon_actors.integrations.content import UNTYPED
+from holon_actors.integrations.http import events
+from holon_actors.integrations.http.messages import ContentError, Request, Response
+from holon_actors.integrations.http.problems import problem, problem_of
+from holon_actors.serving import Answer, Code
+from holon_actors.serving.errors import ServerDraining, TooManyStreams
+from holon_actors.serving.jobs import Jobs, StreamUpdate
+from holon_actors.serving.server import DRAIN_RETRY_S
+from holon_actors.serving.signals import observing_signals
+
+__all__ = ["JobEvents"]
+
+T = TypeVar("T")
+
+_ID = re.compile(r"[0-9]{1,18}")
+_STALLED_S = 1.0  # for which a stream that is closed waits for a client that does not read
+_SIGNALLED_S = 5.0  # after a signal, until an ASGI server has surely stopped listening
+_DRAINING = Answer(Code.DRAINING, error=ServerDraining(DRAIN_RETRY_S), retry_after=DRAIN_RETRY_S)
+
+
+class JobEvents:
+    """The open streams of one server, at most `limit`.
+
+    An ASGI server waits for its connections before it tells the application of a shutdown, so it
+    would wait for ever. With `observes_signals`, SIGTERM and Ctrl-C close the streams.
+    """
+
+    def __init__(self, jobs: Jobs, limit: int, *, observes_signals: bool) -> None:
+        self._jobs = jobs
+        self._limit = limit
+        self._observes_signals = observes_signals
+        self._open: dict[_Stream, None] = {}
+        self._observing = ExitStack()
+        self._clock = asyncio.get_running_loop().time
+        self._closed_until = -inf
+
+    def close(self, seconds: float = inf) -> None:
+        """Close all streams without `end`, and open no others for some time."""
+        self._closed_until = max(self._closed_until, self._clock() + seconds)
+        for stream in self._open:
+            stream.interrupt()
+
+    async def answer(self, job_id: str, request: Request) -> Response:
+        """Return the response to a GET or HEAD request for the stream of a job."""
+        try:
+            after = _last_id(request)
+        except ContentError as error:
+            return problem(400, str(error))
+        if self._clock() < self._closed_until:
+            return _rejection(_DRAINING, request)
+        if len(self._open) >= self._limit:
+            full = TooManyStreams(self._limit, DRAIN_RETRY_S)
+            return problem_of(Answer(Code.OVERLOADED, error=full, retry_after=DRAIN_RETRY_S), "")
+        with ExitStack() as unsent:
+            stream = self._add(request)
+            unsent.callback(self._remove, stream)
+            found = await stream.open(self._jobs.follow(job_id, request.caller, after))
+            if found.code is not Code.OK:
+                return _rejection(found, request)
+            response = Response(status=200, headers=_headers())
+            if request.method != "HEAD":
+                response.body = stream
+                unsent.pop_all()
+            return response
+
+    def _add(self, request: Request) -> _Stream:
+        if self._observes_signals and not self._open:
+            self._observing.enter_context(observing_signals(lambda: self.close(_SIGNALLED_S)))
+        stream = _Stream(request.abort, self._remove)
+        self._open[stream] = None
+        return stream
+
+    def _remove(self, stream: _Stream) -> None:
+        self._open.pop(stream, None)
+        if not self._open:
+            self._observing.close()
+
+
+class _Stream:
+    """The body of a response. It starts with a comment, with which the headers are sent."""
+
+    def __init__(self, abort: Callable[[], None] | None, remove: Callable[[_Stream], None]) -> None:
+        self._abort = abort
+        self._remove = remove
+        self._next_update: Callable[[], Coroutine[Any, Any, StreamUpdate | None]]
+        self._reading: asyncio.Task[Any] | None = None
+        self._aborting: asyncio.TimerHandle | None = None
+        self._has_started = False
+        self._is_over = False
+
+    async def open(self, following: Coroutine[Any, Any, Answer]) -> Answer:
+        """Wait for the result of `Jobs.follow`, which takes long if the store is unavailable."""
+        finding = self._read(following)
+        try:
+            await asyncio.wait([finding])
+        finally:
+            finding.cancel()
+            self._reading = None
+        if self._is_over:
+            return _DRAINING
+        found = finding.result()
+        self._next_update = found.value
+        return found
+
+    def _read(self, reading: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+        task = self._reading = asyncio.get_running_loop().create_task(reading)
+        return task
+
+    def interrupt(self) -> None:
+        """Send nothing more."""
+        self._is_over = True
+        if self._reading is not None:
+            self._reading.cancel()
+        elif self._abort is not None and self._aborting is None:
+            self._aborting = asyncio.get_running_loop().call_later(_STALLED_S, self._abort)
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> bytes:
+        if not self._has_started:
+            self._has_started = True
+            return events.COMMENT
+        if self._is_over:
+            raise StopAsyncIteration
+        reading = self._reading or self._read(self._next_update())
+        await asyncio.wait([reading], timeout=events.ALIVE_S)
+        if not reading.done():
+            return events.COMMENT
+        self._reading = None
+        if self._is_over or (update := reading.result()) is None:
+            raise StopAsyncIteration
+        self._is_over = update.status is not None
+        return _events_of(update)
+
+    async def aclose(self) -> None:
+        """Stop reading the job, which continues."""
+        self._remove(self)
+        if self._aborting is not None:
+            self._aborting.cancel()
+        if self._reading is not None:
+            self._reading.cancel()
+
+
+def _last_id(request: Request) -> int:
+    """Return the id after which to continue. A browser that reconnects repeats the query, so the
+    header has precedence. Raises `ContentError`.
+    """
+    name, text = "Last-Event-ID", request.headers.get("last-event-id", "").strip()
+    if not text:
+        name, text = "after", dict(parse_qsl(request.query)).get("after", "")
+    if text and not _ID.fullmatch(text):
+        raise ContentError(
+            f"{name} must be the id of an output event, which is an integer from 0,"
+            f" not {text[:40]!r}"
+        )
+    return int(text or 0)
+
+
+def _headers() -> dict[str, str]:
+    return {"Content-Type": "text/event-stream", **events.UNBUFFERED}
+
+
+def _rejection(answer: Answer, request: Request) -> Response:
+    """Return an error. An `EventSource` never reconnects after a 503, so for a temporary error it
+    gets a stream that closes at once.
+    """
+    if answer.code.has_not_begun and "event-stream" in request.headers.get("accept", ""):
+        cause = "the server is shutting down" if answer is _DRAINING else "the store is unavailable"
+        return Response(status=200, headers=_headers(), body=f": {cause}\n\n".encode())
+    return problem_of(answer, "jobs")
+
+
+def _events_of(update: StreamUpdate) -> bytes:
+    parts = [
+        _event("output", {"value": each.value, "step": each.step, "attempt": each.attempt}, each.id)
+        for each in update.outputs
+    ]
+    if update.has_progress:
+        parts.append(_event("progress", update.progress))
+    if update.status is not None:
+        parts.append(_event("end", {"status": update.status}))
+    return b"".join(parts)
+
+
+def _event(name: str, data: Any, event_id: int | None = None) -> bytes:
+    line = b"" if event_id is None else b"id: %d\n" % event_id
+    return line + events.server_sent_event(name, events.one_line(UNTYPED.json(data)))
