@@ -114,7 +114,7 @@ def test_retry_after_rejects_a_datetime_without_a_time_zone():
 
 def test_the_last_datetime_is_a_wait_that_the_system_can_make():
     backoff = asked_backoff(RetryAfter(datetime.max.replace(tzinfo=UTC)))
-    assert 0 < backoff.seconds_from() < 2**63 / 1e9
+    assert 0 < backoff.seconds_from(0) < 2**63 / 1e9
 
 
 @pytest.mark.parametrize("given", [2.5, datetime(2030, 1, 1, tzinfo=UTC)])
