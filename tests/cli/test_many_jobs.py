@@ -379,6 +379,21 @@ def test_a_command_that_waits_shows_a_bar_only_on_a_terminal(store, start_holon,
     assert processes[0].communicate() == ('"wait"\n', "")
 
 
+@pytest.mark.system
+def test_users_text_does_not_control_a_terminal(store, start_holon, environment):
+    store.submit("a", json.dumps(ODD), "--key", ODD, "--tag", ODD)
+    store.work()
+    environment |= {"TERM": "xterm", "COLUMNS": "300"}
+    ours, theirs = pty.openpty()
+    for words in ([], ["show", "a"], ["stream", "a"]):
+        start_holon("jobs", *words, "--store", store.address, stdout=theirs, stderr=theirs)
+    os.close(theirs)
+    with open(ours, "rb", buffering=0) as terminal:  # noqa: PTH123
+        text = _read(terminal).decode()
+    assert text.count("[bold]<b>") == 3 + 5 + 2
+    assert not [each for each in ("\x1b", *CONTROLS) if each in text]
+
+
 def _read(terminal, until=None):
     text = b""
     with suppress(OSError):  # how Linux reports that the other end is closed
