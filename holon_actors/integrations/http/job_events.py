@@ -128,7 +128,7 @@ class _Stream:
         self._is_over = True
         if self._reading is not None:
             self._reading.cancel()
-        elif self._abort is not None and self._aborting is None:
+        if self._has_started and self._abort is not None and self._aborting is None:
             self._aborting = asyncio.get_running_loop().call_later(_STALLED_S, self._abort)
 
     def __aiter__(self) -> Self:
@@ -145,9 +145,9 @@ class _Stream:
         if not reading.done():
             return events.COMMENT
         self._reading = None
-        if self._is_over or (update := reading.result()) is None:
+        if reading.cancelled() or (update := reading.result()) is None:
             raise StopAsyncIteration
-        self._is_over = update.status is not None
+        self._is_over |= update.status is not None
         return _events_of(update)
 
     async def aclose(self) -> None:

@@ -144,14 +144,14 @@ async def test_a_stream_has_the_output_the_progress_and_the_end(in_each_shell, s
         job = (await http.get(path)).json()
     assert response.headers["Content-Type"] == "text/event-stream"
     assert response.headers["Cache-Control"] == "no-store"
-    *others, progress, end = parsed(response.content)
+    *others, end = parsed(response.content)
     outputs = [each for each in others if each.name == "output"]
     step = outputs[0].data["step"]
     assert [each.data for each in outputs] == [
         {"value": value, "step": step, "attempt": attempt} for attempt in (1, 2) for value in (0, 1)
     ]
     assert [int(each.id) for each in outputs] == sorted({int(each.id) for each in outputs})
-    assert Event("progress", {"done": 2, "total": 2}) in [*others, progress]
+    assert Event("progress", {"done": 2, "total": 2}) in others
     assert end == ended("done")
     assert job["progress"] == {"done": 2, "total": 2}
 
