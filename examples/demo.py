@@ -25,6 +25,7 @@ from urllib.parse import urlencode, urlsplit
 import psutil
 
 from holon_actors.blocking import DurableEngine
+from holon_actors.cli.output.progress import ProgressBar
 
 MANUAL = Path(__file__).resolve().parents[1] / "docs"
 SOURCE = Path(__file__).resolve().parent / "search" / "src" / "search"
@@ -73,14 +74,27 @@ class Server:
             raise DemoFailed(f"{method} {path} returned {response.status}: {body}")
         return response.status, body
 
-    def wait_until(self, condition: Callable[[], bool], interval_s: float) -> None:
+    def follow(self, job: str, until: Callable[[Any], bool], interval_s: float) -> Any:
+        """Poll a job until a condition holds for it, and show its progress on a terminal."""
         deadline = time.monotonic() + TIMEOUT_S
-        while not condition():
-            if self.process.poll() is not None:
-                raise DemoFailed(f"the server exited with {self.process.returncode}")
-            if time.monotonic() > deadline:
-                raise DemoFailed(f"the job took more than {TIMEOUT_S} s")
-            time.sleep(interval_s)
+        with progress_bar() as bar:
+            while not until(state := self.request("GET", f"/jobs/{job}")[1]):
+                if time.monotonic() > deadline:
+                    raise DemoFailed(f"the job took more than {TIMEOUT_S} s")
+                bar.report(state["progress"])
+                time.sleep(interval_s)
+        return state
+
+
+@contextmanager
+def progress_bar() -> Iterator[ProgressBar]:
+    bar = ProgressBar("   ingest", None)
+    try:
+        if sys.stderr.isatty():
+            bar.show()
+        yield bar
+    finally:
+        bar.hide()
 
 
 @contextmanager
@@ -149,17 +163,13 @@ def start_and_kill(directory: Path, files: int) -> str:
         print(f"2. Ingest the manual as a durable job: {files} files, one step for each")
         status, job = server.request("POST", "/ingest")
         print(f"   POST /ingest -> {status}, job {job['id']}")
-        server.wait_until(lambda: len(reads(directory)) >= files // 2, 0.005)
+        server.follow(job["id"], lambda _: len(reads(directory)) >= files // 2, 0.02)
     print("3. Kill the server halfway, with SIGKILL")
     return str(job["id"])
 
 
 def finish(server: Server, job: str) -> None:
-    def status() -> str:
-        return str(server.request("GET", f"/jobs/{job}")[1]["status"])
-
-    server.wait_until(lambda: status() not in ("queued", "running"), 0.1)
-    _, ended = server.request("GET", f"/jobs/{job}")
+    ended = server.follow(job, lambda state: state["status"] not in ("queued", "running"), 0.1)
     if ended["status"] != "done":
         raise DemoFailed(f"the job did not finish: {ended}")
     print(f"   GET /jobs/{job} -> done, {json.dumps(ended['result'])}")

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import pty
+import re
 import shlex
 import signal
 import subprocess
@@ -75,6 +77,25 @@ async def test_the_demo_prints_what_the_readme_shows(demo, temporary):
     assert same(shown, printed, numbers_vary=True), printed
     assert list(temporary.iterdir()) == []
     await until(lambda: not processes_in(temporary))
+
+
+def test_on_a_terminal_the_demo_shows_the_progress_of_the_job(temporary):
+    screen, terminal = pty.openpty()
+    variables = {"TMPDIR": str(temporary), "PYTHONPATH": str(REPOSITORY), "TERM": "xterm"}
+    command = [sys.executable, *recipe_of(DEMO)]
+    with subprocess.Popen(
+        command, cwd=REPOSITORY, env=os.environ | variables, stdout=terminal, stderr=terminal
+    ) as process:
+        os.close(terminal)
+        shown = b""
+        with os.fdopen(screen, "rb", buffering=0) as output:
+            try:
+                while not re.search(rb"ingest .* [1-9]\d*/\d+ .*\.md", shown):
+                    shown += output.read(4096)  # raises `OSError` if the demo has exited
+            finally:
+                process.terminate()
+                with suppress(OSError):
+                    output.readall()
 
 
 def test_the_command_for_the_tests_runs_them():

@@ -48,6 +48,12 @@ async def test_each_file_is_one_step():
     assert steps == ["locate", "files", *["index"] * 5, "total"]
 
 
+async def test_the_job_reports_how_many_files_are_done():
+    async with DurableEngine(":memory:", flows=[jobs.ingest]) as engine:
+        await engine.execute(jobs.ingest, ".", id="all")
+        assert (await engine.describe("all")).progress == {"done": 5, "total": 5}
+
+
 async def test_the_nightly_job_gives_each_user_their_own_files():
     async with DurableEngine(":memory:", [jobs.ingest], schedules=[jobs.nightly]) as engine:
         await engine.execute("reindex")

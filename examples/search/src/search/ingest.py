@@ -2,6 +2,7 @@
 
 import asyncio
 import sys
+from dataclasses import dataclass
 from pathlib import Path
 from sqlite3 import Connection
 
@@ -15,6 +16,13 @@ from search.settings import Settings, settings
 from search.store import Document, database, save, unchanged
 
 
+@dataclass
+class File:
+    path: Path
+    position: int  # among the files of its directory, from 0
+    count: int
+
+
 def locate(directory: str = ".", *, settings: Settings = needs(settings)) -> Path:
     home = Path(settings.files, current_call().caller).resolve()
     if not (path := (home / directory).resolve()).is_relative_to(home) or not path.is_dir():
@@ -26,27 +34,30 @@ def users(*, settings: Settings = needs(settings)) -> list[str]:
     return [at.name for at in Path(settings.files).glob("*") if at.is_dir()]
 
 
-def files(directory: DirectoryPath) -> list[Path]:
+def files(directory: DirectoryPath) -> list[File]:
     found = (at for at in directory.rglob("*") if at.suffix.lower() in (".md", ".rst", ".txt"))
-    return sorted(path.absolute() for path in found if path.is_file() or not path.exists())
+    paths = sorted(path.absolute() for path in found if path.is_file() or not path.exists())
+    return [File(path, position, len(paths)) for position, path in enumerate(paths)]
 
 
 @flow(name="index", isolation="process", max_concurrency=PROCESSES)
 def _index(
-    path: Path, *, model: Embedder = needs(embedder), db: Connection = needs(database)
+    file: File, *, model: Embedder = needs(embedder), db: Connection = needs(database)
 ) -> Document | None:
     """Add a file in a single step, so that its text and vectors stay out of the store of jobs."""
     try:
-        text = read(path)
+        text = read(file.path)
     except (OSError, Rejected) as error:
         print(f"skipped: {error}", file=sys.stderr)
         return None
+    flows.set_progress({"done": file.position, "total": file.count, "message": file.path.name})
     batches = (text.passages[at : at + BATCH] for at in range(0, len(text.passages), BATCH))
     vectors = (vector for batch in batches for vector in embed_all(batch, model=model))
     return unchanged(text, db) or save(text, list(vectors), db=db)
 
 
 def total(documents: list[Document | None]) -> dict[str, int]:
+    flows.set_progress({"done": len(documents), "total": len(documents)})
     passages = [document.passages for document in documents if document]
     return {"documents": len(passages), "passages": sum(passages)}
 
@@ -66,4 +77,5 @@ if __name__ == "__main__":
     if len(sys.argv) != 4 or not Path(sys.argv[3]).is_dir():
         sys.exit("usage: python -m search.ingest ADDRESS USER DIRECTORY")
     with as_caller(sys.argv[2]):
-        print(asyncio.run(on_cluster(sys.argv[1], files(Path(sys.argv[3])))))
+        paths = [file.path for file in files(Path(sys.argv[3]))]
+        print(asyncio.run(on_cluster(sys.argv[1], paths)))
