@@ -58,6 +58,11 @@ ambient_clock: ContextVar[FlowClock] = ContextVar("holon_flow_clock", default=Sy
 time_limits: ContextVar[tuple[Timeout, ...] | None] = ContextVar("holon_time_limits", default=None)
 
 
+def unix_time() -> float:
+    """Return the seconds since 1970. A simulation has a time of its own."""
+    return time.time()
+
+
 def current_clock() -> FlowClock:
     """Return the clock of the current context."""
     return ambient_clock.get()

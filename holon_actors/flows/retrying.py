@@ -5,7 +5,6 @@ of attempts.
 from __future__ import annotations
 
 import inspect
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from contextvars import ContextVar, copy_context
@@ -70,11 +69,11 @@ class Backoff(NamedTuple):
     seconds: float | None
     until: float | None = None  # seconds since 1970
 
-    def seconds_from(self, now: float | None = None) -> float:
-        """Return the length of the wait if it starts at `now`, by default the system's time."""
+    def seconds_from(self, now: float) -> float:
+        """Return the length of the wait if it starts at `now`, in seconds since 1970."""
         if self.until is None:
             return self.seconds or 0.0
-        return min(max(self.until - (time.time() if now is None else now), 0.0), WAIT_MAX_S)
+        return min(max(self.until - now, 0.0), WAIT_MAX_S)
 
 
 @wire_named("holon.RetryAfter")

@@ -15,7 +15,7 @@ from typing import Any, ClassVar, get_origin, overload
 
 from holon_actors.errors import is_retried
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
-from holon_actors.flows.clock import current_clock
+from holon_actors.flows.clock import current_clock, unix_time
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, C, F, FunctionOf
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.durations import Duration, seconds_of
@@ -114,7 +114,7 @@ class RetryBody(Body):
         )
 
         def text() -> str:
-            wait_s = backoff.seconds_from()
+            wait_s = backoff.seconds_from(unix_time())
             return retry_text(f"flow {name!r}", failed, most, cause_of(error), wait_s)
 
         self.log.write(name, now, text)
@@ -141,8 +141,8 @@ class RetryBody(Body):
                         if not self.may_retry(failed, error):
                             raise
                         clock = current_clock()
-                        wait = self.next_backoff(failed, error, clock.monotonic()).seconds_from()
-                    if wait > 0:
+                        backoff = self.next_backoff(failed, error, clock.monotonic())
+                    if (wait := backoff.seconds_from(unix_time())) > 0:
                         clock.sleep(wait)
                     numbers = numbers or AttemptNumbers()
                     numbers.start_next()
@@ -170,7 +170,7 @@ class RetryBody(Body):
                         if not self.may_retry(failed, error):
                             raise
                         backoff = self.next_backoff(failed, error, get_running_loop().time())
-                    await sleep(backoff.seconds_from())
+                    await sleep(backoff.seconds_from(unix_time()))
                     numbers = numbers or AttemptNumbers()
                     numbers.start_next()
             finally:

@@ -17,6 +17,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from holon_actors.actors.kernel.context_steps import steps_in
+from holon_actors.flows.clock import unix_time
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.consuming.batches import Answers, Batches, Pairs
 from holon_actors.integrations.consuming.disposition import Disposition, disposition_of, pause_s
@@ -386,7 +387,7 @@ class Session:
         if disposition.backoff is None:
             await asyncio.sleep(pause_s(message.attempts + message.outages, self._rng))
         else:
-            await asyncio.sleep(disposition.backoff.seconds_from())
+            await asyncio.sleep(disposition.backoff.seconds_from(unix_time()))
         message.outages += bool(disposition.reason) and not disposition.counts
         self.intake.rest(message, rests=False)
         if disposition.counts:
