@@ -110,6 +110,17 @@ def _lists(store: str, title: str) -> tuple[Work, ...]:
     )
 
 
+def _output(store: str, title: str) -> Work:
+    needs = ("postgres",) if store == "postgres" else ()
+    return Work(
+        name=f"output-{store}",
+        title=f"Output of a step to a live reader: {title}",
+        unit=THOUSANDS_PER_S,
+        entrants=(Entrant(system=OURS, worker="durable_output", size=200_000, options=needs),),
+        targets=(Absolute(bound=10_000),),
+    )
+
+
 DURABLE_WORKS = (
     _steps("sqlite", "SQLite, one job", 1, 2.0),
     _steps("sqlite", "SQLite, 64 jobs", 64, 10.0),
@@ -119,6 +130,8 @@ DURABLE_WORKS = (
     *_claiming("postgres", "PostgreSQL"),
     *_lists("sqlite", "SQLite"),
     *_lists("postgres", "PostgreSQL"),
+    _output("sqlite", "SQLite"),
+    _output("postgres", "PostgreSQL"),
     _changes("sqlite-1-1", "SQLite, one caller", 0.4),
     _changes("sqlite-64-64", "SQLite, 64 keys", 4.0),
     _changes("sqlite-1-64", "SQLite, one hot key", 2.0),
