@@ -14,6 +14,7 @@ from collections.abc import Callable
 from contextvars import Context
 from typing import Any
 
+from holon_actors.flows.clock import unix_time
 from holon_actors.flows.resource_set import ResourceSet
 from holon_actors.flows.retrying import asked_backoff
 from holon_actors.flows.running import earlier_attempts
@@ -157,7 +158,7 @@ class Workload:
         if (asked := asked_backoff(error)) is None:
             delay_s = recovery.next_delay(execution.attempts, self._rng)
         else:
-            delay_s = asked.seconds_from()
+            delay_s = asked.seconds_from(unix_time())
         if execution.deadline is not None and now + delay_s >= execution.deadline:
             annotate(error, "not retried: the deadline would pass before the next attempt")
             return False
