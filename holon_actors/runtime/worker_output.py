@@ -134,8 +134,9 @@ def _has_surrogates(plain: Any) -> bool:
 
 
 @cache
-def _codec_of(pickled: bytes) -> Any:
-    return pickle.loads(pickled)  # noqa: S301  # see processes.py
+def _codec_of(pickled: bytes) -> Codec:
+    codec: Codec = pickle.loads(pickled)  # noqa: S301  # see processes.py
+    return codec
 
 
 # --- in the engine ---

@@ -22,6 +22,7 @@ from holon_actors.durable import (
 )
 from holon_actors.durable.codec import output_values
 from holon_actors.durable.rows import output_rows
+from holon_actors.flows.job_output import current_sink
 from holon_actors.storage.memory_store import MemoryStore
 from tests.durable.kit import LEASE_S, durable, simulated
 
@@ -42,9 +43,6 @@ async def progress_of(engine, job):
 async def say(text):
     flows.emit(text)
     return text
-
-
-# --- steps ---
 
 
 async def test_outside_of_a_job_both_functions_do_nothing():
@@ -588,7 +586,7 @@ async def test_a_finished_job_frees_its_output_without_the_garbage_collector():
     @durable
     async def job():
         flows.emit("a")
-        outputs.append(weakref.ref(flows.job_output.current_sink.get()._buffer))
+        outputs.append(weakref.ref(current_sink.get()._buffer))
         await say("b")
 
     async with DurableEngine(":memory:", [job]) as engine:

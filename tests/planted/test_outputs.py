@@ -47,7 +47,7 @@ def test_an_attempt_that_is_not_counted_is_found(monkeypatch):
 
 def test_a_reader_that_stops_before_the_last_page_is_found(monkeypatch):
     def with_first_page_only(position, page, load):
-        return advance(position, page._replace(count=0), load)
+        return advance(position, page._replace(last_id=0), load)
 
     advance = job_streams._advance
     monkeypatch.setattr(job_streams, "_advance", with_first_page_only)

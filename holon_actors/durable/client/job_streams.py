@@ -167,7 +167,7 @@ def _advance(position: StreamPosition, page: Page, load: Load) -> StreamUpdate:
     position.head = page.head
     position.progress = page.progress
     position.after = outputs[-1].id if outputs else position.after
-    has_all = position.after >= page.count
+    has_all = position.after >= page.last_id
     position.idle_at = page.version if has_all else None
     position.chunks = CHUNKS_MIN if has_all else page.next_chunks
     position.is_finished = has_all and page.version.has_stopped

@@ -27,7 +27,7 @@ class Page(NamedTuple):
 
     head: Head
     version: Version
-    count: int  # of all its values
+    last_id: int  # of all its values
     progress: bytes | None
     outputs: list[output_rows.StoredOutput]
     next_chunks: int  # that would fill the next page

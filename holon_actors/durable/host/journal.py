@@ -64,10 +64,14 @@ class Journal:
         has another owner. It does not call `flush`.
         """
         future: asyncio.Future[bool] = self._connection.loop.create_future()
-        if self.is_fenced or self.is_idle:
-            future.set_result(not self.is_fenced)
+        if self.is_fenced:
+            future.set_result(False)
+        elif self.rows.needs_write:
+            self._waiting_next.append(future)
+        elif self._in_flight is not None:
+            self._waiting.append(future)
         else:
-            (self._waiting_next if self.rows.needs_write else self._waiting).append(future)
+            future.set_result(True)
         return future
 
     def flush(self) -> None:
@@ -170,7 +174,7 @@ class Journal:
         """Record a result that the code has not received yet."""
         record.may_have_run = False
         self._finish(record, "done", data, "")
-        self.head.steps_done += record.kind in ("step", "event", "child")
+        self.rows.head.steps_done += record.kind in ("step", "event", "child")
 
     def fail(self, record: Record, error: BaseException | bytes) -> None:
         """Record an error that the code has not received yet."""
