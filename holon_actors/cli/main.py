@@ -46,7 +46,9 @@ TOPICS = {
         "worker": "Run tasks for a coordinator, or the durable jobs of a store.",
         "submit": "Submit a job to a coordinator or a store, and print its ID.",
         "jobs": "List, show, wait for, cancel or resume jobs.",
+        "schedules": "List, store or delete the schedules of a store.",
         "entities": "List, show, ask or check the entities of a store.",
+        "store": "Copy a store, such as from SQLite to PostgreSQL.",
         "raft": "Inspect Raft groups and change their membership.",
     },
     "Inspect a running system": {

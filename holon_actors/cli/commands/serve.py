@@ -22,10 +22,15 @@ from holon_actors.cli.commands.node import (
     service_name,
 )
 from holon_actors.cli.options.cluster import peer_arguments
-from holon_actors.cli.options.configuration import option, strongest
+from holon_actors.cli.options.configuration import strongest
 from holon_actors.cli.options.dashboard import dashboard_of, dashboard_options
 from holon_actors.cli.options.durable import StoreSettings, engine_options, settings_of
-from holon_actors.cli.options.params import DURATION
+from holon_actors.cli.options.processes import (
+    check_shared_store,
+    process_options,
+    run_reloading,
+    watchdog_s_of,
+)
 from holon_actors.cli.options.protocols import ProtocolOptions, protocol_options
 from holon_actors.cli.servers.served_flows import flows_and_authenticator
 from holon_actors.cli.servers.serving import (
@@ -44,9 +49,6 @@ if TYPE_CHECKING:
 
 __all__ = ["command"]
 
-_WATCHDOG_S = 30.0
-_WATCHDOG_MIN_S = 2.0  # a few heartbeats
-
 
 @click.command(name="serve")
 @click.argument("target", metavar="FILE[:FLOW]")
@@ -58,25 +60,13 @@ _WATCHDOG_MIN_S = 2.0  # a few heartbeats
     metavar="PORT",
     help="Serve as a mesh node on this loopback port; 0 picks a free port.",
 )
-@option(
-    "--processes",
-    type=click.IntRange(1),
-    metavar="N",
-    help="Serve from N supervised processes. SIGHUP then loads new code without losing a call.",
-)
-@option(
-    "--watchdog-timeout",
-    type=DURATION,
-    metavar="DURATION",
-    help="With --processes, replace a process whose event loop is blocked for this long.  "
-    "[default: 30s, or --timeout if that is longer]",
+@process_options(
+    processes="Serve from N supervised processes. SIGHUP then loads new code without losing a "
+    "call.",
+    watchdog_default="30s, or --timeout if that is longer",
+    reload="Restart the server when a Python file in or below FILE's directory changes.",
 )
 @click.option("--proto", is_flag=True, help="Print the gRPC .proto file for the flows and exit.")
-@click.option(
-    "--reload/--no-reload",
-    help="Restart the server when a Python file in or below FILE's directory changes.",
-    default=False,
-)
 @click.option("--no-uvloop", is_flag=True, help="Do not use uvloop, even if it is installed.")
 @node_options
 @engine_options
@@ -95,7 +85,7 @@ def command(
     from holon_actors.cli.servers.served_process import ServedProcess  # noqa: PLC0415  # not for --help
 
     protocols = ProtocolOptions.taken_from(options)
-    watchdog_s = _watchdog_s(options.pop("watchdog_timeout"), processes, protocols)
+    watchdog_s = watchdog_s_of(options.pop("watchdog_timeout"), processes, protocols.timeout)
     if proto:
         _print_proto(target, protocols)
         return
@@ -113,18 +103,12 @@ def command(
         protocols = replace(protocols, tokens=None)  # they are for the dashboard alone
     protocols.check()
     settings = settings_of(options)
-    if processes is not None and settings is not None and settings["store"].endswith(":memory:"):
-        raise click.UsageError("--processes cannot share a store in memory")
+    check_shared_store(processes, settings)
     process = ServedProcess.of_environment()
     # With --processes, the supervising process has the dashboard.
     options["dashboard"] = dashboard.with_store(settings) if dashboard and not process else None
     if reload and process is None:
-        from holon_actors.cli.servers.reloading import serve_again  # noqa: PLC0415  # for development
-
-        given = click.get_current_context().get_parameter_source("drain_timeout")
-        drain_s = None if given is click.core.ParameterSource.DEFAULT else options["drain_timeout"]
-        port = None if dashboard is None else dashboard.check()
-        serve_again(target, drain_s=drain_s, dashboard=port)
+        run_reloading(target, (), ["inspect", target], dashboard)
     elif protocols.http is None and protocols.grpc is None:
         serve_node(target, settings, port_option="--mesh", uvloop=not no_uvloop, **options)
     elif processes is not None and process is None:
@@ -132,16 +116,6 @@ def command(
     else:
         options["durable"] = settings
         _serve(target, protocols, process, options, has_mesh=bool(mesh), uvloop=not no_uvloop)
-
-
-def _watchdog_s(given_s: float | None, processes: int | None, protocols: ProtocolOptions) -> float:
-    """Return for how long a process may be blocked. By default, as long as a call may take."""
-    source = click.get_current_context().get_parameter_source("watchdog_timeout")
-    if processes is None and source is click.core.ParameterSource.COMMANDLINE:
-        raise click.UsageError("--watchdog-timeout needs --processes")
-    if given_s is not None and given_s < _WATCHDOG_MIN_S:
-        raise click.UsageError(f"--watchdog-timeout must be at least {_WATCHDOG_MIN_S:g}s")
-    return given_s or max(_WATCHDOG_S, protocols.timeout or 0.0)
 
 
 def _serve(
@@ -252,8 +226,7 @@ def _supervise(
                 host = f"[{address[0]}]" if ":" in address[0] else address[0]
                 addresses[protocol] = f"{scheme}{host}:{group.ports[protocol]}"
         said = _announcement(addresses, group.flows, group.entities, service, options["instance"])
-        pids = ", ".join(map(str, group.pids))
-        return Announcement(f"{said.text}\n  processes {pids}", said.fields | {"pids": group.pids})
+        return group.with_pids(said)
 
     serve(lambda: process_group.ProcessGroup(settings), serving, describe)
 

@@ -6,9 +6,10 @@ import io
 import sys
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
+from click.core import ParameterSource
 
 from holon_actors.actors import ActorSystem
 from holon_actors.cli.commands.node import refusals_of_node
@@ -21,11 +22,18 @@ from holon_actors.cli.options.cluster import (
 from holon_actors.cli.options.configuration import option
 from holon_actors.cli.options.dashboard import dashboard_of, dashboard_options
 from holon_actors.cli.options.durable import (
+    NEEDS_STORE,
     NOT_WITH_STORE,
     StoreSettings,
     engine_options,
     reject,
     settings_of,
+)
+from holon_actors.cli.options.processes import (
+    check_shared_store,
+    process_options,
+    run_reloading,
+    watchdog_s_of,
 )
 from holon_actors.cli.options.workers import uvloop_option, worker_options
 from holon_actors.cli.servers.served_flows import (
@@ -40,7 +48,12 @@ from holon_actors.flows import Flow
 from holon_actors.flows.requirements import labels_of
 from holon_actors.interprocess.pinned_sources import imported_sources, pin_sources
 
+if TYPE_CHECKING:
+    from holon_actors.cli.servers.served_process import ServedProcess
+
 __all__ = ["command"]
+
+_OF_STORE = ("exclusive", "processes", "watchdog_timeout", "reload")
 
 
 @click.command(name="worker")
@@ -71,6 +84,18 @@ __all__ = ["command"]
     "--store]",
 )
 @engine_options
+@click.option(
+    "--exclusive",
+    is_flag=True,
+    help="With --store, run only jobs whose flow requires one of the worker's labels.",
+)
+@process_options(
+    processes="With --store, run N supervised processes. SIGHUP then loads new code.",
+    watchdog_default="30s",
+    reload="With --store, restart the worker when a Python file in or below FILE's directory "
+    "changes.",
+)
+@click.option("--only-load", is_flag=True, hidden=True, help="Exit once the flows are loaded.")
 @worker_options(option)
 @uvloop_option
 @peer_options
@@ -93,6 +118,8 @@ def command(
     store = settings_of(options, coordinator="join")
     dashboard = dashboard_of(options)
     options["dashboard"] = dashboard and dashboard.with_store(store)
+    if store is None:
+        _reject_options_of_store(options)
     if bind is None and join is None and store is None:
         raise click.UsageError(
             "specify --bind to listen for coordinators, or --join to connect, or --store for "
@@ -139,28 +166,90 @@ def command(
         launch.repeat(made[0].hand_over(health))
 
 
+def _reject_options_of_store(options: dict[str, Any]) -> None:
+    """Raise UsageError for one that is given. One in the environment may be for `holon serve`."""
+    source = click.get_current_context().get_parameter_source
+    given = [name for name in _OF_STORE if source(name) is not ParameterSource.ENVIRONMENT]
+    reject([name for name in given if options[name]], NEEDS_STORE)
+
+
 def _run_jobs(
     target: str | None, packages: Sequence[str], store: StoreSettings, options: dict[str, Any]
 ) -> None:
-    from holon_actors.cli.servers.durable_file import load_durable  # noqa: PLC0415  # only here
-    from holon_actors.cli.servers.store_worker import StoreWorker  # noqa: PLC0415  # as above
+    from holon_actors.cli.servers.served_process import ServedProcess  # noqa: PLC0415  # only here
 
+    processes = options["processes"]
+    watchdog_s = watchdog_s_of(options["watchdog_timeout"], processes)
+    check_shared_store(processes, store)
     reject(["max_tasks"], NOT_WITH_STORE)
     if options["bind"] is None:
         reject(["advertise"], "requires --bind")
+    elif processes is not None:
+        raise click.UsageError("--processes does not work with --bind: start several workers")
+    if options["exclusive"] and not options["labels"]:
+        raise click.UsageError("--exclusive requires --label")
+    process = ServedProcess.of_environment()
+    is_first = process is None and not options["only_load"]
+    if is_first and options["reload"]:
+        check = [*sys.argv[1:2], "--only-load", *sys.argv[2:]]
+        run_reloading(target, packages, check, options["dashboard"])
+    elif is_first and processes is not None:
+        _supervise(processes, watchdog_s, store, ServingOptions.of(options))
+    else:
+        _run_engine(target, packages, store, process, options)
+
+
+def _supervise(
+    count: int, watchdog_s: float, store: StoreSettings, serving: ServingOptions
+) -> None:
+    from holon_actors.cli.servers import process_group  # noqa: PLC0415  # not for --help
+
+    settings = process_group.GroupSettings(
+        count=count,
+        drain_s=serving.drain_timeout,
+        watchdog_s=watchdog_s,
+        store=store["store"],
+        has_dashboard=serving.dashboard is not None,
+    )
+    serve(
+        lambda: process_group.ProcessGroup(settings),
+        serving,
+        lambda group: group.with_pids(group.announcement),
+    )
+
+
+def _run_engine(
+    target: str | None,
+    packages: Sequence[str],
+    store: StoreSettings,
+    process: ServedProcess | None,
+    options: dict[str, Any],
+) -> None:
+    from holon_actors.cli.servers.durable_file import load_durable  # noqa: PLC0415  # only here
+    from holon_actors.cli.servers.store_worker import StoreWorker, SupervisedWorker  # noqa: PLC0415
+
     file = load_durable(target, packages)
+    if options["only_load"]:
+        return
     given = {"max_concurrency": options["concurrency"], "isolation": options["isolation"]}
     settings = store | {name: value for name, value in given.items() if value is not None}
+    settings |= {"labels": options["labels"], "exclusive": options["exclusive"]}
 
     def make() -> StoreWorker:
         peer = peer_arguments(options)
         bind = options["bind"] or (socket_endpoint() if file.entities else None)
         system = ActorSystem(options["name"], bind=bind, attach=True, **peer)
-        return StoreWorker(file, system, labels=options["labels"], **settings)
+        if process is None:
+            return StoreWorker(file, system, **settings)
+        return SupervisedWorker(file, system, process, **settings)
 
+    serving = ServingOptions.of(options)
+    uvloop = not options["no_uvloop"]
     with refusals_of_node():
-        serving = ServingOptions.of(options)
-        serve(make, serving, StoreWorker.announcement, uvloop=not options["no_uvloop"])
+        if process is None:
+            serve(make, serving, StoreWorker.announcement, uvloop=uvloop)
+        else:  # the supervisor has the health checks and the dashboard, and prints the announcement
+            serve(make, replace(serving, health=None, dashboard=None), None, uvloop=uvloop)
 
 
 def _load(target: str | None, packages: Sequence[str], handover: Handover) -> list[Flow[Any, Any]]:

@@ -13,9 +13,7 @@ from holon_actors.cli.servers.logs import notice
 
 __all__ = ["hold_hangups", "surviving_hangups"]
 
-_NOTICE = (
-    "SIGHUP: continuing with the same code and options; only `holon serve --processes` reloads"
-)
+_NOTICE = "SIGHUP: continuing with the same code and options; only `--processes` reloads"
 
 
 class _Hangup:

@@ -1,4 +1,4 @@
-"""`holon serve --processes N`: starts, replaces and reloads the processes that serve.
+"""`--processes N`: starts, replaces and reloads the processes of `holon serve` or `holon worker`.
 
 This process loads no flow. It has what the others share: the ports, the idempotency keys and the
 sums of the metrics. Each of them runs the same command line (see `served_process.py`).
@@ -28,6 +28,7 @@ from holon_actors.cli.servers.process_metrics import ProcessMetrics
 from holon_actors.cli.servers.process_ports import Address, Distributor, bound, reserved
 from holon_actors.cli.servers.process_watch import ProcessWatch, send_signal
 from holon_actors.cli.servers.release_directory import linked_directory, pinned_store
+from holon_actors.cli.servers.serving import Announcement
 from holon_actors.serving import MemoryStore
 from holon_actors.serving.lifecycle import DRAINING, STARTING, Startable
 from holon_actors.serving.shield import whole
@@ -49,8 +50,8 @@ class GroupSettings:
     """What the supervisor needs of the command line."""
 
     count: int
-    http: Address | None
-    grpc: Address | None
+    http: Address | None = None
+    grpc: Address | None = None
     drain_s: float  # that a process needs to drain
     watchdog_s: float  # for which a process may be blocked
     store: str | None = field(default=None, repr=False)
@@ -86,7 +87,7 @@ class _Member:
 
 
 class ProcessGroup(Startable):
-    """Processes that serve the same ports."""
+    """Processes that serve the same ports, or run the jobs of one store."""
 
     systems = ()
 
@@ -110,6 +111,7 @@ class ProcessGroup(Startable):
         self.ports = {"http": 0, "grpc": 0}
         self.flows: list[str] = []
         self.entities: list[str] = []
+        self.announcement = Announcement("", {})  # of the last worker that has started
 
     def _command_line(self) -> tuple[list[str], dict[str, str]]:
         arguments = sys.argv[1:]
@@ -144,6 +146,11 @@ class ProcessGroup(Startable):
     def pids(self) -> list[int]:
         """The ids of the processes that take calls."""
         return [member.process.pid for member in self._slots if member is not None]
+
+    def with_pids(self, started: Announcement) -> Announcement:
+        """Return an announcement with the ids of the processes."""
+        text = f"{started.text}\n  processes {', '.join(map(str, self.pids))}"
+        return Announcement(text, started.fields | {"pids": self.pids})
 
     @property
     def links(self) -> dict[int, tuple[ProcessLink, list[str]]]:
@@ -272,6 +279,9 @@ class ProcessGroup(Startable):
             if not member.flows.done():
                 member.flows.set_result(flows)
 
+        async def announce(text: str, fields: dict[str, Any]) -> None:
+            self.announcement = Announcement(text, fields)
+
         async def unable(reason: str | None) -> None:
             member.unavailable_reason = reason
 
@@ -282,6 +292,7 @@ class ProcessGroup(Startable):
         store = self._store
         return {
             "ready": ready,
+            "announce": announce,
             "unable": unable,
             "counted": partial(self._note, member),
             "metrics": self.metrics,

@@ -11,8 +11,9 @@ import os
 import signal
 import sys
 from asyncio.subprocess import DEVNULL
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, closing
+from itertools import chain
 from pathlib import Path
 
 from holon_actors.cli.errors import Interrupted
@@ -22,7 +23,7 @@ from holon_actors.cli.servers.logs import notice
 from holon_actors.cli.servers.process_watch import ProcessWatch, send_signal
 from holon_actors.serving.shield import whole
 
-__all__ = ["serve_again"]
+__all__ = ["folders_of", "serve_again"]
 
 LOOK_S = 0.3
 BRIEF_DRAIN_S = 3.0
@@ -31,11 +32,23 @@ HOLON = sys.executable, "-m", "holon_actors.cli"
 Times = frozenset[tuple[Path, int, int]]
 
 
-def serve_again(target: str, *, drain_s: float | None, dashboard: int | None = None) -> None:
-    """Run the server of `FILE[:FLOW]`, and a new one after each change, until a signal comes. Each
-    gets the port `dashboard`, so that an open page reconnects. `drain_s` is the drain timeout, if
-    the user has set one.
+def serve_again(
+    command: str,
+    folders: Sequence[Path],
+    check: Sequence[str],
+    *,
+    drain_s: float | None,
+    dashboard: int | None = None,
+) -> None:
+    """Run the server of a command, and a new one after each change in `folders`, until a signal
+    comes. `check` has the arguments of a command that succeeds if the flows can be loaded. Each
+    server gets the port `dashboard`, so that an open page reconnects. `drain_s` is the drain
+    timeout, if the user has set one.
     """
+    arguments = _once(command, sys.argv[1:])
+    if dashboard is not None:  # the last value counts
+        end = arguments.index("--") if "--" in arguments else len(arguments)
+        arguments.insert(end, f"--dashboard={dashboard}")
     if drain_s is None:  # else an open stream would delay each restart by half a minute
         drain_s = BRIEF_DRAIN_S
         os.environ["HOLON_DRAIN_TIMEOUT"] = f"{drain_s:g}s"
@@ -43,33 +56,36 @@ def serve_again(target: str, *, drain_s: float | None, dashboard: int | None = N
     if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # not under `nohup`
         signal.signal(signal.SIGHUP, lambda *_: signal.raise_signal(signal.SIGTERM))
     try:
-        run_interruptible(_serve_again(target, drain_s, dashboard), "")
+        run_interruptible(_serve_again(arguments, folders, check, drain_s), "")
     except Interrupted:
         return  # the child has drained
 
 
-async def _serve_again(target: str, drain_s: float, dashboard: int | None) -> None:
-    file = Path(target.partition(":")[0])
-    folder = file.parent if file.suffix == ".py" else Path()
-    arguments = _once(sys.argv[1:])
-    if dashboard is not None:  # the last value counts
-        end = arguments.index("--") if "--" in arguments else len(arguments)
-        arguments.insert(end, f"--dashboard={dashboard}")
-    seen = _times(folder)
+def folders_of(target: str | None, packages: Sequence[str] = ()) -> list[Path]:
+    """Return the directories to watch: that of `FILE[:FLOW]`, and the current one for a module."""
+    files = [] if target is None else [Path(target.partition(":")[0])]
+    found = [file.parent if file.suffix == ".py" else Path() for file in files]
+    return [*found, Path()] if packages else found
+
+
+async def _serve_again(
+    arguments: list[str], folders: Sequence[Path], check: Sequence[str], drain_s: float
+) -> None:
+    seen = _times(folders)
     while True:
         async with _server(arguments, drain_s):
             changed: list[str] = []
-            while not (changed and await _can_load(target)):
+            while not (changed and await _can_load(check)):
                 await asyncio.sleep(LOOK_S)
-                times = _times(folder)
+                times = _times(folders)
                 changed = sorted({path.name for path, *_ in times ^ seen})
                 seen = times
             notice(f"{', '.join(changed)} changed: restarting")
 
 
-def _once(arguments: list[str]) -> list[str]:
+def _once(command: str, arguments: list[str]) -> list[str]:
     """Return the arguments of a server that does not reload, even if its `--config` says so."""
-    at = arguments.index("serve") + 1
+    at = arguments.index(command) + 1
     rest = [each for each in arguments[at:] if each != "--reload"]
     return [*arguments[:at], "--no-reload", *rest]
 
@@ -97,9 +113,10 @@ async def _server(arguments: list[str], drain_s: float) -> AsyncIterator[None]:
             await whole(watch.run(child))
 
 
-async def _can_load(target: str) -> bool:
+async def _can_load(check: Sequence[str]) -> bool:
     """Load the flows in a process of their own. It writes an error to stderr."""
-    process = await asyncio.create_subprocess_exec(*HOLON, "inspect", target, stdout=DEVNULL)
+    shown, environment = hide_store(check)
+    process = await asyncio.create_subprocess_exec(*HOLON, *shown, env=environment, stdout=DEVNULL)
     try:
         return await process.wait() == 0
     finally:
@@ -108,12 +125,12 @@ async def _can_load(target: str) -> bool:
             await process.wait()
 
 
-def _times(folder: Path) -> Times:
-    """Return the Python files in and below a folder, with the times of their last change. Leaves
-    out virtual environments.
+def _times(roots: Sequence[Path]) -> Times:
+    """Return the Python files in and below directories, with the times of their last change.
+    Leaves out virtual environments.
     """
     found = set()
-    for above, folders, names in os.walk(folder):
+    for above, folders, names in chain.from_iterable(map(os.walk, roots)):
         folders[:] = [name for name in folders if name != "__pycache__" and name[0] != "."]
         if "pyvenv.cfg" in names:
             folders.clear()

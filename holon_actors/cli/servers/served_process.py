@@ -1,4 +1,4 @@
-"""One process of `holon serve --processes`. `process_group.py` has the one that supervises it.
+"""One of several `--processes`. `process_group.py` has the one that supervises it.
 
 When a reload has replaced it, the process *retires*: it gets no new connections, asks its clients
 to reconnect, and goes on answering them until they have. Only then it drains, so no call is
@@ -11,7 +11,7 @@ import asyncio
 import os
 import signal
 import socket
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, NoReturn, Protocol
 
@@ -24,6 +24,8 @@ from holon_actors.serving.jobs import Jobs
 from holon_actors.serving.lifecycle import DRAIN_S
 
 if TYPE_CHECKING:
+    from holon_actors.actors import ActorSystem
+    from holon_actors.telemetry.metric_values import Readings
     from holon_actors.viz.dashboard.source import Source
 
 __all__ = ["ServedProcess", "SupervisedGroup"]
@@ -40,6 +42,15 @@ class Retiring(ProtocolServer, Protocol):
         """Return when its clients have moved to other processes, or after `timeout` seconds."""
 
 
+class Observed(Protocol):
+    """What runs in a process, as its metrics and the dashboard see it."""
+
+    @property
+    def systems(self) -> tuple[ActorSystem, ...]: ...
+
+    def readings(self) -> Readings: ...
+
+
 class ServedProcess:
     """What the supervising process has passed to this one."""
 
@@ -49,7 +60,7 @@ class ServedProcess:
         self.channel = socket.socket(fileno=channel)
         for each in (self.link_socket, self.channel):
             each.set_inheritable(False)
-        self.group: SupervisedGroup | None = None
+        self.group: Observed | None = None
         self.link = ProcessLink(
             {"readings": self._readings, "systems": self._systems, "admin": self._admin}
         )
@@ -87,7 +98,23 @@ class ServedProcess:
         try:
             return str(await self.link.request("metrics"))
         except ConnectionError:
-            return "" if self.group is None else self.group.metrics()
+            return "" if self.group is None else self.group.readings().text()
+
+    async def report_until(self, ended: asyncio.Event, reason: Callable[[], str | None]) -> None:
+        """Tell the supervising process when the store becomes unavailable, or available again."""
+        reported = None
+        while not ended.is_set():
+            with suppress(ConnectionError, TimeoutError):
+                if (current := reason()) != reported:
+                    reported = current
+                    await self.link.request("unable", current)
+                async with asyncio.timeout(_STORE_POLL_S):
+                    await ended.wait()
+
+    async def report_last_counts(self) -> None:
+        """Leave the counts of this process to the supervising one."""
+        with suppress(ConnectionError):
+            await self.link.request("counted", await self._readings())
 
 
 class SupervisedGroup(ServerGroup):
@@ -146,7 +173,9 @@ class SupervisedGroup(ServerGroup):
         # Not in `start`: once the other process has this request, a signal must lead to a drain.
         with suppress(ConnectionError):  # the channel has ended too
             await self._process.link.request("ready", self._flows, *self._entities)
-        await self._report_until_replaced()
+        if (jobs := self._jobs) is not None:
+            await self._process.report_until(self._channel_ended, lambda: jobs.unavailable_reason)
+        await self._channel_ended.wait()
         self._retired_at = asyncio.get_running_loop().time()
         if self._jobs is not None:  # now, as retiring may leave steps none of the drain timeout
             self._jobs.release()
@@ -155,25 +184,12 @@ class SupervisedGroup(ServerGroup):
         await asyncio.gather(*(each.retire(self._drain_s) for each in self._retiring.values()))
         raise asyncio.CancelledError  # as after a signal, a drain follows
 
-    async def _report_until_replaced(self) -> None:
-        """Tell the supervising process when the store becomes unavailable, or available again."""
-        reported = None
-        while self._jobs is not None and not self._channel_ended.is_set():
-            with suppress(ConnectionError, TimeoutError):
-                if (reason := self._jobs.unavailable_reason) != reported:
-                    reported = reason
-                    await self._process.link.request("unable", reason)
-                async with asyncio.timeout(_STORE_POLL_S):
-                    await self._channel_ended.wait()
-        await self._channel_ended.wait()
-
     async def drain(self, timeout: float = DRAIN_S) -> int:
         """Drain within what retiring has left of the timeout, and report the last counts."""
         if self._retired_at is not None:
             timeout = max(0.0, self._retired_at + timeout - asyncio.get_running_loop().time())
         cancelled = await super().drain(timeout)
-        with suppress(ConnectionError):
-            await self._process.link.request("counted", packed(self.readings()))
+        await self._process.report_last_counts()
         return cancelled
 
     async def stop(self) -> None:

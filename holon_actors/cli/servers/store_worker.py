@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import AsyncExitStack
-from typing import Any
+from contextlib import AsyncExitStack, suppress
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from holon_actors.actors import ActorSystem
 from holon_actors.actors.remote.endpoints import endpoint_url
@@ -13,7 +13,11 @@ from holon_actors.cli.servers.serving import Announcement
 from holon_actors.serving.lifecycle import DRAIN_S, STARTING, Lifecycle
 from holon_actors.serving.metrics import readings_of
 
-__all__ = ["StoreWorker"]
+if TYPE_CHECKING:
+    from holon_actors.cli.servers.served_process import ServedProcess
+    from holon_actors.telemetry.metric_values import Readings
+
+__all__ = ["StoreWorker", "SupervisedWorker"]
 
 
 class StoreWorker(Lifecycle):
@@ -44,7 +48,11 @@ class StoreWorker(Lifecycle):
 
     def metrics(self) -> str:
         """Return the metrics as Prometheus text."""
-        return readings_of({}, self.systems).text()
+        return self.readings().text()
+
+    def readings(self) -> Readings:
+        """Return the metrics."""
+        return readings_of({}, self.systems)
 
     async def start(self) -> None:
         """Start the actor system and the engine."""
@@ -93,3 +101,60 @@ class StoreWorker(Lifecycle):
         if registry.labels or registry.missing_labels:
             fields |= {"labels": sorted(registry.labels), "lacks_labels": registry.missing_labels}
         return Announcement(text, fields)
+
+
+class SupervisedWorker(StoreWorker):
+    """One of several `--processes`. It gets no connections: the end of its channel means that it
+    has been replaced, or that its supervisor has died.
+    """
+
+    def __init__(
+        self, file: DurableFile, system: ActorSystem, process: ServedProcess, **settings: Any
+    ) -> None:
+        super().__init__(file, system, **settings)
+        self._process = process
+        self._last_readings: Readings | None = None
+
+    async def start(self) -> None:
+        """Open the link to the supervisor, and start the engine."""
+        await self._process.link.open(self._process.link_socket)
+        await super().start()
+        self._process.group = self
+        self.engine._parts.callback(self._keep_readings)
+
+    def _keep_readings(self) -> None:
+        self._last_readings = self.readings()
+
+    def readings(self) -> Readings:
+        """Return the metrics, also once the engine has stopped and has taken its own away."""
+        return super().readings() if self._last_readings is None else self._last_readings
+
+    async def serve_forever(self) -> NoReturn:
+        """Report that the worker is ready, and run until its channel ends."""
+        process = self._process
+        started = self.announcement()
+        with suppress(ConnectionError):  # the channel has ended too
+            await process.link.request("announce", started.text, started.fields)
+            await process.link.request("ready", started.fields["flows"])
+        loop = asyncio.get_running_loop()
+        ended = asyncio.Event()
+        loop.add_reader(process.channel, ended.set)
+        try:
+            await process.report_until(ended, lambda: self.why_not_ready)
+        finally:
+            loop.remove_reader(process.channel)
+        raise asyncio.CancelledError  # as after a signal, a drain follows
+
+    async def drain(self, timeout: float = DRAIN_S) -> int:
+        """Release all jobs, and report the last counts."""
+        unfinished = await super().drain(timeout)
+        await self._process.report_last_counts()
+        return unfinished
+
+    async def stop(self) -> None:
+        """End the engine and the link."""
+        self._process.channel.close()
+        try:
+            await super().stop()
+        finally:
+            self._process.link.close()

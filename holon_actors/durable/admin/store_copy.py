@@ -151,7 +151,8 @@ class StoreCopy:
         is_equal = await self._verify(totals.rows)
         if await source.totals() != totals:
             raise CopyFailed(
-                f"the source {source.name} was written during the copy: stop its engines and clients"
+                f"the source {source.name} was written during the copy:"
+                " stop its engines and clients"
             )
         if not is_equal or await target.totals() != totals:
             raise CopyFailed(
@@ -169,8 +170,9 @@ class StoreCopy:
             if not (lease.process and is_gone(lease.process)):
                 process = f" (process {lease.process[1]})" if lease.process else ""
                 raise ConfigError(
-                    f"the source {self._source.name} has the running engine {lease.engine}{process}:"
-                    f" stop it. If it has crashed, its lease expires within {lease.lease_s:g} s"
+                    f"the source {self._source.name} has the running engine {lease.engine}"
+                    f"{process}: stop it. If it has crashed, its lease expires within"
+                    f" {lease.lease_s:g} s"
                 )
 
     async def _reserve_target(self) -> None:
@@ -180,8 +182,8 @@ class StoreCopy:
         is_copy = found.number == INCOMPLETE
         if is_copy and not self._restart:
             raise ConfigError(
-                f"the target {target.name} is an incomplete copy: unless that copy is still running,"
-                " replace it with --restart"
+                f"the target {target.name} is an incomplete copy: unless that copy is still"
+                " running, replace it with --restart"
             )
         not_empty = ConfigError(f"the target {target.name} is not empty: copy into a new store")
         if not is_copy and await target.has_rows():

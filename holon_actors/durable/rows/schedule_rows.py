@@ -53,6 +53,7 @@ class StoredSchedule(ScheduleRow):
         """Return whether a time or a check is due. Raises `KeyError` if this machine lacks the time
         zone.
         """
+        _ = self.times.zone  # also an interval needs it, for the input
         times = (self.times.next_after(self.decided), self.check_at)
         return any(time is not None and time <= now for time in times)
 

@@ -1,0 +1,141 @@
+"""`holon schedules`: list, store and delete the schedules of a store."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from holon_actors.cli.exits import ExitCode
+from holon_actors.cli.input.run_input import input_of, untyped_input_of
+from holon_actors.cli.interrupts import run_interruptible
+from holon_actors.cli.options.durable import reject, store_option
+from holon_actors.cli.options.params import (
+    DURATION,
+    debug_option,
+    input_format_option,
+    input_option,
+    json_option,
+    max_input_option,
+)
+from holon_actors.cli.output.logs import readable_logs
+from holon_actors.cli.servers.served_flows import flow_to_call
+from holon_actors.flows.inputs import NamedInput
+from holon_actors.flows.schema import ExternalInput
+
+if TYPE_CHECKING:
+    from holon_actors.durable import Schedule
+
+__all__ = ["command"]
+
+# The words that follow each verb.
+_VERBS = {"list": ("[PREFIX]",), "put": ("NAME", "FLOW"), "delete": ("NAME",)}
+_OF_SCHEDULE = ("cron", "every", "tz", "catchup", "overlap", "key", "tags")
+_OPTIONS = {
+    "list": ("limit", "after"),
+    "put": (*_OF_SCHEDULE, "deadline", "sources", "input_format", "max_input"),
+}
+
+
+@click.command(name="schedules")
+@click.argument("words", nargs=-1, metavar="[VERB ARGUMENTS]")
+@store_option
+@click.option("--limit", type=click.IntRange(min=1), metavar="N", help="List at most N schedules.")
+@click.option("--after", metavar="NAME", help="Start the list after this name.")
+@click.option("--cron", metavar="EXPRESSION", help='The times, such as "0 7 * * mon-fri".')
+@click.option("--every", type=DURATION, metavar="DURATION", help="An interval, instead of --cron.")
+@click.option("--tz", default="UTC", show_default=True, metavar="ZONE", help="Time zone of --cron.")
+@input_option()
+@input_format_option
+@max_input_option("input")
+@click.option(
+    "--catchup",
+    type=click.Choice(["latest", "all", "skip"]),
+    default="latest",
+    show_default=True,
+    help="Which missed times still get a job.",
+)
+@click.option("--overlap", is_flag=True, help="Start a job even if the last one is unfinished.")
+@click.option("--key", metavar="KEY", help="The key of each job, such as a tenant.")
+@click.option("--tag", "tags", multiple=True, metavar="TAG", help="A tag of each job. Repeatable.")
+@click.option(
+    "--deadline", type=DURATION, metavar="DURATION", help="Fail a job that takes longer than this."
+)
+@click.option(
+    "--timeout",
+    type=DURATION,
+    default="30s",
+    show_default=True,
+    metavar="DURATION",
+    help="Exit with 4 if the store does not respond within this time.",
+)
+@json_option
+@debug_option
+def command(words: tuple[str, ...], store_address: str | None, **options: Any) -> None:
+    """List, store or delete the schedules of a store.
+
+    \b
+    list [PREFIX]   List the stored and the declared schedules. This is the default.
+    put NAME FLOW   Store a schedule, or replace it. FLOW is a name or FILE:FLOW.
+                    Without --input, each job gets its scheduled time.
+    delete NAME     Delete a stored schedule. Exits with 3 if there is none.
+    """
+    verb, *rest = words or ("list",)
+    _check_words(verb, rest)
+    if store_address is None:
+        raise click.UsageError("specify --store")
+    schedule = _schedule_of(rest[0], rest[1], options) if verb == "put" else None
+    with readable_logs():
+        code = run_interruptible(_run(store_address, verb, "".join(rest[:1]), schedule, options))
+    click.get_current_context().exit(code)
+
+
+def _check_words(verb: str, rest: list[str]) -> None:
+    if verb not in _VERBS:
+        raise click.UsageError(f"unknown verb {verb!r}: expected one of {', '.join(_VERBS)}")
+    wanted = _VERBS[verb]
+    if not sum(word[0] != "[" for word in wanted) <= len(rest) <= len(wanted):
+        raise click.UsageError(f"expected `holon schedules {verb} {' '.join(wanted)}`")
+    for other, names in _OPTIONS.items():
+        if other != verb:
+            reject(names, f"is only for `holon schedules {other}`")
+
+
+def _schedule_of(name: str, target: str, options: dict[str, Any]) -> Schedule:
+    from holon_actors.durable import Schedule  # noqa: PLC0415  # not for --help
+    from holon_actors.durable.client import new_job  # noqa: PLC0415  # as above
+
+    if (options["cron"] is None) == (options["every"] is None):
+        raise click.UsageError("specify either --cron or --every")
+    is_file = target.endswith(".py") or not {":", "/"}.isdisjoint(target)
+    flow = flow_to_call(target) if is_file else target
+    settings = {each: options[each] for each in _OF_SCHEDULE}
+    given = options["sources"], options["max_input"], options["input_format"]
+    if options["sources"] and isinstance(flow, str):
+        untyped = untyped_input_of(*given, as_json=options["as_json"])
+        value = untyped.value
+        settings["input"] = ExternalInput(NamedInput(value)) if untyped.is_named else value
+    elif options["sources"] and not isinstance(flow, str):
+        settings["input"] = input_of(flow, *given, as_json=options["as_json"])
+    schedule = Schedule(flow, name=name, timeout=options["deadline"], **settings)
+    if not isinstance(flow, str):  # first, so that invalid input creates no store
+        new_job(name, b"", flow, schedule._input_at(0, flow))
+    return schedule
+
+
+async def _run(
+    address: str, verb: str, name: str, schedule: Schedule | None, options: dict[str, Any]
+) -> ExitCode:
+    from holon_actors.cli import stored_schedules  # noqa: PLC0415  # not for --help
+    from holon_actors.cli.store_client import client_at  # noqa: PLC0415  # as above
+
+    timeout_s, as_json = options["timeout"], options["as_json"]
+    async with client_at(address, timeout_s, create=schedule is not None) as engine:
+        if schedule is not None:
+            await stored_schedules.put_schedule(engine, timeout_s, schedule, as_json=as_json)
+        elif verb == "list":
+            page = {"limit": options["limit"], "prefix": name, "after": options["after"]}
+            await stored_schedules.list_schedules(engine, timeout_s, as_json=as_json, **page)
+        elif not await stored_schedules.delete_schedule(engine, timeout_s, name, as_json=as_json):
+            return ExitCode.NOT_FOUND
+    return ExitCode.OK

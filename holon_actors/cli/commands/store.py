@@ -1,0 +1,98 @@
+"""`holon store`: work on a store as a whole."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack, closing
+from typing import TYPE_CHECKING
+
+import click
+
+from holon_actors.cli.interrupts import run_interruptible
+from holon_actors.cli.options.params import DURATION, debug_option, json_option
+from holon_actors.cli.output.progress import progress_bar
+from holon_actors.cli.output.reporting import visible
+from holon_actors.errors import ConfigError, HolonError
+from holon_actors.typed_values.to_json import dump_json
+
+if TYPE_CHECKING:
+    from holon_actors.durable.admin import CopyReport
+    from holon_actors.storage.copy_support import CopyableStore
+
+__all__ = ["command"]
+
+_HOW_TO_CONTINUE = (
+    "The target is an incomplete copy, which Holon does not open: run this command again with"
+    " --restart"
+)
+
+
+@click.command(name="store")
+@click.argument("words", nargs=-1, metavar="copy SOURCE TARGET")
+@click.option("--restart", is_flag=True, help="Replace an incomplete copy in TARGET.")
+@click.option(
+    "--timeout",
+    type=DURATION,
+    default="30s",
+    show_default=True,
+    metavar="DURATION",
+    help="Exit with 4 if a store keeps failing for this long.",
+)
+@json_option
+@debug_option
+def command(words: tuple[str, ...], restart: bool, timeout: float, as_json: bool) -> None:
+    """Copy a store, such as from SQLite to PostgreSQL.
+
+    Copies all jobs, entities and schedules of SOURCE into the empty store TARGET, and verifies
+    them. Each is the path of a SQLite file, or postgresql://... Stop all engines and clients of
+    SOURCE first. It stays unchanged.
+    """
+    if len(words) != 3 or words[0] != "copy":  # they are not repeated, as one may have a password
+        raise click.UsageError("expected `holon store copy SOURCE TARGET`")
+    with ExitStack() as stack:
+        source = stack.enter_context(closing(_store_at(words[1], "SOURCE")))
+        target = stack.enter_context(closing(_store_at(words[2], "TARGET")))
+        report = _copy(source, target, timeout, restart=restart)
+    text = (
+        f"copied and verified {report.rows:,} rows ({report.bytes / 1e6:,.1f} MB)"
+        f" from {report.source} to {report.target}"
+    )
+    click.echo(dump_json(report) if as_json else visible(text))
+
+
+def _store_at(address: str, role: str) -> CopyableStore:
+    from holon_actors.storage.addresses import store_at  # noqa: PLC0415  # not for --help
+    from holon_actors.storage.copy_support import CopyableStore  # noqa: PLC0415  # as above
+
+    is_target = role == "TARGET"
+    try:
+        store = store_at(address, create=is_target, is_copy_target=is_target)
+    except ConfigError as error:
+        raise click.UsageError(f"{role}: {error}") from None
+    if not isinstance(store, CopyableStore):
+        raise click.UsageError(f"{role}: no other process can use a store in memory")
+    return store
+
+
+def _copy(
+    source: CopyableStore, target: CopyableStore, timeout_s: float, *, restart: bool
+) -> CopyReport:
+    from holon_actors.durable.admin import StoreCopy  # noqa: PLC0415  # not for --help
+
+    started: list[StoreCopy] = []
+
+    async def run() -> CopyReport:
+        with progress_bar("store copy") as bar:
+
+            def show(phase: str, done: int, total: int) -> None:
+                bar.report({"done": done, "total": total, "message": phase})
+
+            copy = StoreCopy(source, target, timeout_s=timeout_s, restart=restart, on_progress=show)
+            started.append(copy)
+            return await copy.run()
+
+    try:
+        return run_interruptible(run(), "")
+    except HolonError as error:
+        if started and started[0].is_incomplete:
+            error.args = (f"{error}. {_HOW_TO_CONTINUE}",)
+        raise
