@@ -1,6 +1,6 @@
 """Converts values, errors and inputs to the bytes in a store, and computes their digests."""
 
-from holon_actors.durable.codec import output_values, values
+from holon_actors.durable.codec import values
 from holon_actors.durable.codec.code_names import names_in
 from holon_actors.durable.codec.digests import input_digest, value_digest
 from holon_actors.durable.codec.histories import Histories
@@ -25,7 +25,6 @@ __all__ = [
     "input_digest",
     "load_error",
     "names_in",
-    "output_values",
     "value_digest",
     "values",
 ]

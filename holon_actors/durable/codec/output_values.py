@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from holon_actors.durable.codec.values import ValueTooLarge, dump
 
-__all__ = ["OUTPUT_BYTES_MAX", "OUTPUT_VALUES_MAX", "OutputCodec"]
+__all__ = ["OutputCodec"]
 
 OUTPUT_VALUES_MAX = 1_000_000  # of a job
 OUTPUT_BYTES_MAX = 256 << 20
@@ -28,6 +28,11 @@ class OutputCodec:
             if len(data) <= _VALUE_BYTES_MAX:
                 return data
         raise ValueTooLarge(f"the value for flows.{function} is larger than 64 KB: {_ADVICE}")
+
+    @staticmethod
+    def is_full(count: int, size: int) -> bool:
+        """Return whether a job with this many values and bytes may emit no further value."""
+        return count >= OUTPUT_VALUES_MAX or size >= OUTPUT_BYTES_MAX
 
     @staticmethod
     def full_error() -> Exception:

@@ -59,7 +59,8 @@ class JobOutput:
     @property
     def is_full(self) -> bool:
         """True once the job may emit no further value."""
-        return self._write is not None and self._buffer.is_full
+        buffer = self._buffer
+        return self._write is not None and OutputCodec.is_full(buffer.count, buffer.size)
 
     @property
     def is_behind(self) -> bool:

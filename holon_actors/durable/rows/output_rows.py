@@ -16,7 +16,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from holon_actors.durable.codec import output_values
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Layout, pack, unpack
 from holon_actors.storage.store import Range, Row
@@ -106,12 +105,12 @@ class OutputBuffer:
     """
 
     def __init__(self, job_id: str, state: OutputState) -> None:
-        self.step_bytes = 0  # of the values of steps
+        self.count = state.count  # of the job's values, with those that wait
+        self.size = state.size
+        self.step_bytes = 0  # of the waiting values of steps
         self._job_id = job_id
         self._state = state  # as of the last write
         self._position = state.order, state.calls  # of the function's last call
-        self._count = state.count  # with the values that wait
-        self._size = state.size
         self._values: deque[tuple[Source, bytes]] = deque()
         self._progress: bytes | None = None
 
@@ -121,12 +120,6 @@ class OutputBuffer:
         return bool(self._values) or self._progress is not None
 
     @property
-    def is_full(self) -> bool:
-        """True once the job may emit no further value."""
-        is_too_many = self._count >= output_values.OUTPUT_VALUES_MAX
-        return is_too_many or self._size >= output_values.OUTPUT_BYTES_MAX
-
-    @property
     def is_behind(self) -> bool:
         """True while steps should wait for the store."""
         return self.step_bytes > BACKLOG_BYTES
@@ -134,8 +127,8 @@ class OutputBuffer:
     def append(self, source: Source, data: bytes) -> None:
         """Add a value to the output."""
         self._values.append((source, data))
-        self._count += 1
-        self._size += len(data)
+        self.count += 1
+        self.size += len(data)
         if source.step is not None:
             self.step_bytes += len(data) + _OVERHEAD_BYTES
 
