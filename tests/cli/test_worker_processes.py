@@ -55,7 +55,7 @@ async def holding(client, flow, name):
     """Return a job and the process of its step, once that runs."""
     job = await client.submit(flow, name)
     await until(lambda: Path(name).exists() and Path(name).read_text(), 60)
-    return job, int(Path(name).read_text())
+    return job, int(await asyncio.to_thread(Path(name).read_text))
 
 
 @pytest.mark.system
@@ -76,7 +76,7 @@ async def test_processes_are_replaced_reloaded_and_drained_without_losing_a_job(
     await served.reload("syntax error", "failed to start")
     job, pid = await holding(client, "hold", "reloaded")
     reloading = asyncio.create_task(served.reload(SOURCE.format(release=2)))
-    while await client.execute("who") != 2:
+    while await client.execute("who") != 2:  # noqa: ASYNC110  # another process
         await asyncio.sleep(0.05)
     write("reloaded may end", "")
     assert await job == 1

@@ -22,6 +22,7 @@ from holon_actors.durable.rows import job_id_of, schedule_rows, time_of
 from holon_actors.durable.schedules import stored_scheduler
 from holon_actors.durable.schedules.planning import after_plan, plan, replacing
 from holon_actors.flows import FlowInputError
+from holon_actors.storage.store import StoreFailure
 from holon_actors.testing import explore
 from tests.durable.kit import simulated
 from tests.durable.simulation.schedules import random_schedules
@@ -203,6 +204,29 @@ async def test_a_declared_schedule_has_precedence_while_its_engine_runs(world):
     assert [each.stored for each in await world.client.schedules()] == [True]
     assert await world.client.delete_schedule("tick")
     assert rows_of(world) == {}
+
+
+@simulated
+async def test_late_copies_of_failed_commits_bring_back_no_deleted_schedule(world):
+    store, late = world.sim.store(), []
+    commit = store.commit
+
+    async def failing_at_first(writes):
+        if len(late) < 2 and writes not in late:
+            late.append(writes)
+            raise StoreFailure("no response")
+        return await commit(writes)
+
+    store.commit = failing_at_first
+    await world.client.put_schedule(Schedule("tick", every=10))
+    store.commit = commit
+    assert await world.client.delete_schedule("tick")
+    for writes in late:
+        await commit(writes)
+    await world.start(world.step("tick"))
+    assert await world.client.schedules() == []
+    await asyncio.sleep(65)
+    assert (world.ran, rows_of(world, b"cryx")) == ([], {})
 
 
 @simulated

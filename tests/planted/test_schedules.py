@@ -4,7 +4,6 @@ from dataclasses import replace
 
 from holon_actors.durable.rows import schedule_rows
 from holon_actors.durable.schedules import schedule_client, stored_scheduler
-from holon_actors.storage.store import ABSENT, Row
 from tests.durable.simulation.schedules import random_schedules
 from tests.planted.kit import assert_found
 
@@ -46,12 +45,3 @@ def test_a_row_that_outlives_its_schedule_is_found(monkeypatch):
         schedule_rows, "deletion", lambda *arguments: deletion(*arguments)._replace(deletes=())
     )
     finds("rows are left")
-
-
-def test_a_late_write_that_brings_back_a_deleted_schedule_is_found(monkeypatch):
-    async def no_reservation(connection, name, found):
-        write = schedule_rows.reservation(name, None, found.now, 1)
-        return Row(write.key, ABSENT, write.value)
-
-    monkeypatch.setattr(schedule_client, "_reserve", no_reservation)
-    finds("is not as acknowledged")

@@ -93,6 +93,7 @@ class StoredScheduler:
         self._woken: dict[str, None] = {}  # the names of those whose last job has just stopped
         self._unreadable: set[str] = set()  # the names of those in this round
         self._skipped: dict[bytes, tuple[bytes, float]] = {}  # by prefix: up to a key, until a time
+        self._firsts: dict[bytes, Row] = {}  # by prefix: the first due row of the last round
         self._working_since = 0
         self._last_batch_at = 0
 
@@ -157,8 +158,11 @@ class StoredScheduler:
                 for row, at in zip(rows, times, strict=True)
                 if at <= snapshot.now
             }
-            if rows:
-                delays.append(0.0 if due else max(times[0] - snapshot.now, 1e-3))
+            if due:  # a row that stays, as in a damaged store, must not keep the engine busy
+                delays.append(POLL_S if self._firsts.get(prefix) == rows[0] else 0.0)
+                self._firsts[prefix] = rows[0]
+            elif rows:
+                delays.append(max(times[0] - snapshot.now, 1e-3))
             self._unreadable = set()
             if not await self._fire_all(list(due)) and self._unreadable:
                 self._skip(prefix, max(due[name] for name in self._unreadable))
