@@ -8,7 +8,6 @@ tag-page-STORE: seconds for a page of the 100 jobs of one tag, while the size is
 
 from collections.abc import Sequence
 from functools import partial
-from statistics import median
 from time import perf_counter
 
 from benchmarks.workers._serve import on_loop, serve
@@ -44,7 +43,7 @@ async def submit_many(kind: str, jobs: int) -> float:
 
 
 async def tag_page(kind: str, jobs: int) -> float:
-    """The median time for the page, in seconds."""
+    """The shortest time for the page, which other load on the machine does not change."""
 
     def tag_of(number: int) -> str:
         is_wanted = number % max(jobs // PAGE, 1) == 0
@@ -61,7 +60,7 @@ async def tag_page(kind: str, jobs: int) -> float:
                 page = await client.jobs(PAGE, tag="wanted")
                 times.append(perf_counter() - began)
                 assert len(page) == min(PAGE, jobs)
-    return median(times)
+    return min(times)
 
 
 if __name__ == "__main__":

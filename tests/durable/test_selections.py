@@ -149,7 +149,7 @@ async def test_an_unfinished_job_and_its_children_cannot_be_deleted(world):
     await world.client.send_event(job.id, "end")
     await job
     assert await world.client.delete_all(tag="t", dry_run=True) == 7
-    assert await world.client.delete_all(tag="t") == 7
+    assert sum(await asyncio.gather(*(world.client.delete_all(tag="t") for _ in range(2)))) == 7
     assert await world.client.delete_all(tag="t") == await world.client.count() == 0
 
 

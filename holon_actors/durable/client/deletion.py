@@ -29,12 +29,13 @@ _CHILDREN = 200  # that are deleted together
 
 class Deletion:
     """Deletes jobs. For a caller, each read and write has a time limit. Background work has none,
-    and retries all errors.
+    and retries all errors. `changed` gets the nonce of each job that it has deleted or marked.
     """
 
     def __init__(
         self, connection: StoreConnection, unreadable: Unreadable, *, is_background: bool
     ) -> None:
+        self.changed: set[bytes] = set()
         self._connection = connection
         self._unreadable = unreadable
         self._is_background = is_background
@@ -66,6 +67,7 @@ class Deletion:
         unmarked = [job for job in large if not job.head.is_being_deleted]
         marks = [_mark(job, self._connection.new_row_version()) for job in unmarked]
         applied.update(zip(unmarked, await self._write(marks), strict=True))
+        self.changed.update(job.head.nonce for job, is_applied in applied.items() if is_applied)
         for job in large:
             applied[job] = applied.get(job, True) and await self._delete_marked(job)
         return [applied[job] for job in jobs]

@@ -151,7 +151,10 @@ def _final_state_of(job_id: str, head: Row | None, outcome: Row | None) -> Final
     if head is None:
         return not_found(job_id)
     try:
-        return Head.of(head.value), outcome and Outcome.of(outcome.value)
+        found = Head.of(head.value)
+        if found.is_being_deleted and outcome is None:
+            return not_found(job_id)
+        return found, outcome and Outcome.of(outcome.value)
     except Exception as error:  # noqa: BLE001  # a damaged row concerns the callers of one job
         return error
 

@@ -74,7 +74,6 @@ class Selections:
         self._retention_s = retention_s
         self._on_change = on_change
         self._unreadable = Unreadable()
-        self._deletion = Deletion(connection, self._unreadable, is_background=False)
 
     async def cancel_all(self, selected: JobFilter, *, dry_run: bool = False) -> int:
         """Cancel first the jobs that have not started, so that none gets a place that is freed."""
@@ -162,9 +161,12 @@ class Selections:
 
     async def delete(self, job_id: str, *, dry_run: bool = False) -> None:
         """Delete one job with its descendants. Raises `JobNotFound` and `ConfigError`."""
+        job: _Job | None = None
         while True:
             async with self._connection.time_limit(job_id):
                 (row,) = await self._connection.get([keys.head(job_id)])
+            if job is not None and (row is None or Head.of(row.value).nonce != job.nonce):
+                return  # another writer has begun the deletion
             if row is None:
                 raise not_found(job_id)
             job = _Job.of(Head.of(row.value))
@@ -179,21 +181,22 @@ class Selections:
                         f"job {job_id!r} cannot be deleted while its parent {parent.id!r} is"
                         f" {parent.status}"
                     )
-            if dry_run or await self._delete([job], FINISHED):
+            if dry_run or job.nonce in await self._delete([job], FINISHED):
                 return
 
     async def _delete(self, wanted: Sequence[_Job], statuses: Container[str]) -> set[bytes]:
-        """Return the nonces of the jobs that are gone, also if an engine has completed that."""
-        deleted = {job.nonce for job in wanted}
+        """Return the nonces of the jobs whose deletion this call has begun. It also completes those
+        that others have begun.
+        """
+        deletion = Deletion(self._connection, self._unreadable, is_background=False)
         while wanted:
             left = []
             async for found in self._batches(wanted, _BATCH, with_marked=True):
                 jobs = [job for job in found if _may_be_deleted(job.head, statuses)]
-                deleted -= {job.head.nonce for job in found if job not in jobs}
-                results = await self._deletion.delete_trees(jobs)
+                results = await deletion.delete_trees(jobs)
                 left += [job for job, is_gone in zip(jobs, results, strict=True) if not is_gone]
             wanted = [_Job.of(job.head) for job in left]
-        return deleted
+        return deletion.changed
 
     # --- reading ---
 
