@@ -49,6 +49,7 @@ from holon_actors.flows.requirements import labels_of
 from holon_actors.interprocess.pinned_sources import imported_sources, pin_sources
 
 if TYPE_CHECKING:
+    from holon_actors.cli.servers.durable_file import DurableFile
     from holon_actors.cli.servers.served_process import ServedProcess
 
 __all__ = ["command"]
@@ -95,7 +96,6 @@ _OF_STORE = ("exclusive", "processes", "watchdog_timeout", "reload")
     reload="With --store, restart the worker when a Python file in or below FILE's directory "
     "changes.",
 )
-@click.option("--only-load", is_flag=True, hidden=True, help="Exit once the flows are loaded.")
 @worker_options(option)
 @uvloop_option
 @peer_options
@@ -176,7 +176,9 @@ def _reject_options_of_store(options: dict[str, Any]) -> None:
 def _run_jobs(
     target: str | None, packages: Sequence[str], store: StoreSettings, options: dict[str, Any]
 ) -> None:
-    from holon_actors.cli.servers.served_process import ServedProcess  # noqa: PLC0415  # only here
+    from holon_actors.cli.servers.durable_file import load_durable  # noqa: PLC0415  # only here
+    from holon_actors.cli.servers.reloading import is_load_check  # noqa: PLC0415  # as above
+    from holon_actors.cli.servers.served_process import ServedProcess  # noqa: PLC0415  # as above
 
     processes = options["processes"]
     watchdog_s = watchdog_s_of(options["watchdog_timeout"], processes)
@@ -189,14 +191,14 @@ def _run_jobs(
     if options["exclusive"] and not options["labels"]:
         raise click.UsageError("--exclusive requires --label")
     process = ServedProcess.of_environment()
-    is_first = process is None and not options["only_load"]
-    if is_first and options["reload"]:
-        check = [*sys.argv[1:2], "--only-load", *sys.argv[2:]]
-        run_reloading(target, packages, check, options["dashboard"])
-    elif is_first and processes is not None:
+    if is_load_check():
+        load_durable(target, packages)
+    elif process is None and options["reload"]:
+        run_reloading(target, packages, sys.argv[1:], options["dashboard"])
+    elif process is None and processes is not None:
         _supervise(processes, watchdog_s, store, ServingOptions.of(options))
     else:
-        _run_engine(target, packages, store, process, options)
+        _run_engine(load_durable(target, packages), store, process, options)
 
 
 def _supervise(
@@ -219,18 +221,13 @@ def _supervise(
 
 
 def _run_engine(
-    target: str | None,
-    packages: Sequence[str],
+    file: DurableFile,
     store: StoreSettings,
     process: ServedProcess | None,
     options: dict[str, Any],
 ) -> None:
-    from holon_actors.cli.servers.durable_file import load_durable  # noqa: PLC0415  # only here
     from holon_actors.cli.servers.store_worker import StoreWorker, SupervisedWorker  # noqa: PLC0415
 
-    file = load_durable(target, packages)
-    if options["only_load"]:
-        return
     given = {"max_concurrency": options["concurrency"], "isolation": options["isolation"]}
     settings = store | {name: value for name, value in given.items() if value is not None}
     settings |= {"labels": options["labels"], "exclusive": options["exclusive"]}

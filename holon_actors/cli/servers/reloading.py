@@ -23,12 +23,13 @@ from holon_actors.cli.servers.logs import notice
 from holon_actors.cli.servers.process_watch import ProcessWatch, send_signal
 from holon_actors.serving.shield import whole
 
-__all__ = ["folders_of", "serve_again"]
+__all__ = ["folders_of", "is_load_check", "serve_again"]
 
 LOOK_S = 0.3
 BRIEF_DRAIN_S = 3.0
 _BLOCKED_S = 2.0  # beyond the drain timeout, after which a blocked server is killed
 HOLON = sys.executable, "-m", "holon_actors.cli"
+_CHECK_VARIABLE = "HOLON_LOAD_CHECK"
 Times = frozenset[tuple[Path, int, int]]
 
 
@@ -59,6 +60,11 @@ def serve_again(
         run_interruptible(_serve_again(arguments, folders, check, drain_s), "")
     except Interrupted:
         return  # the child has drained
+
+
+def is_load_check() -> bool:
+    """Return whether this process is the `check` of `serve_again`, and should only load flows."""
+    return os.environ.pop(_CHECK_VARIABLE, None) is not None
 
 
 def folders_of(target: str | None, packages: Sequence[str] = ()) -> list[Path]:
@@ -116,6 +122,7 @@ async def _server(arguments: list[str], drain_s: float) -> AsyncIterator[None]:
 async def _can_load(check: Sequence[str]) -> bool:
     """Load the flows in a process of their own. It writes an error to stderr."""
     shown, environment = hide_store(check)
+    environment[_CHECK_VARIABLE] = "1"
     process = await asyncio.create_subprocess_exec(*HOLON, *shown, env=environment, stdout=DEVNULL)
     try:
         return await process.wait() == 0
