@@ -6,9 +6,11 @@ import asyncio
 import os
 import threading
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
+from concurrent.futures import Future
 from contextlib import suppress
+from functools import partial
 from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Any, ClassVar, Self, TypeVar
 
 from holon_actors.actors import SystemNotRunning
 from holon_actors.actors.kernel.construction import release_loop
@@ -38,6 +40,9 @@ class BlockedLoop(HolonError, RuntimeError):
 
 class Loop:
     """An event loop in its own thread."""
+
+    # While a `TestEngine` is open: starts a call, and may do other work until it has its result.
+    while_waiting: ClassVar[Callable[[Callable[[], Future[Any]]], Future[Any]] | None] = None
 
     def __init__(self, name: str) -> None:
         self._name = name
@@ -69,9 +74,11 @@ class Loop:
             coroutine.close()
             raise
         release_loop()
-        future = asyncio.run_coroutine_threadsafe(coroutine, self._loop)
+        start = partial(asyncio.run_coroutine_threadsafe, coroutine, self._loop)
+        future = start() if Loop.while_waiting is None else Loop.while_waiting(start)
         try:
-            return future.result()
+            result: T = future.result()
+            return result
         except BaseException:
             future.cancel()  # after a Ctrl-C no caller waits for the result
             raise

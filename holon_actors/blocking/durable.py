@@ -262,6 +262,10 @@ class DurableEngine:
         """Return a job's status, input and steps."""
         return self._read(lambda: self._engine.describe(id))
 
+    def export(self, id: str, path: str | os.PathLike[str]) -> None:  # noqa: A002
+        """Write a job of any status to a JSON file, for `holon_actors.testing.check_replay`."""
+        self._read(lambda: self._engine.export(id, path))
+
     def cancel(self, id: str) -> durable.JobInfo:  # noqa: A002
         """Cancel a job and its children, and return its status after at most 3 s."""
         return self._loop.run(self._engine.cancel(id))

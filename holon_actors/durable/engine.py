@@ -14,7 +14,7 @@ from typing import Any, Literal, Self
 
 from holon_actors.actors import ActorSystem
 from holon_actors.durable.admin import record_secret_flows
-from holon_actors.durable.client import JobStore
+from holon_actors.durable.client import Driver, JobStore, open_driver
 from holon_actors.durable.connection import DurableSupervisor, current_engine, shared_system
 from holon_actors.durable.entities import (
     Entities,
@@ -39,6 +39,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows import ISOLATIONS, Isolation, active_probe
 from holon_actors.flows.context import Context as FlowContext
 from holon_actors.flows.context import context_variable
+from holon_actors.flows.current_time import store_clock
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.resources import CLASS_RESOURCES, resource
@@ -146,6 +147,16 @@ class DurableEngine(ScheduleClient):
         return self._state
 
     @property
+    def _driver(self) -> Driver | None:
+        runs_jobs = self._runner is not None and self._state != "closed"
+        return None if runs_jobs else open_driver()
+
+    @property
+    def _is_redirected(self) -> bool:
+        """True while it is only a client of the open `TestEngine`."""
+        return self._used_store is not self._store
+
+    @property
     def _has_work(self) -> bool:
         return len(self._registry.catalog) > 0 or bool(self._entities.types)
 
@@ -219,10 +230,12 @@ class DurableEngine(ScheduleClient):
             await connection.read([])
 
     async def _start_runner(self) -> None:
+        if self._is_redirected:
+            return
         await self._open()  # so that a store that cannot be used starts nothing
         await record_secret_flows(self._jobs.connection, self._registry.catalog)
         system = self._given_system or (self._given_engine and self._given_engine.system)
-        self.system = system or await self._parts.enter_async_context(ActorSystem("durable"))
+        self.system = system or await self._parts.enter_async_context(self._new_system())
         offer_for_tracing(self.system)
         context = _clean_context(self)
         engine = self._given_engine or Engine(
@@ -236,6 +249,7 @@ class DurableEngine(ScheduleClient):
             self._parts.push_async_callback(engine.shutdown, 0.0)
         await self._find_steps(engine)
         jobs = JobStore(self._store, self._retention_s, context)
+        context.run(store_clock.set, jobs.connection.now)
         runner = self._runner = JobRunner(
             jobs.connection,
             self._registry,
@@ -260,9 +274,17 @@ class DurableEngine(ScheduleClient):
             if runner.leases.can_have_keeper:
                 runner.tasks.spawn(runner.leases.run_keeper())
             await scheduler.start()
-        jobs.runner = runner
         self._own_jobs = jobs
         self._pid = os.getpid()
+        await self._start_periodic_tasks(runner, jobs, context)
+
+    def _new_system(self) -> ActorSystem:
+        return ActorSystem("durable")
+
+    async def _start_periodic_tasks(
+        self, runner: JobRunner, jobs: JobStore, context: Context
+    ) -> None:
+        jobs.runner = runner
         first_work = runner.tasks.spawn(_first_work(runner))
         await asyncio.wait([first_work], timeout=min(_FIRST_WORK_S, self._lease_s / 4))
         first_work.cancel()
@@ -272,7 +294,7 @@ class DurableEngine(ScheduleClient):
             runner.periodic_tasks,
             runner.connection,
             self._on_actors_stopped,
-            name="durable" if system is None else None,
+            name=None if self._given_system or self._given_engine else "durable",
         )
         self._parts.callback(self._supervisor.kill)
 

@@ -319,7 +319,8 @@ class ServedJobs:
             with suppress(TimeoutError, errors.StoreUnavailable, ConfigError):  # it is stored
                 async with wait:
                     self._waits[wait] = asyncio.current_task()
-                    return _state_of(*await self.durable._final_state_of(state.id), state.flow)
+                    final = await self.durable._final_state_of(state.id, skips_time=wait_s == inf)
+                    return _state_of(*final, state.flow)
         finally:
             self._waits.pop(wait, None)
         return state

@@ -29,6 +29,9 @@ if TYPE_CHECKING:  # with the imports above the one list of public names; see `l
         current_clock as current_clock,
         using_clock as using_clock,
     )
+    from holon_actors.flows.current_time import (
+        now as now,
+    )
     from holon_actors.flows.combinators.basic import (
         constant as constant,
         identity as identity,

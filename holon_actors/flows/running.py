@@ -50,6 +50,7 @@ class StepInfo(NamedTuple):
     key: str | None  # the idempotency key of the step; None in the durable function itself
     job_key: str | None = None
     attempt: int = 1  # the recorded starts of the step, with this one
+    clock_offset_s: float = 0.0  # of the store's clock, for a step in a worker process
 
 
 NO_ORIGIN = Origin({})

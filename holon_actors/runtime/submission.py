@@ -146,14 +146,18 @@ def submit_now(
 
 
 def submit_valid(
-    engine: Engine, flow: Flow[Any, T], value: Any, isolation: Isolation | None
+    engine: Engine,
+    flow: Flow[Any, T],
+    value: Any,
+    isolation: Isolation | None,
+    placement: Placement | None = None,
 ) -> Execution[T]:
     """Like `submit_now`, for a step of a durable job. As in a composition, its input is not
     validated. It is neither rejected for a full queue nor retried by the engine.
     """
     engine._check_open()
     engine._calls.serve()
-    placement = engine._isolations.placement_of(flow, isolation)
+    placement = placement or engine._isolations.placement_of(flow, isolation)
     where, now = placement.isolation, engine.system._dispatcher.clock()
     execution = _new(engine, flow, value, placement, now, None)
     execution.may_retry = False

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import pickle
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from contextvars import Context
@@ -19,6 +20,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 import psutil
 
 from holon_actors.flows import ResourceError, current_context
+from holon_actors.flows.current_time import store_clock
 from holon_actors.flows.job_output import current_sink
 from holon_actors.flows.running import (
     NO_ORIGIN,
@@ -432,6 +434,8 @@ def _pack_origin(execution: Call) -> tuple[Any, ...] | None:
 
 def _pack_step(execution: Call) -> tuple[Any, ...] | None:
     step = execution.context.get(current_step)
+    if step is not None and (clock := execution.context.get(store_clock)) is not None:
+        step = step._replace(clock_offset_s=clock() - time.time())
     return None if step is None else tuple(step)
 
 

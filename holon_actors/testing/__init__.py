@@ -1,5 +1,7 @@
-"""Testing of concurrent programs and whole clusters: deterministic simulation from a seed,
-exploration of many seeds, and linearizability checking.
+"""Testing of durable applications, and of concurrent programs and whole clusters.
+
+`TestEngine` runs jobs and entities in memory and skips time, `crash_test` tries a fault at each of
+their steps, and `check_replay` checks saved jobs against new code.
 
 `Simulation` runs one scenario, `explore` runs it under many seeds, `simulated` does so in pytest,
 and `check_linearizable` checks a history of calls. The modules `strategies` and `stateful` have
@@ -7,13 +9,17 @@ strategies and a state machine for Hypothesis. Delays and time limits are in sec
 time.
 """
 
+from holon_actors.durable.testing import Call, InjectedError, JobStuck
 from holon_actors.testing import models
 from holon_actors.testing._choices.tape import Tape
 from holon_actors.testing.conditions import always, eventually
+from holon_actors.testing.crashes import crash_test
 from holon_actors.testing.delays import Constant, Delay, Exponential, Uniform
 from holon_actors.testing.disk import SimDisk
+from holon_actors.testing.engine import BlockingTestEngine, TestEngine
 from holon_actors.testing.errors import (
     AskCycle,
+    CrashTestFailed,
     ExpectationFailed,
     InvalidHistory,
     InvariantBroken,
@@ -45,7 +51,10 @@ from holon_actors.testing.trace import Event, Trace
 
 __all__ = [
     "AskCycle",
+    "BlockingTestEngine",
+    "Call",
     "Constant",
+    "CrashTestFailed",
     "Delay",
     "DiskProfile",
     "Event",
@@ -53,8 +62,10 @@ __all__ = [
     "Exploration",
     "Exponential",
     "FaultPlan",
+    "InjectedError",
     "InvalidHistory",
     "InvariantBroken",
+    "JobStuck",
     "LinkProfile",
     "LinkStatistics",
     "LivenessFailed",
@@ -78,6 +89,7 @@ __all__ = [
     "Tape",
     "TapeMalformed",
     "TapeMismatch",
+    "TestEngine",
     "TimeLimitReached",
     "Trace",
     "UnhandledErrors",
@@ -87,6 +99,7 @@ __all__ = [
     "Verdict",
     "always",
     "check_linearizable",
+    "crash_test",
     "eventually",
     "explore",
     "lively",

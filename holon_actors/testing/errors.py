@@ -7,6 +7,7 @@ the same run are added to it as notes.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Any
 
 from holon_actors.errors import HolonError
@@ -14,6 +15,7 @@ from holon_actors.util.wire_names import wire_named
 
 __all__ = [
     "AskCycle",
+    "CrashTestFailed",
     "ExpectationFailed",
     "InvalidHistory",
     "InvariantBroken",
@@ -274,3 +276,18 @@ def describe_context(context: dict[str, Any]) -> str:
     error = context.get("exception")
     message = str(context.get("message") or "unhandled error")
     return message if error is None else f"{message}: {type(error).__name__}: {error}"
+
+
+@wire_named("holon.CrashTestFailed")
+class CrashTestFailed(HolonError, AssertionError):
+    """A run of `crash_test` has failed. `point` names its fault, `picture` is a temporary SVG file
+    with its timeline, and `__cause__` is its error.
+    """
+
+    def __init__(self, point: str, picture: Path, cause: str, timeline: str) -> None:
+        super().__init__(
+            f"the scenario fails with {point!r}: {cause}\n"
+            f"Repeat this run with only={point!r}. Its picture is {picture}\n{timeline}"
+        )
+        self.point = point
+        self.picture = picture

@@ -18,7 +18,7 @@ ALLOWED = {
     "blocking": FOR_TOOLS,
     "cli": FOR_TOOLS,
     "viz": FOR_TOOLS,
-    "testing": FOR_TOOLS | {f"{DURABLE}.connection"},
+    "testing": FOR_TOOLS | {f"{DURABLE}.connection", f"{DURABLE}.testing"},
     "serving": {DURABLE, f"{DURABLE}.served"},
 }
 

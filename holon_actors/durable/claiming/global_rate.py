@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from holon_actors.durable.claiming.shared_limit import Grant, SharedLimit, Spawn, bucket_key
 from holon_actors.durable.claiming.sharing import Bucket, Demand, is_first, share_of
-from holon_actors.durable.connection import POLL_S, StoreConnection
+from holon_actors.durable.connection import POLL_S, Cancellable, StoreConnection
 from holon_actors.durable.replay import Limit
 from holon_actors.durable.rows import keys, unpack
 from holon_actors.storage.store import Row, Write
@@ -73,6 +73,9 @@ class GlobalRate(SharedLimit):
         wait_s = bucket.wait_s(rate) - (connection.local_time() - read_at)
         jitter_s = connection.rng.uniform(0, _BATCH_S) if others else 0.0
         return max(wait_s + 1e-4, min(_BATCH_S, rate.seconds / 4)) + jitter_s
+
+    def _plan_next_try(self, delay_s: float) -> Cancellable:
+        return self._connection.poll_until(delay_s, self._has_changed.set)
 
     @property
     def _room(self) -> int:

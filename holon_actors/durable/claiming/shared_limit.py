@@ -17,7 +17,7 @@ from typing import Any
 
 from holon_actors.durable.claiming.sharing import DEMAND_S, Demand, is_outdated
 from holon_actors.durable.claiming.slots import Release, Waiters
-from holon_actors.durable.connection import POLL_S, StoreConnection
+from holon_actors.durable.connection import POLL_S, Cancellable, StoreConnection
 from holon_actors.durable.replay import Limit
 from holon_actors.durable.rows import keys, pack, unpack
 from holon_actors.storage.store import ABSENT, Row, Write
@@ -95,13 +95,14 @@ class SharedLimit(ABC):
                 self._has_changed.clear()
                 delay_s = await self._take()
                 if self._priorities or self._has_demands:
-                    timer = self._connection.loop.call_later(
-                        min(delay_s, POLL_S), self._has_changed.set
-                    )
+                    timer = self._plan_next_try(delay_s)
                     await self._has_changed.wait()
                     timer.cancel()
         finally:
             self._is_serving = False
+
+    def _plan_next_try(self, delay_s: float) -> Cancellable:
+        return self._connection.call_later(min(delay_s, POLL_S), self._has_changed.set)
 
     def _forget(self, future: asyncio.Future[Release]) -> None:
         if (priority := self._priorities.pop(future, None)) is not None:

@@ -1,6 +1,8 @@
 """What callers do with the jobs of a store: submit, await, read, cancel, terminate and resume."""
 
 from holon_actors.durable.client.deletion import Deletion
+from holon_actors.durable.client.drivers import Driver, open_driver, set_open_driver
+from holon_actors.durable.client.history_format import History, history_text
 from holon_actors.durable.client.job_client import CANCEL_WAIT_S, DurableJob, JobClient
 from holon_actors.durable.client.job_lists import JobFilter, position_of
 from holon_actors.durable.client.job_store import JobStore
@@ -20,6 +22,8 @@ from holon_actors.durable.client.new_jobs import (
     child_job,
     new_job,
 )
+from holon_actors.durable.client.outcomes import FinalState
+from holon_actors.durable.client.output_polls import Version, version_range
 from holon_actors.durable.client.paused_children import with_paused_children
 from holon_actors.durable.client.queue_sizes import measure_queue
 from holon_actors.durable.client.records import read_job, read_records, records_to_stop
@@ -30,8 +34,20 @@ from holon_actors.durable.client.reports import (
     UnreadEvent,
     info_of,
 )
+from holon_actors.durable.client.saved_histories import (
+    export_job,
+    history_path,
+    load_history,
+    read_history,
+)
 from holon_actors.durable.client.schedule_reports import ScheduleInfo, read_schedules
-from holon_actors.durable.client.submit_options import ID_MAX, SubmitOptions, check_id, check_tags
+from holon_actors.durable.client.submit_options import (
+    ID_MAX,
+    SubmitOptions,
+    check_id,
+    check_tags,
+    timestamp_of,
+)
 from holon_actors.durable.client.suspensions import suspended_flows
 from holon_actors.durable.client.unreadable import Unreadable
 from holon_actors.durable.connection import StoreConnection
@@ -41,8 +57,11 @@ __all__ = [
     "CANCEL_WAIT_S",
     "ID_MAX",
     "Deletion",
+    "Driver",
     "DurableJob",
     "DurableJobDetails",
+    "FinalState",
+    "History",
     "InvalidEvent",
     "JobClient",
     "JobFilter",
@@ -60,25 +79,35 @@ __all__ = [
     "SubmitOptions",
     "UnreadEvent",
     "Unreadable",
+    "Version",
     "cancelled_child",
     "check_can_be_job",
     "check_id",
     "check_tags",
     "child_job",
+    "export_job",
+    "history_path",
+    "history_text",
     "info_of",
+    "load_history",
     "many_inputs",
     "measure_queue",
     "needs_force",
     "new_job",
+    "open_driver",
     "plan_resume",
     "position_of",
     "progress_of",
+    "read_history",
     "read_job",
     "read_records",
     "read_schedules",
     "records_to_stop",
     "resume_tree",
+    "set_open_driver",
     "suspended_flows",
+    "timestamp_of",
+    "version_range",
     "why_held",
     "with_paused_children",
 ]

@@ -14,6 +14,7 @@ from functools import lru_cache
 from types import ModuleType
 from typing import Any, Generic, TypeVar, Unpack, overload
 
+from holon_actors.durable.client.drivers import Driver, open_driver
 from holon_actors.durable.client.job_lists import position_of
 from holon_actors.durable.client.job_store import JobStore
 from holon_actors.durable.client.job_streams import Output, StreamPosition
@@ -30,6 +31,7 @@ from holon_actors.durable.client.keywords import (
 from holon_actors.durable.client.new_jobs import NewJob, flow_and_name, new_job
 from holon_actors.durable.client.outcomes import FinalState
 from holon_actors.durable.client.reports import DurableJobDetails, info_of
+from holon_actors.durable.client.saved_histories import export_job
 from holon_actors.durable.client.submit_options import IfQueued, SubmitOptions, Tags, check_id
 from holon_actors.durable.codec import load_error, values
 from holon_actors.durable.errors import JobPaused
@@ -104,7 +106,11 @@ class DurableJob(Generic[T]):
 
     async def _next_outputs(self, position: StreamPosition) -> list[Output]:
         streams = self._client._jobs.streams
-        update = await streams.next_update(position, self._client._result_of, self._allow_classes)
+        driver = self._client._driver
+        wait = None if driver is None else driver.wait_for_output
+        update = await streams.next_update(
+            position, self._client._result_of, self._allow_classes, wait
+        )
         self._head = position.head
         return update.outputs
 
@@ -146,16 +152,34 @@ class JobClient:
         self._background: set[asyncio.Task[Any]] = set()
 
     @property
+    def _driver(self) -> Driver | None:
+        """That of the open `TestEngine`, if this engine is only its client."""
+        return open_driver()
+
+    @property
+    def _used_store(self) -> Store:
+        driver = self._driver
+        return self._store if driver is None else driver.store
+
+    def _is_repeated(self, name: str) -> bool:
+        """Return whether to make a call again, as a crash test does for a lost response."""
+        driver = self._driver
+        return driver is not None and driver.is_repeated(name)
+
+    @property
     def _jobs(self) -> JobStore:
         """The jobs, for the running event loop."""
         loop = asyncio.get_running_loop()
         pid = os.getpid()
         own = self._own_jobs
-        if own is not None and own.connection.loop is loop and pid == self._pid:
+        store = self._used_store
+        is_own = own and own.connection.loop is loop and own.connection.store is store
+        if own is not None and is_own and pid == self._pid:
             return own
         found: JobStore | None = getattr(self._of_thread, "jobs", None)
-        if found is None or found.connection.loop is not loop or self._of_thread.pid != pid:
-            found = self._of_thread.jobs = JobStore(self._store, self._retention_s)
+        is_usable = found and found.connection.loop is loop and found.connection.store is store
+        if found is None or not is_usable or self._of_thread.pid != pid:
+            found = self._of_thread.jobs = JobStore(store, self._retention_s)
             self._of_thread.pid = pid
         return found
 
@@ -168,8 +192,10 @@ class JobClient:
     def _result_of(self, data: bytes) -> Any:
         return values.load_as(data, Any)
 
-    async def _final_state_of(self, job_id: str) -> FinalState:
+    async def _final_state_of(self, job_id: str, *, skips_time: bool = True) -> FinalState:
         jobs = self._jobs
+        if (driver := self._driver) is not None:
+            return await jobs.without_slot(driver.final_state(job_id, skips_time=skips_time))
         is_local = jobs.runner is not None and job_id in jobs.runner.runs
         try:
             return await jobs.without_slot(jobs.outcomes.wait(job_id, is_local=is_local))
@@ -248,8 +274,13 @@ class JobClient:
             tags=tags,
             if_queued=if_queued,
         )
-        job = self._new_job(flow_or_name, self._registry.name_of(flow_or_name), data, id, options)
+        name = self._registry.name_of(flow_or_name)
+        job = self._new_job(flow_or_name, name, data, id, options)
         head = await self._jobs.submit(job, options)
+        if self._is_repeated(job.head.flow):
+            head = await self._jobs.submit(
+                self._new_job(flow_or_name, name, data, id, options), options
+            )
         return DurableJob(self, head.id, head)
 
     def _new_job(
@@ -283,6 +314,12 @@ class JobClient:
 
     async def _submit_all(self, flow_or_name: Any, many: ManyInputs) -> list[DurableJob[Any]]:
         flow, name = flow_and_name(flow_or_name, self._registry.name_of(flow_or_name))
+        jobs = await self._store_all(flow, name, many)
+        return await self._store_all(flow, name, many) if self._is_repeated(name) else jobs
+
+    async def _store_all(
+        self, flow: Flow[Any, Any] | None, name: str, many: ManyInputs
+    ) -> list[DurableJob[Any]]:
         jobs = []
         for at, (data, job_id, options) in enumerate(many.jobs):
             with at_input(at):
@@ -308,7 +345,7 @@ class JobClient:
         """
         check_integer("jobs(most)", most, 1)
         selected = filter_of("jobs", filters, self._registry)
-        position = before and position_of(before.accepted_at, before.id)
+        position = None if before is None else position_of(before.accepted_at, before.id)
         return [info_of(head) for head in await self._jobs.listed.newest(most, selected, position)]
 
     async def count(self, **filters: Unpack[JobFilters]) -> int:
@@ -383,6 +420,19 @@ class JobClient:
             _allow_imported(details.info.flow, len(sys.modules))
         return details if data is None else replace(details, input=values.load_as_given(data))
 
+    async def export(self, id: str, path: str | os.PathLike[str]) -> None:  # noqa: A002
+        """Write a job of any status to a JSON file, for `holon_actors.testing.check_replay`.
+
+        The file has the job's input, steps and results as they were at one moment, so only its
+        owner can read it. A child job is exported by its own id.
+
+        Raises:
+            ConfigError: the file cannot be written. One that exists stays as it is.
+            JobNotFound: no job has this id.
+        """
+        _check_string("export(id)", id)
+        await export_job(self._jobs.connection, id, path)
+
     async def cancel(self, id: str) -> JobInfo:  # noqa: A002
         """Cancel a job, and its children. Raises `JobNotFound`.
 
@@ -394,7 +444,7 @@ class JobClient:
         jobs = self._jobs
         async with jobs.connection.time_limit(id):
             head = await jobs.cancel(id)
-            if head.status in FINISHED or not (await jobs.peers()).has(head.flow):
+            if head.status in FINISHED or self._driver or not (await jobs.peers()).has(head.flow):
                 return info_of(head)
         with suppress(TimeoutError):
             async with asyncio.timeout(CANCEL_WAIT_S):
@@ -433,6 +483,8 @@ class JobClient:
             check_id("send_event(key)", key)
         jobs = self._jobs
         async with jobs.connection.time_limit(id):
+            if self._is_repeated(name):
+                await jobs.send_event(id, name, value, key)
             return await jobs.send_event(id, name, value, key)
 
     async def resume(self, id: str, force: bool = False) -> DurableJob[Any]:  # noqa: A002

@@ -36,7 +36,7 @@ from holon_actors.durable.client.submit_options import SubmitOptions
 from holon_actors.durable.client.suspensions import set_suspended, suspended_flows
 from holon_actors.durable.client.unreadable import Unreadable
 from holon_actors.durable.codec import error_traceback, values
-from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.connection import connect
 from holon_actors.durable.rows import (
     Event,
     Head,
@@ -93,7 +93,7 @@ class JobStore:
     """
 
     def __init__(self, store: Store, retention_s: float, context: Context | None = None) -> None:
-        self.connection = StoreConnection(store, context)
+        self.connection = connect(store, context)
         self.outcomes = Outcomes(self.connection, context)
         self.streams = JobStreams(self.connection, context, self.without_slot)
         self._keyed = KeyedSubmits(self.connection)

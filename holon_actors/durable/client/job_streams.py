@@ -90,10 +90,11 @@ class JobStreams:
         position: StreamPosition,
         load: Load = values.load_plain,
         on_found: Callable[[Head], None] = lambda head: None,
+        wait: Callable[[str, Version], Awaitable[None]] | None = None,
     ) -> StreamUpdate:
         """Return the next update, and advance the position unless the call is cancelled. The first
         update does not wait for the job, and may be empty. `on_found` is called before it is
-        decoded.
+        decoded. `wait` replaces the polls.
 
         Raises:
             JobNotFound: there is no such job, or it has been deleted since the first update.
@@ -106,7 +107,9 @@ class JobStreams:
             return _advance(position, page, load)
         while True:
             if position.idle_at is not None:
-                await self._without_slot(self._polls.wait(position.job_id, position.idle_at))
+                await self._without_slot(
+                    (wait or self._polls.wait)(position.job_id, position.idle_at)
+                )
             update = _advance(position, await self._read(position), load)
             if update.outputs or update.has_progress or update.status:
                 return update

@@ -80,7 +80,7 @@ class ManyInputs(NamedTuple):
     has_own_ids: bool
 
 
-def many_inputs(inputs: Iterable[Any], options: Mapping[str, Any]) -> ManyInputs:
+def many_inputs(inputs: Any, options: Mapping[str, Any]) -> ManyInputs:
     """Read the inputs, and call the functions among the options. Raises `ConfigError`."""
     is_list = isinstance(inputs, Iterable) and not isinstance(inputs, str | bytes | Mapping)
     require("submit_many(inputs)", inputs, is_list, "a list with the input of each job")

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Any
 
+from holon_actors.durable.client.drivers import open_driver
 from holon_actors.durable.client.submit_options import SubmitOptions
 from holon_actors.durable.codec import encode_input, values
 from holon_actors.durable.connection import StoreConnection
@@ -107,6 +108,8 @@ def new_job(
     Raises `FlowInputError`, `CodecError`, `NameNeeded` and `ConfigError`.
     """
     flow, name = flow_and_name(target, name)
+    if (driver := open_driver()) is not None:
+        driver.note_input(nonce, data)
     encoded = encode_input(flow, data, is_valid=is_valid)
     head = Head(
         id=job_id,

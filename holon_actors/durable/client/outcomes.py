@@ -50,13 +50,8 @@ class Outcomes:
 
         Raises `JobNotFound` and `StoreUnavailable`.
         """
-        if not is_local:
-            async with self._connection.time_limit(job_id):
-                (found,) = await self._read([job_id])
-            if isinstance(found, Exception):
-                raise found
-            if _is_final(found[0]):
-                return found
+        if not is_local and (found := await self.read_final(job_id)) is not None:
+            return found
         future: asyncio.Future[FinalState] = self._connection.loop.create_future()
         self._waiting.setdefault(job_id, []).append(future)
         if self._poller is None:
@@ -69,6 +64,14 @@ class Outcomes:
             self._waiting[job_id].remove(future)
             if not self._waiting[job_id]:
                 del self._waiting[job_id]
+
+    async def read_final(self, job_id: str) -> FinalState | None:
+        """Return a job if it has finished or paused. Raises as `wait` does."""
+        async with self._connection.time_limit(job_id):
+            (found,) = await self._read([job_id])
+        if isinstance(found, Exception):
+            raise found
+        return found if _is_final(found[0]) else None
 
     def notify(self, head: Head, outcome: Outcome | None) -> None:
         """Take the last write of a job that ran on this loop."""

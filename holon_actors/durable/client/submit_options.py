@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Literal
+from typing import Any, Literal
 
 from holon_actors.durable.rows import Head
 from holon_actors.flows.durations import Duration, seconds_of
@@ -107,7 +107,7 @@ def _check_text(setting: str, text: object, longest: int) -> None:
     require(setting, shown, is_valid, f"a string of 1 to {longest} characters")
 
 
-def check_tags(setting: str, tags: Tags | None) -> list[str] | None:
+def check_tags(setting: str, tags: Any) -> list[str] | None:
     """Return each tag once, or None if there is none. Raises `ConfigError`."""
     if tags is None:
         return None
@@ -123,8 +123,9 @@ def check_tags(setting: str, tags: Tags | None) -> list[str] | None:
     return (sorted(found) if isinstance(given, set | frozenset) else [*found]) or None
 
 
-def timestamp_of(setting: str, time: datetime) -> float:
+def timestamp_of(setting: str, time: Any) -> float:
     """Return the seconds since 1970. Raises `ConfigError` unless the time has a time zone."""
     is_aware = isinstance(time, datetime) and time.utcoffset() is not None
     require(setting, time, is_aware, "a datetime with a time zone, such as datetime.now(UTC)")
-    return (time - _EPOCH).total_seconds()
+    seconds: float = (time - _EPOCH).total_seconds()
+    return seconds

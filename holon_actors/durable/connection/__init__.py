@@ -4,6 +4,7 @@ from holon_actors.durable.connection import idling
 from holon_actors.durable.connection.background_tasks import BackgroundTasks
 from holon_actors.durable.connection.current import current_engine, shared_system
 from holon_actors.durable.connection.idling import (
+    Cancellable,
     Idle,
     Renewal,
     is_renewal,
@@ -12,18 +13,25 @@ from holon_actors.durable.connection.idling import (
 )
 from holon_actors.durable.connection.periodic_tasks import DurableSupervisor, PeriodicTask
 from holon_actors.durable.connection.shared_reads import SharedReads
-from holon_actors.durable.connection.store_connection import POLL_S, UNAVAILABLE_S, StoreConnection
+from holon_actors.durable.connection.store_connection import (
+    POLL_S,
+    UNAVAILABLE_S,
+    StoreConnection,
+    connect,
+)
 
 __all__ = [
     "POLL_S",
     "UNAVAILABLE_S",
     "BackgroundTasks",
+    "Cancellable",
     "DurableSupervisor",
     "Idle",
     "PeriodicTask",
     "Renewal",
     "SharedReads",
     "StoreConnection",
+    "connect",
     "current_engine",
     "idling",
     "is_renewal",

@@ -11,6 +11,7 @@ Jobs are kept outside of the actors, so a child that fails and is restarted lose
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Any
 
 from holon_actors.actors import Actor, ActorRef, Child, OneForOne, Supervisor
@@ -26,14 +27,14 @@ class PeriodicTask:
     def __init__(self, name: str, work: Callable[[], Awaitable[float | Idle]]) -> None:
         self.name = name
         self.work = work
-        self.actor: ActorRef[Any] | None = None
+        self.on_due: Callable[[], None] | None = None  # of whatever runs the work
         self.is_due = False
 
     def trigger(self) -> None:
         """Have the work done once more, as soon as possible."""
-        if not self.is_due and self.actor is not None:
+        if not self.is_due and self.on_due is not None:
             self.is_due = True
-            self.actor.tell(_DUE)
+            self.on_due()
 
 
 class _Due:
@@ -54,7 +55,7 @@ class PeriodicTaskActor(Actor):
 
     def started(self) -> None:
         """Start after a short delay, which also paces restarts."""
-        self._task.actor = self.ref
+        self._task.on_due = partial(self.ref.tell, _DUE)
         self._task.is_due = False
         self._timer = self.schedule(POLL_S, _DUE)
 
@@ -80,7 +81,7 @@ class PeriodicTaskActor(Actor):
 
     def stopped(self) -> None:
         """Take no further requests."""
-        self._task.actor = None
+        self._task.on_due = None
         if self._timer is not None:
             self._timer.cancel()
 

@@ -10,6 +10,7 @@ from contextlib import asynccontextmanager
 from contextvars import Context, copy_context
 
 from holon_actors.actors.system import is_simulated
+from holon_actors.durable.connection.idling import Cancellable
 from holon_actors.durable.connection.store_clock import StoreClock
 from holon_actors.durable.connection.write_queue import BATCH_WRITES, QueuedWrite, WriteQueue
 from holon_actors.durable.errors import StoreUnavailable
@@ -19,7 +20,7 @@ from holon_actors.storage.store import Range, Row, Snapshot, Store, StoreFailure
 from holon_actors.util.backoff import backoff_s
 from holon_actors.util.loop_clock import precise_clock
 
-__all__ = ["POLL_S", "StoreConnection"]
+__all__ = ["POLL_S", "StoreConnection", "connect"]
 
 POLL_S = 0.2  # between two polls for what other engines have done
 UNAVAILABLE_S = 30.0  # after which a method raises `StoreUnavailable`
@@ -35,6 +36,8 @@ class StoreConnection:
     An error that retries cannot help, such as a wrong password, is raised as `ConfigError`. With
     `retry_config_errors=True` it is retried too, which is for background work that has no caller.
     """
+
+    has_other_engines = True  # False in a test, where it is useless to wait for one
 
     def __init__(self, store: Store, context: Context | None = None) -> None:
         self.store = store
@@ -78,6 +81,21 @@ class StoreConnection:
         """Return `now`, or a little more, so that no two calls return the same microsecond."""
         self._last_ordered = max(now, self._last_ordered + 2e-6)
         return self._last_ordered
+
+    def call_at(self, due: float, callback: Callable[[], None], context: Context) -> Cancellable:
+        """Call back when the store's clock should have reached a time, or else in an hour."""
+        delay_s = min(max(due - self.now(), 0) + 1e-3, 3600.0)
+        return self.loop.call_later(delay_s, callback, context=context)
+
+    def call_later(
+        self, delay_s: float, callback: Callable[[], None], context: Context | None = None
+    ) -> Cancellable:
+        """Call back after some seconds of `local_time`."""
+        return self.loop.call_later(delay_s, callback, context=context)
+
+    def poll_until(self, delay_s: float, callback: Callable[[], None]) -> Cancellable:
+        """Call back after some seconds, or for the next poll if that comes first."""
+        return self.loop.call_later(min(delay_s, POLL_S), callback)
 
     def new_row_version(self) -> int:
         """Return a new row version."""
@@ -327,6 +345,14 @@ class StoreConnection:
             self.failure = next(iter(self._failures.values()), None)
             if self.failure is None:
                 _log.info("store %s is available again", self.store.name)
+
+
+def connect(store: Store, context: Context | None = None) -> StoreConnection:
+    """Return a connection for the running event loop. The store of a test has its own kind."""
+    own: Callable[[Context | None], StoreConnection] | None = getattr(
+        store, "holon_connection", None
+    )
+    return StoreConnection(store, context) if own is None else own(context)
 
 
 def _rng_of(loop: asyncio.AbstractEventLoop) -> random.Random:

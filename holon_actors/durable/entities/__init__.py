@@ -1,5 +1,6 @@
 """Entities: actors that are addressed by key, with state in a store and one owner."""
 
+from holon_actors.durable.entities.effects import asking_entity
 from holon_actors.durable.entities.engine_part import Entities
 from holon_actors.durable.entities.entity import Entity, JobUpdate
 from holon_actors.durable.entities.histories import read_events
@@ -32,6 +33,7 @@ __all__ = [
     "JsonMessage",
     "WriteBuffer",
     "allow_classes_of",
+    "asking_entity",
     "bound_ref",
     "client_system",
     "load_with_refs",

@@ -141,6 +141,7 @@ class EntityHost:
         self.dead_letters: Counter[str] = Counter()
         self.asking: Counter[Name] = Counter()  # the asks in flight, by the entity that waits
         self.is_draining = False
+        self.on_turn: Callable[[Name, type], None] | None = None
         self.poller = EntityPoller(self)
         self._drain_rounds = 0
         self._last_start_at = math.inf  # of a turn in a drain
@@ -197,6 +198,13 @@ class EntityHost:
     def active_count(self) -> int:
         """The number of entities in memory."""
         return sum(map(len, self.active.values()))
+
+    @property
+    def is_busy(self) -> bool:
+        """True while an entity is being activated or released, or something waits for one."""
+        activations = (each for of_type in self.active.values() for each in of_type.values())
+        is_changing = bool(self._activating or self._lost)
+        return is_changing or any(each.is_busy or each.is_closing for each in activations)
 
     # --- for activations ---
 
@@ -522,6 +530,12 @@ class EntityHost:
     def _drop_all(self) -> None:
         for activation in [each for of in self.active.values() for each in of.values()]:
             activation.drop()
+
+    def drop_without_hooks(self) -> None:
+        """Forget all entities as a crash does, but keep hosting."""
+        was_aborted, self._is_aborted = self._is_aborted, True
+        self._drop_all()
+        self._is_aborted = was_aborted
 
     def abort(self) -> None:
         """Forget all entities without a write. They are free once the engine's lease is gone."""

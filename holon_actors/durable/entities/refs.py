@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Coroutine, Iterator, Sequence
+from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from functools import cache
@@ -11,7 +12,7 @@ from math import inf
 from typing import Any, Literal, Protocol, TypeVar, get_args, get_origin, overload
 
 from holon_actors.actors import ActorSystem, Request, register_message
-from holon_actors.durable.client import JobStore, check_id
+from holon_actors.durable.client import Driver, JobStore, check_id
 from holon_actors.durable.codec import values
 from holon_actors.durable.connection import StoreConnection, current_engine
 from holon_actors.durable.entities.sends import SendMark, Sent, marks_of_task, start_send_of_task
@@ -102,6 +103,9 @@ class EntityEngine(Protocol):
 
     @property
     def _jobs(self) -> JobStore: ...
+
+    @property
+    def _driver(self) -> Driver | None: ...
 
     @property
     def _own_loop(self) -> asyncio.AbstractEventLoop | None: ...
@@ -275,6 +279,8 @@ async def _routed(engine: EntityEngine, verb: Literal["ask", "send"], *arguments
     links.
     """
     try:
+        if (driver := engine._driver) is not None:
+            return await _in_test(driver, engine, verb, arguments)
         router = engine._entities.host_router
         if router is not None and router.connection.loop is asyncio.get_running_loop():
             return await getattr(router, verb)(*arguments)
@@ -286,6 +292,22 @@ async def _routed(engine: EntityEngine, verb: Literal["ask", "send"], *arguments
     except Exception as error:
         mark_as_of_entity(error)
         raise
+
+
+async def _in_test(
+    driver: Driver, engine: EntityEngine, verb: str, arguments: tuple[Any, ...]
+) -> Any:
+    """A send only stores its message. An ask needs the `TestEngine` to run."""
+
+    def call() -> Awaitable[Any]:
+        if verb == "send":
+            return _call_router(engine, verb, arguments)
+        return driver.ask(lambda router: router.ask(*arguments))
+
+    if driver.is_repeated(type(arguments[1]).__name__):
+        with suppress(Exception):  # the response that is lost
+            await call()
+    return await call()
 
 
 async def _call_router(engine: EntityEngine, verb: str, arguments: tuple[Any, ...]) -> Any:

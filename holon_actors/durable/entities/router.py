@@ -332,7 +332,8 @@ class Router:
         search.doing = "no running engine hosts it"
         search.without_host_since = search.without_host_since or self.connection.local_time()
         waited_s = self.connection.local_time() - search.without_host_since
-        if waited_s < max(search.wait_limit_s, _EXPIRED_LEASE_S if able else 0):
+        limit_s = max(search.wait_limit_s, _EXPIRED_LEASE_S if able else 0)
+        if waited_s < limit_s and self.connection.has_other_engines:
             return
         if search.has_tried(head.activation):
             return  # its owner may only be frozen, and still apply the last attempt

@@ -32,6 +32,7 @@ from holon_actors.durable.entities.refs import EntityEngine, allow_reply, bound_
 from holon_actors.durable.entities.states import STATE_BYTES_MAX, EntityType, Fields, Loaded
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name
+from holon_actors.flows.current_time import store_clock
 
 __all__ = ["Handled", "Outcome", "Turns"]
 
@@ -60,6 +61,7 @@ class TurnHost(Protocol):
     owner: EntityEngine
     connection: StoreConnection
     name_of_flow: Callable[[object], str | None]
+    on_turn: Callable[[Name, type], None] | None  # gets the class of each message that is handled
 
     async def resources_of(self, kind: EntityType, hook: str) -> dict[str, Any]:
         """Open the resources of a hook, and return them by parameter."""
@@ -271,7 +273,7 @@ class Turns:
             if type(reply) not in _NOT_AWAITABLE and isawaitable(reply):
                 self._mark(effects)
                 return self._finish_later(instance, effects, reply, type(message), has_caller)
-            return self._finish(instance, effects, reply if has_caller else None)
+            return self._finish(instance, effects, reply if has_caller else None, type(message))
         except BaseException as error:  # noqa: BLE001
             return self._roll_back(instance, effects, error)
 
@@ -280,6 +282,7 @@ class Turns:
         effects = _Effects(self._name, host.connection.rng, host.name_of_flow)
         current_turn.set(effects)
         current_engine.set(host.owner)
+        store_clock.set(host.connection.now)
         if instance is not None:
             instance._effects = effects
         return effects
@@ -301,7 +304,7 @@ class Turns:
                 reply.close()
                 return self._roll_back(instance, effects, HandlerCancelled(self._name, "receive"))
             result = await reply
-            return self._finish(instance, effects, result if has_caller else None)
+            return self._finish(instance, effects, result if has_caller else None, handled)
         except BaseException as error:  # noqa: BLE001
             return self._roll_back(instance, effects, error)
         finally:
@@ -311,9 +314,13 @@ class Turns:
         text = "%s has been handling one message (%s) for %g s, and the others wait"
         _log.warning(text, self._name, handled.__name__, _SLOW_TURN_S)
 
-    def _finish(self, instance: Entity[Any], effects: Effects, reply: Any) -> Handled:
+    def _finish(
+        self, instance: Entity[Any], effects: Effects, reply: Any, handled: type
+    ) -> Handled:
         instance._effects = None
         effects.is_open = False
+        if self._host.on_turn is not None:
+            self._host.on_turn(self._name, handled)
         data = values.dump(reply, any_class=True)
         if effects.is_deleted:
             self._loaded = self._kind.new_state()

@@ -14,6 +14,7 @@ from typing import Any, Literal, Protocol
 from holon_transports.errors import CodecError
 
 from holon_actors.durable.client import NewJob, read_job
+from holon_actors.durable.connection import Cancellable
 from holon_actors.durable.host.crash_guard import CrashGuard
 from holon_actors.durable.host.final_states import finish_job, pause_job, report_unread_events
 from holon_actors.durable.host.journal import Journal
@@ -81,7 +82,7 @@ class JobRun:
         self._must_read = False
         self._is_unread = False  # it may have rows from before this run
         self._reading: asyncio.Task[None] | None = None
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer: Cancellable | None = None
         self._timer_due: float | None = None
         self._waiting_since: float | None = None
         self._limit_wait: LimitWait | None = None  # while all its steps wait for limits
@@ -97,6 +98,24 @@ class JobRun:
     def is_closing(self) -> bool:
         """True once the job's code will not run again in this engine."""
         return self._close_reason is not None or self._is_gone
+
+    @property
+    def is_advancing(self) -> bool:
+        """True if its code is about to run."""
+        return self._is_scheduled and not self._is_gone
+
+    @property
+    def due(self) -> float | None:
+        """The time of its next timer, or of its deadline."""
+        due = self.operations.waits.due
+        deadline = None if self.head.stopping else self.head.deadline
+        return due if deadline is None else deadline if due is None else min(due, deadline)
+
+    def is_released_within(self, seconds: float) -> bool:
+        """Return whether it leaves memory if it only waits for that much longer."""
+        since = self._waiting_since
+        waited_s = 0.0 if since is None else self._services.connection.local_time() - since
+        return since is not None and not self.operations.steps and waited_s + seconds >= LINGER_S
 
     # --- starting ---
 
@@ -127,6 +146,7 @@ class JobRun:
         if self.is_closing:
             return
         self.journal.note_interruptions(records)
+        self.head.started_at = self.head.started_at or self._services.connection.now()
         self._services.spans.open(self.head, given)
         context = self.journal.output.added_to(self._services.context)
         self._program = Program(self._flow, self.head, given, records, context)
@@ -306,7 +326,7 @@ class JobRun:
         is_over = self._services.time_slice.is_over
         for _ in range(_RESULTS_PER_TURN):
             event = program.advance(is_over) if self._finished is None else None
-            self._take_changes(program)
+            operations.take_changes(program)
             if isinstance(event, str):
                 break
             if isinstance(event, ReadResult):
@@ -347,19 +367,6 @@ class JobRun:
             self.pause(needed.pause(error))
         self._reading_results = None
         self.wake()
-
-    def _take_changes(self, program: Program) -> None:
-        for call in program.withdrawn:
-            self.operations.withdraw(call)
-        for record in program.replay.exempted:
-            self.journal.save(record)
-        for permit in program.unused:
-            permit.is_finished = True
-            permit.free_slot()
-            self.permits.pop(permit, None)
-        program.withdrawn = []
-        program.replay.exempted = []
-        program.unused = []
 
     def _note_caught_up(self, program: Program) -> None:
         if program.replay.is_complete:
@@ -415,7 +422,6 @@ class JobRun:
     def _wait(self) -> None:
         """Wait for the next thing to happen, in memory or not."""
         operations = self.operations
-        waits = self.operations.waits
         head = self.head
         guard = self._crash_guard
         if guard is not None and self._reading is None and guard.note_waiting(operations):
@@ -425,8 +431,7 @@ class JobRun:
         head.status = "waiting" if is_waiting else "running"
         now = self._services.connection.local_time()
         self._waiting_since = (self._waiting_since or now) if is_waiting else None
-        times = (waits.due, None if head.stopping else head.deadline)
-        due = min((at for at in times if at is not None), default=None)
+        due = self.due
         is_settled = is_waiting and self._reading is None and not operations.steps
         if is_waiting:
             self._free_permits()
@@ -480,11 +485,12 @@ class JobRun:
             self._timer.cancel()
         self._timer = None
         self._timer_due = due
-        if due is not None and self._reading is None:
-            delay_s = LINGER_S if due <= 0 else min(max(due - connection.now(), 0) + 1e-3, 3600.0)
-            self._timer = connection.loop.call_later(
-                delay_s, self._on_timer, context=self._services.context
-            )
+        if due is None or self._reading is not None:
+            return
+        if due <= 0:
+            self._timer = connection.call_later(LINGER_S, self._on_timer, self._services.context)
+        else:
+            self._timer = connection.call_at(due, self._on_timer, self._services.context)
 
     def _on_timer(self) -> None:
         self._timer = None

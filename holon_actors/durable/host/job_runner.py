@@ -91,7 +91,7 @@ class JobRunner:
             running_steps=self._running_steps,
         )
         self.capacity = Capacity(max_concurrency, self.leases, self.poll_soon)
-        steps = StepSlots(
+        steps = self.steps = StepSlots(
             connection, self.tasks, engine, engine_id=self.id, max_concurrency=max_concurrency
         )
         self._services = JobServices(

@@ -5,10 +5,10 @@ There it costs nothing, blocks no other job, and any engine with a free slot can
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterable
 
 from holon_actors.durable.claiming import PATIENCE_S
+from holon_actors.durable.connection import Cancellable
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_run import StepRun
 from holon_actors.durable.replay import Limit
@@ -27,7 +27,7 @@ class LimitWait:
         self._head = head
         self._wake = wake
         self._limit: Limit | None = None
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer: Cancellable | None = None
         self._is_over = False
 
     def check(self, steps: Iterable[StepRun]) -> str | None:
@@ -57,8 +57,8 @@ class LimitWait:
         self._is_over = False
         self._timer = None
         if limit is not None:
-            self._timer = self._services.connection.loop.call_later(
-                PATIENCE_S, self._on_timer, context=self._services.context
+            self._timer = self._services.connection.call_later(
+                PATIENCE_S, self._on_timer, self._services.context
             )
 
     def _on_timer(self) -> None:

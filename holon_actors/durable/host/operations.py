@@ -17,7 +17,7 @@ from holon_actors.durable.host.step_run import RunningJob, StepRun
 from holon_actors.durable.host.submits import SubmitOnce
 from holon_actors.durable.host.timeouts import Timeouts
 from holon_actors.durable.host.waits import WaitResult, Waits
-from holon_actors.durable.replay import Call, Pause, Submission, is_submission, pause_for
+from holon_actors.durable.replay import Call, Pause, Program, Submission, is_submission, pause_for
 from holon_actors.durable.rows import Event, Outcome, Record, keys
 from holon_actors.flows import FlowTimeout
 from holon_actors.flows.retrying import WAIT_MAX_S
@@ -204,6 +204,20 @@ class Operations:
             self.pending[call] = None
         else:
             call.leave_barriers()
+
+    def take_changes(self, program: Program) -> None:
+        """Act on the calls and permits that the code has given up since it last ran."""
+        for call in program.withdrawn:
+            self.withdraw(call)
+        for record in program.replay.exempted:
+            self._journal.save(record)
+        for permit in program.unused:
+            permit.is_finished = True
+            permit.free_slot()
+            self._run.permits.pop(permit, None)
+        program.withdrawn = []
+        program.replay.exempted = []
+        program.unused = []
 
     def withdraw(self, call: Call) -> None:
         """Stop what a call has started, as the code no longer waits for it."""

@@ -239,7 +239,7 @@ class StepRun:
         """
         head = self._run.head
         call: AsyncCall = _unchanged
-        for flow in reversed(self._step.pacing):
+        for flow in reversed(() if self._services.steps.stand_in else self._step.pacing):
             call = flow.body.asynchronous(Wiring(flow.label, [call]))
         try:
             await self._hold(pacing)
@@ -342,9 +342,11 @@ class StepRun:
             current_step.set(info._replace(attempt=attempt))
         self._output = StepOutput(run.journal.output, self.call, attempt)
         current_sink.set(self._output)
-        self._execution = submit_valid(
-            self._services.steps.engine, step.flow, self.call.value, step.isolation
-        )
+        steps = self._services.steps
+        if steps.stand_in is None:
+            self._execution = submit_valid(steps.engine, step.flow, self.call.value, step.isolation)
+        else:
+            self._execution = steps.stand_in.submit(steps.engine, run.head, self.call)
         return self._execution
 
     def _undo_start(self, record: Record, before: Record | None) -> None:

@@ -2,12 +2,23 @@
 
 from __future__ import annotations
 
+from typing import Any, Protocol
+
 from holon_actors.durable.claiming import Limits
 from holon_actors.durable.connection import BackgroundTasks, StoreConnection
-from holon_actors.durable.replay import Step
+from holon_actors.durable.replay import Call, Step
+from holon_actors.durable.rows import Head
 from holon_actors.runtime import Engine
+from holon_actors.runtime.execution import Execution
 
 __all__ = ["StepSlots"]
+
+
+class StandIn(Protocol):
+    """Runs the steps of a test. They skip `rate_limit` and `throttle`, which use real time."""
+
+    def submit(self, engine: Engine, head: Head, call: Call) -> Execution[Any]:
+        """Start an attempt of a step."""
 
 
 class StepSlots:
@@ -23,6 +34,7 @@ class StepSlots:
         max_concurrency: int,
     ) -> None:
         self.engine = engine
+        self.stand_in: StandIn | None = None
         self.limits = Limits(connection, engine_id, tasks.spawn, max_concurrency)
 
     def is_in_process(self, step: Step) -> bool:

@@ -1,7 +1,12 @@
 """Runs the code of a job against its records. No I/O, and no clock."""
 
 from holon_actors.durable.replay.calls import LATE_ATTEMPT, Call, Limit, Permit, Step
-from holon_actors.durable.replay.compiling import compiled, mark_as_message
+from holon_actors.durable.replay.compiling import (
+    compiled,
+    mark_as_message,
+    step_name,
+    step_names_in,
+)
 from holon_actors.durable.replay.handlers import is_supported as can_find_cleanup
 from holon_actors.durable.replay.job_loop import is_running_job_code
 from holon_actors.durable.replay.matching import Pause, Replay, Start
@@ -30,4 +35,6 @@ __all__ = [
     "is_submission",
     "mark_as_message",
     "pause_for",
+    "step_name",
+    "step_names_in",
 ]

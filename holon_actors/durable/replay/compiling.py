@@ -23,7 +23,7 @@ from holon_actors.flows.rates import parse_rate
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.wiring import located
 
-__all__ = ["compiled", "mark_as_message", "reject_key_limits", "step_name"]
+__all__ = ["compiled", "mark_as_message", "reject_key_limits", "step_name", "step_names_in"]
 
 _MESSAGE = "_is_message"
 _PACING = ("rate_limit", "throttle")
@@ -81,6 +81,19 @@ def step_name(flow: Flow[Any, Any]) -> str:
     return "|".join(step_name(part.flow) for part in parts)
 
 
+def step_names_in(flow: Flow[Any, Any]) -> list[str]:
+    """Return the names of the steps of a flow, without those that a durable function calls."""
+    if _is_step(flow):
+        return [step_name(flow)]
+    return [*dict.fromkeys(name for part in flow.body.parts for name in step_names_in(part.flow))]
+
+
+def _is_step(flow: Flow[Any, Any]) -> bool:
+    body = flow.body
+    is_function = isinstance(body, FunctionBody) and not flow.meta.durable
+    return body.kind in _SINGLE_STEPS or (is_function and flow is not identity)
+
+
 def _compile(flow: Flow[Any, Any], inherited: _Inherited) -> AsyncCall:
     body = flow.body
     if isinstance(body, SleepBody):
@@ -89,7 +102,7 @@ def _compile(flow: Flow[Any, Any], inherited: _Inherited) -> AsyncCall:
         return combinators.waiting_for_event(body)
     if flow is identity or not (body.parts or isinstance(body, FunctionBody)):
         return lift(flow.compiled)
-    if body.kind in _SINGLE_STEPS or (isinstance(body, FunctionBody) and not flow.meta.durable):
+    if _is_step(flow):
         return _as_step(flow, inherited)
     inner = _with_handler(flow)
     if flow.meta.global_rate not in (None, inner and inner.meta.global_rate):

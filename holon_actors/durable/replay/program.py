@@ -24,6 +24,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows import Context as FlowContext
 from holon_actors.flows import Flow, active_probe
 from holon_actors.flows.context import context_variable
+from holon_actors.flows.current_time import function_clock
 from holon_actors.flows.errors import add_note
 from holon_actors.flows.inputs import CallArguments
 from holon_actors.flows.probe import Recorder
@@ -88,6 +89,7 @@ class Program(Recorder):
         self.unused: list[Permit] = []  # of compositions that have finished
         self.stop_record: Record | None = None  # once the code has been cancelled
         self.has_input = False  # it is valid for the flow
+        self._now = head.started_at or head.created_at  # see `flows.now`
         self._pause: Pause | None = None
         self._histories = Histories()
         self._unread: Call | None = None  # whose result is next, and is not in memory
@@ -109,6 +111,7 @@ class Program(Recorder):
         current_caller.set(head.caller)
         current_trace.set(None if head.span is None else _trace_of(head.span, given))
         current_step.set(StepInfo(head.id, None, head.key))
+        function_clock.set(lambda: self._now)
         earlier_attempts.set(0)
         current_place.set(Place(self, head.nonce.hex()))
         active_probe.set(self)
@@ -156,6 +159,7 @@ class Program(Recorder):
             return
         self.replay.forget(call)
         self.failures.last_received = record
+        self._now = record.finished_at or self._now
         self.code.cancellations.protects_cleanup = record.protects_cleanup
         data, record.data = record.data, b""
         try:
@@ -182,6 +186,7 @@ class Program(Recorder):
     def stop(self, record: Record) -> None:
         """Cancel the function."""
         self.stop_record = record
+        self._now = record.started_at
         self.code.cancellations.protects_cleanup = record.protects_cleanup
         self.code.stop()
 

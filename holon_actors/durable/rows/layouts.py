@@ -130,6 +130,7 @@ class Head(Layout):
     tags: list[str] | None = None
     starts_again: bool = False  # it has failed and was resumed, and has not been claimed since
     deletes_descendants: bool = False  # it is being deleted by a caller, and not for its expiry
+    started_at: float | None = None  # when its code first ran
     paused_child: str | None = field(default=None, init=False)  # not stored: a reader looks it up
 
     def packed(self, format_number: int = FORMAT) -> bytes:

@@ -1,0 +1,54 @@
+"""The open `TestEngine`, as the other engines of the process see it. They are its clients."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+
+if TYPE_CHECKING:
+    from holon_actors.durable.client.outcomes import FinalState
+    from holon_actors.durable.client.output_polls import Version
+    from holon_actors.storage.store import Store
+
+__all__ = ["Driver", "open_driver", "set_open_driver"]
+
+T = TypeVar("T")
+
+
+class Driver(Protocol):
+    """Runs the jobs of a store in memory, but only while a caller waits. Any thread may use it."""
+
+    @property
+    def store(self) -> Store:
+        """The store of the test."""
+
+    async def final_state(self, job_id: str, *, skips_time: bool) -> FinalState:
+        """Run jobs until one has finished or paused. Raises `JobNotFound` and `JobStuck`, and
+        without `skips_time` a `TimeoutError` if the job has to wait.
+        """
+
+    async def wait_for_output(self, job_id: str, version: Version) -> None:
+        """Run jobs until one no longer has a version. Raises `JobStuck`."""
+
+    async def ask(self, call: Callable[[Any], Awaitable[T]]) -> T:
+        """Run jobs during an ask. `call` gets the router of the engine that hosts the entities."""
+
+    def is_repeated(self, name: str) -> bool:
+        """Return whether a test of duplicates repeats a submit, an event or a message."""
+
+    def note_input(self, nonce: bytes, data: Any) -> None:
+        """Note the input of a job that may be stored, as it was given."""
+
+
+_open: Driver | None = None
+
+
+def open_driver() -> Driver | None:
+    """Return the driver of the `TestEngine` that is open, if there is one."""
+    return _open
+
+
+def set_open_driver(driver: Driver | None) -> None:
+    """Redirect the engines of this process that run no jobs, or end that."""
+    global _open  # noqa: PLW0603
+    _open = driver

@@ -1,0 +1,20 @@
+"""The real engine on a store in memory and a virtual clock, for `holon_actors.testing`."""
+
+from holon_actors.durable.testing.engine import DrivenEngine
+from holon_actors.durable.testing.errors import InjectedError, JobStuck
+from holon_actors.durable.testing.points import FAULTS, Points, Reached
+from holon_actors.durable.testing.timeline import Call, Entry, Timeline
+from holon_actors.durable.testing.waiting_thread import WaitingThread
+
+__all__ = [
+    "FAULTS",
+    "Call",
+    "DrivenEngine",
+    "Entry",
+    "InjectedError",
+    "JobStuck",
+    "Points",
+    "Reached",
+    "Timeline",
+    "WaitingThread",
+]

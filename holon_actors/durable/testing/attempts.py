@@ -1,0 +1,200 @@
+"""Runs the steps of a test: in this process, in a repeatable order, and with fakes and faults.
+
+An attempt stops before its function, and in a crash test also after it. The driver lets it continue
+when the engine has nothing else to do.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from contextvars import ContextVar
+from copy import deepcopy
+from typing import Any, Literal
+
+from holon_actors.durable.replay import Call, Step, Submission
+from holon_actors.durable.rows import Head
+from holon_actors.durable.testing.waiting_thread import WaitingThread
+from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.inputs import AS_IT_IS, CallArguments, Parameters, bind_input
+from holon_actors.flows.shape import entry_of
+from holon_actors.runtime import Engine
+from holon_actors.runtime.execution import Execution
+from holon_actors.runtime.isolation import Placement
+from holon_actors.runtime.submission import submit_valid
+
+__all__ = ["Attempt", "current_attempt"]
+
+Phase = Literal["before", "running", "after", "ending"]
+
+current_attempt: ContextVar[Attempt | None] = ContextVar("holon_test_attempt", default=None)
+
+
+class _Lost(Exception):
+    """The attempt has not run, as its engine has crashed or closed."""
+
+
+class Attempt:
+    """One attempt of a step. `on_change` is called in any thread when it stops or ends.
+
+    It runs on the event loop if its function, or the fake of that, is async. Otherwise it runs in
+    `thread` if that is given and is waiting, or else in a thread of the engine.
+    """
+
+    def __init__(
+        self,
+        head: Head,
+        call: Call,
+        *,
+        engine: Engine,
+        fake: Callable[..., Any] | None,
+        thread: WaitingThread | None,
+        stops_after: bool,
+        on_change: Callable[[], None],
+    ) -> None:
+        self.head = head
+        self.call = call
+        self.step: Step = call.subject
+        self.phase: Phase = "before"
+        self.is_checked = False  # for the faults of this phase
+        self.is_lost = False
+        self.number = 0  # among the attempts with its name
+        self.injected: Exception | None = None  # it is raised in place of a result
+        self.waits = 0  # for other jobs
+        self.began = (0.0, 0.0)  # by the test's clock, and by `time.monotonic`
+        self.is_async = self.step.flow.is_async if fake is None else FunctionBody(fake).is_async
+        self._fake = fake
+        self._thread = thread
+        self._stops_after = stops_after
+        self._on_change = on_change
+        event = asyncio.Event if self.is_async else threading.Event
+        self._may_run: Any = event()
+        self._may_end: Any = event()
+        if self.is_async:
+            placement = Placement("loop", self._run_on_loop)
+        else:
+            placement = Placement("thread", self._run_in_thread)
+        self.execution: Execution[Any] = submit_valid(
+            engine, self.step.flow, call.value, None, placement
+        )
+        self.execution.add_done_callback(lambda _: on_change())
+
+    @property
+    def is_stopped(self) -> bool:
+        """True while it waits for `proceed`."""
+        return self.phase in ("before", "after")
+
+    def proceed(self, now: float) -> None:
+        """Let it run its function, or return from that."""
+        self.is_checked = False
+        if self.phase == "before":
+            self.phase = "running"
+            self.began = now, time.monotonic()
+            self._may_run.set()
+        else:
+            self.phase = "ending"
+            self._may_end.set()
+
+    def lose(self) -> None:
+        """End it without a further stop. Its function does not run if it has not begun."""
+        self.is_lost = True
+        if self.phase == "before":
+            self.injected = _Lost()
+        if self.is_stopped:
+            self.phase = "ending"
+        self._may_run.set()
+        self._may_end.set()
+
+    # --- the function ---
+
+    async def _run_on_loop(self, value: Any) -> Any:
+        current_attempt.set(self)
+        await self._may_run.wait()
+        self._raise_injected()
+        try:
+            result = await self._apply(value)
+        except Exception:
+            if self._stop_after():
+                await self._may_end.wait()
+            self._raise_injected()
+            raise
+        if self._stop_after():
+            await self._may_end.wait()
+        self._raise_injected()
+        return result
+
+    def _run_in_thread(self, value: Any) -> Any:
+        current_attempt.set(self)
+        self._may_run.wait()
+        self._raise_injected()
+        try:
+            if self._thread is None:
+                result = self._apply(value)
+            else:
+                result = self._thread.call(lambda: self._apply(value))
+            return asyncio.run(_awaited(result)) if inspect.iscoroutine(result) else result
+        finally:
+            if self._stop_after():
+                self._may_end.wait()
+            self._raise_injected()
+
+    def _apply(self, value: Any) -> Any:
+        if self._fake is None:
+            return self.step.flow.apply(value)
+        arguments = _arguments(self.step, value)
+        return self._fake(*arguments.args, **arguments.kwargs)
+
+    def _stop_after(self) -> bool:
+        if not self._stops_after or self.is_lost:
+            return False
+        self.phase = "after"
+        self._on_change()
+        return True
+
+    def _raise_injected(self) -> None:
+        if self.injected is not None:
+            raise self.injected
+
+    # --- its input ---
+
+    def input(self) -> Any:
+        """Return a copy of its argument, or of a dict by parameter if it has several."""
+        value = self.call.value
+        if type(value) is Submission:
+            value = value.data
+        else:
+            with suppress(Exception):  # the step itself reports an input that does not fit
+                value = _input_of(self.step, _arguments(self.step, value))
+        with suppress(Exception):
+            return deepcopy(value)
+        return value
+
+
+async def _awaited(result: Any) -> Any:
+    return await result
+
+
+def _parameters(step: Step) -> Parameters:
+    return getattr(entry_of(step.flow).body, "parameters", AS_IT_IS)
+
+
+def _arguments(step: Step, value: Any) -> CallArguments:
+    return bind_input(step.name, _parameters(step), value)
+
+
+def _input_of(step: Step, arguments: CallArguments) -> Any:
+    args, kwargs = arguments.args, arguments.kwargs
+    if step.is_message:  # the entity, the name of the message's class, and the message
+        return args[-1]
+    if len(args) + len(kwargs) <= 1:
+        return next(iter((*args, *kwargs.values())), None)
+    parameters = _parameters(step)
+    names = () if parameters is AS_IT_IS else parameters.positional
+    by_name: dict[str, Any] = dict(zip(names, args, strict=False))
+    if len(args) > len(names):
+        by_name[parameters.rest or "args"] = args[len(names) :]
+    return by_name | kwargs

@@ -1,0 +1,337 @@
+"""Runs the jobs of a test while a caller waits, and skips the time in which nothing happens.
+
+Each caller adds a `_Wait`. One task serves them all: it does the work that is due, ends the waits
+that are over, and only then moves the clock to the next timer.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import time
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+from holon_actors.durable.client import (
+    FinalState,
+    JobStore,
+    Version,
+    version_range,
+    with_paused_children,
+)
+from holon_actors.durable.entities import Entities, asking_entity
+from holon_actors.durable.errors import JobPaused
+from holon_actors.durable.host import JobRunner
+from holon_actors.durable.rows import Head
+from holon_actors.durable.testing.attempts import current_attempt
+from holon_actors.durable.testing.clock import VirtualClock
+from holon_actors.durable.testing.steps import Steps
+from holon_actors.durable.testing.store import ObservedStore
+from holon_actors.durable.testing.stuck import stuck_error
+from holon_actors.durable.testing.work import Work
+from holon_actors.errors import ConfigError
+from holon_actors.flows.running import current_step
+from holon_actors.jobs import FINISHED
+
+__all__ = ["RunningDriver"]
+
+T = TypeVar("T")
+
+_SKIPS_MAX = 1_000
+_TOLERANCE_S = 5e-4  # by which a timer may follow the end of `advance`, in the same millisecond
+_OTHER_WORK_S = 1.0  # of real time, for which a caller whose job has finished waits for other jobs
+_TURN_POLL_S = 0.002
+_STEP_POLL_S = 0.1
+_BLOCKED_S = 10.0  # after which an event loop that does not respond is reported
+
+
+@dataclass(slots=True, eq=False)
+class _Wait:
+    """What a caller waits for. Without any of the fields, that is until no work is due."""
+
+    ended: asyncio.Future[None]
+    until: float | None = None  # a time
+    has_timers_to_skip: bool = False  # those of all jobs
+    job_id: str | None = None
+    is_over: Callable[[], bool] | None = None  # for that job
+    skips_time: bool = True
+    is_nested: bool = False  # a step or a turn waits, so the test cannot continue before it does
+    skips: int = 0
+    over_since: float | None = None  # by `time.monotonic`
+
+
+class RunningDriver:
+    """The `Driver` of an engine that has started."""
+
+    def __init__(
+        self,
+        runner: JobRunner,
+        jobs: JobStore,
+        entities: Entities,
+        store: ObservedStore,
+        clock: VirtualClock,
+        steps: Steps,
+    ) -> None:
+        self.store = store
+        self.note_input = store.note_input
+        self._runner = runner
+        self._jobs = jobs
+        self._entities = entities
+        self._clock = clock
+        self._steps = steps
+        self._loop = jobs.connection.loop
+        self._work = Work(runner, entities.host, store, clock, self._note_change)
+        self._waits: dict[_Wait, None] = {}
+        self._passive: dict[_Wait, None] = {}  # of steps, while which the test continues
+        self._asks = 0  # in flight
+        self._has_changed = asyncio.Event()
+        self._task: asyncio.Task[None] | None = None
+        self._is_closed = False
+        store.on_commit = steps.on_change = self._note_change
+
+    def _note_change(self) -> None:
+        if self._task is not None:
+            with suppress(RuntimeError):  # the event loop has closed
+                self._loop.call_soon_threadsafe(self._has_changed.set)
+
+    def close(self) -> None:
+        """End all waits with an error."""
+        self._is_closed = True
+        self._end_all(ConfigError("the TestEngine has closed, and runs no more jobs"))
+
+    # --- for callers ---
+
+    async def run_until_idle(self) -> None:
+        """Do all work that is due."""
+        await self._on_loop(self._wait(skips_time=False))
+
+    async def advance_to(self, until: float) -> None:
+        """Do all work that is due up to a time."""
+        await self._on_loop(self._wait(until=until))
+
+    async def skip_timers_of_jobs(self) -> None:
+        """Skip time until no job has a timer, or for the maximum number of skips."""
+        await self._on_loop(self._wait(has_timers_to_skip=True))
+
+    async def final_state(self, job_id: str, *, skips_time: bool) -> FinalState:
+        """See `Driver.final_state`."""
+        jobs = JobStore(self.store, self._runner.retention_s)
+
+        def has_stopped() -> bool:
+            head = self.store.heads.get(job_id)
+            return head is None or head.status in FINISHED or head.status == "paused"
+
+        while (state := await jobs.outcomes.read_final(job_id)) is None:
+            await self._on_loop(self._wait_for_job(job_id, has_stopped, skips_time=skips_time))
+        return state
+
+    async def wait_for_output(self, job_id: str, version: Version) -> None:
+        """See `Driver.wait_for_output`."""
+
+        def has_changed() -> bool:
+            rows = self.store.rows_in(version_range(job_id))
+            return not rows or Version.of(Head.of(rows[0].value), rows) != version
+
+        await self._on_loop(self._wait_for_job(job_id, has_changed, skips_time=True))
+
+    async def ask(self, call: Callable[[Any], Awaitable[T]]) -> T:
+        """See `Driver.ask`."""
+        return await self._on_loop(self._ask(call))
+
+    def is_repeated(self, name: str) -> bool:
+        """See `Driver.is_repeated`."""
+        return not _is_inside() and self._steps.faults.is_repeated(name)
+
+    async def _on_loop(self, work: Coroutine[Any, Any, T]) -> T:
+        if self._is_closed:
+            work.close()
+            raise ConfigError("the TestEngine has closed, and runs no more jobs")
+        if asyncio.get_running_loop() is self._loop:
+            return await work
+        pong = asyncio.run_coroutine_threadsafe(asyncio.sleep(0), self._loop)
+        try:
+            await asyncio.wait_for(asyncio.wrap_future(pong), _BLOCKED_S)
+        except BaseException as error:
+            work.close()
+            if not isinstance(error, TimeoutError):
+                raise
+            raise ConfigError(
+                "the event loop of the TestEngine is blocked, so it cannot run the jobs for which"
+                " this call waits: await the call, or open the engine with a plain `with`"
+            ) from None
+        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, self._loop))
+
+    async def _ask(self, call: Callable[[Any], Awaitable[T]]) -> T:
+        if _is_inside():
+            return await call(self._entities.router)
+        await self._wait(skips_time=False)
+        self._asks += 1
+        self._start_serving()
+        try:
+            result = await call(self._entities.router)
+        finally:
+            self._asks -= 1
+            self._has_changed.set()
+        await self._wait(skips_time=False)
+        return result
+
+    async def _wait_for_job(
+        self, job_id: str, is_over: Callable[[], bool], *, skips_time: bool
+    ) -> None:
+        attempt = current_attempt.get()
+        if attempt is None:
+            await self._wait(job_id=job_id, is_over=is_over, skips_time=skips_time)
+            return
+        attempt.waits += 1
+        try:
+            if attempt.is_async or self._steps.thread is None:
+                wait = self._let_test_continue_until(is_over)
+            else:  # the thread of the test is in this step
+                wait = self._wait(job_id=job_id, is_over=is_over, skips_time=skips_time)
+            await self._runner.without_slot(wait)
+        finally:
+            attempt.waits -= 1
+            attempt.began = self._clock.now(), time.monotonic()
+
+    async def _let_test_continue_until(self, is_over: Callable[[], bool]) -> None:
+        wait = _Wait(self._loop.create_future(), is_over=is_over)
+        self._passive[wait] = None
+        self._has_changed.set()
+        try:
+            await wait.ended
+        finally:
+            del self._passive[wait]
+
+    async def _wait(self, **fields: Any) -> None:
+        wait = _Wait(self._loop.create_future(), is_nested=_is_inside(), **fields)
+        self._waits[wait] = None
+        self._start_serving()
+        try:
+            await wait.ended
+        finally:
+            self._waits.pop(wait, None)
+
+    # --- serving the waits ---
+
+    def _start_serving(self) -> None:
+        self._has_changed.set()
+        if self._task is None:
+            self._task = self._runner.tasks.spawn(self._serve())
+
+    async def _serve(self) -> None:
+        try:
+            while self._waits or self._asks:
+                self._has_changed.clear()
+                if await self._work.do_some() or self._end_waits_of_steps():
+                    self._end_overdue_waits()
+                elif await self._steps.continue_some():
+                    continue
+                elif self._has_code_in_flight():
+                    self._end_overdue_waits()
+                    await self._wait_for_code()
+                elif not await self._end_waits():
+                    await self._skip()
+        except Exception as error:  # noqa: BLE001  # the callers get it
+            self._end_all(error)
+        finally:
+            self._task = None
+
+    def _has_code_in_flight(self) -> bool:
+        if any(wait.is_nested for wait in self._waits):  # the asks and turns may wait for those
+            return any(not each.step.is_message for each in self._steps.in_flight)
+        return bool(self._asks or self._steps.in_flight or self._work.has_turns_in_flight)
+
+    async def _wait_for_code(self) -> None:
+        """Wait for steps and turns. They take no time, unless a step outlasts the next timer."""
+        due = self._work.next_timer()
+        running = [each.began for each in self._steps.in_flight if each.phase == "running"]
+        left_s = min((real + due - at - time.monotonic() for at, real in running), default=math.inf)
+        if left_s <= 0:
+            self._clock.pass_timer(due)
+            return
+        poll_s = _TURN_POLL_S if self._work.has_turns_in_flight else _STEP_POLL_S
+        timer = self._loop.call_later(min(left_s, poll_s), self._has_changed.set)
+        try:
+            await self._has_changed.wait()
+        finally:
+            timer.cancel()
+
+    def _end_waits_of_steps(self) -> bool:
+        over = [w for w in self._passive if not w.ended.done() and w.is_over and w.is_over()]
+        for wait in over:
+            wait.ended.set_result(None)
+        return bool(over)
+
+    def _end_overdue_waits(self) -> None:
+        """End the waits whose jobs have stopped, although other work goes on and on."""
+        now = time.monotonic()
+        for wait in [each for each in self._waits if each.is_over and each.is_over()]:
+            wait.over_since = wait.over_since or now
+            if now - wait.over_since > _OTHER_WORK_S:
+                self._end(wait)
+
+    def _served(self) -> list[_Wait]:
+        return [wait for wait in self._waits if wait.is_nested] or [*self._waits]
+
+    async def _end_waits(self) -> bool:
+        """End the waits for which nothing is left to do. Returns whether there were any."""
+        served = self._served()
+        due = self._work.next_timer()
+        has_job_timers = self._work.next_timer(only_of_jobs=True) < math.inf
+        for wait in served:
+            if wait.job_id is not None:
+                await self._check_job(wait, wait.job_id, due)
+            elif wait.until is not None:
+                if due > wait.until + _TOLERANCE_S and self._clock.now() >= wait.until:
+                    self._end(wait)
+            elif not (wait.has_timers_to_skip and wait.skips < _SKIPS_MAX and has_job_timers):
+                self._end(wait)
+        return any(wait not in self._waits for wait in served)
+
+    async def _check_job(self, wait: _Wait, job_id: str, due: float) -> None:
+        assert wait.is_over is not None
+        if wait.is_over():
+            self._end(wait)
+            return
+        (head,) = await with_paused_children(self._jobs.connection, [self.store.heads[job_id]])
+        if head.paused_child is not None:
+            self._end(wait, JobPaused(head.id, head.pause_reason or "", head.step, head.error))
+        elif not wait.skips_time:
+            self._end(wait, TimeoutError())
+        elif due == math.inf or wait.skips >= _SKIPS_MAX:
+            skips = 0 if due == math.inf else wait.skips
+            self._end(wait, await stuck_error(self._jobs, job_id, skips))
+
+    async def _skip(self) -> None:
+        """Move the clock to the next timer, or to the end of an `advance` before that."""
+        served = self._served()
+        due = self._work.next_timer()
+        until = min((wait.until for wait in served if wait.until is not None), default=math.inf)
+        is_timer = due <= until + _TOLERANCE_S
+        await self._work.release_waiting_jobs((due if is_timer else until) - self._clock.now())
+        if is_timer:
+            self._clock.pass_timer(due)
+        else:
+            self._clock.move_to(until)
+        for wait in served:
+            wait.skips += 1
+
+    def _end(self, wait: _Wait, error: BaseException | None = None) -> None:
+        self._waits.pop(wait, None)
+        if wait.ended.done():
+            return
+        if error is None:
+            wait.ended.set_result(None)
+        else:
+            wait.ended.set_exception(error)
+
+    def _end_all(self, error: BaseException) -> None:
+        for wait in [*self._waits, *self._passive]:
+            self._end(wait, error)
+
+
+def _is_inside() -> bool:
+    """Return whether the running code belongs to a job or an entity."""
+    return current_step.get() is not None or asking_entity() is not None

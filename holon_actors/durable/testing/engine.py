@@ -1,0 +1,208 @@
+"""An engine whose periodic work is done on request, on a store in memory with a virtual clock."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Iterable
+from contextvars import Context
+from datetime import datetime
+from typing import Any
+
+from holon_actors.actors import ActorSystem
+from holon_actors.durable.client import Driver, JobStore, set_open_driver, timestamp_of
+from holon_actors.durable.engine import DurableEngine
+from holon_actors.durable.entities import Entity
+from holon_actors.durable.host import JobRunner
+from holon_actors.durable.replay import step_name, step_names_in
+from holon_actors.durable.rows import Head
+from holon_actors.durable.schedules import Schedule, declare
+from holon_actors.durable.testing.clock import VirtualClock
+from holon_actors.durable.testing.driver import RunningDriver
+from holon_actors.durable.testing.faults import Faults
+from holon_actors.durable.testing.points import Points
+from holon_actors.durable.testing.steps import Steps
+from holon_actors.durable.testing.store import ObservedStore
+from holon_actors.durable.testing.timeline import Call, Timeline
+from holon_actors.errors import ConfigError
+from holon_actors.flows.current_time import use_test_clock, whole_milliseconds
+from holon_actors.flows.durations import Duration, seconds_of
+from holon_actors.flows.steps import step_flow
+from holon_actors.serving.catalog import Catalog, Flows
+from holon_actors.typed_values.setting_checks import require
+
+__all__ = ["DrivenEngine"]
+
+_FOREVER_S = 1e11  # no skip of the clock ends a lease or the retention of a job
+
+_ORDER_S = 4e-4  # behind a millisecond; more than that is the time that many submits have taken
+
+_opening = threading.Lock()  # held while an engine is open
+
+
+class _AllLabels(frozenset[str]):
+    """The labels of an engine that may run every flow."""
+
+    def __ge__(self, other: object) -> bool:
+        return True
+
+    def __rsub__(self, other: object) -> frozenset[str]:
+        return frozenset()
+
+
+class DrivenEngine(DurableEngine):
+    """The async API of `holon_actors.testing.TestEngine`."""
+
+    def __init__(
+        self,
+        flows: Flows = (),
+        schedules: Schedule | Iterable[Schedule] = (),
+        *,
+        entities: Iterable[type[Entity[Any]]] = (),
+        start: datetime | None = None,
+        **settings: Any,
+    ) -> None:
+        start_s = time.time() if start is None else timestamp_of("TestEngine(start)", start)
+        self._clock = VirtualClock(start_s)
+        self._timeline = Timeline(self._clock)
+        self._observed = ObservedStore(self._clock, self._timeline)
+        self._points: Points | None = None  # a crash test sets them before the start
+        self._running_driver: RunningDriver | None = None
+        self._steps = Steps(self._clock, self._timeline)
+        settings = {"retention": _FOREVER_S, **settings}
+        super().__init__(self._observed, entities=entities, **settings)
+        self._lease_s = _FOREVER_S
+        if "labels" not in settings:
+            self._registry.labels = _AllLabels()
+        for each in Catalog(flows):
+            self._registry.add(each.name, each.flow)
+        self._schedules = declare(schedules, self._registry)
+
+    # --- for tests ---
+
+    @property
+    def submitted(self) -> list[Call]:
+        """All jobs that were stored, oldest first, also children and those of schedules."""
+        return self._timeline.submitted
+
+    @property
+    def steps(self) -> list[Call]:
+        """All attempts of steps, oldest first."""
+        return self._timeline.steps
+
+    @property
+    def timeline(self) -> str:
+        """The jobs, steps, waits and errors so far, as lines of text."""
+        return self._timeline.text()
+
+    def fake(self, step: Any, function: Callable[..., Any]) -> None:
+        """Call `function`, sync or async, in place of the steps with the name of `step`, which is a
+        flow or a callable of `flows.step`. It gets their arguments, without resources. A `retry`
+        around the step still applies.
+
+        Raises `ConfigError` for a durable function or a composition: fake their steps.
+        """
+        require("fake(function)", function, callable(function), "a function")
+        require("fake(step)", step, callable(step), "a flow, or a callable of flows.step")
+        flow = step_flow(step)
+        name, names = step_name(flow), step_names_in(flow)
+        if name not in names:
+            what = f"has the steps {', '.join(names)}" if names else "is no step"
+            raise ConfigError(
+                f"fake({name}): this flow {what}; fake the steps that a durable function or a"
+                " composition calls"
+            )
+        self._steps.fakes[name] = function
+
+    async def run_until_idle(self) -> None:
+        """Do all work that is due, without skipping time. It does not raise the errors of jobs."""
+        await self._open_driver.run_until_idle()
+
+    async def advance(self, time: Duration | datetime) -> None:
+        """Skip a duration, or to a datetime with a time zone. Timers fire in their order, including
+        those that are due at the end, and all work that is due is done.
+        """
+        clock = self._clock
+        if isinstance(time, datetime):
+            until = timestamp_of("advance(time)", time)
+            expected = f"a time from {whole_milliseconds(clock.now())} on"
+            require("advance(time)", time, until >= clock.millisecond(), expected)
+        else:
+            seconds = seconds_of("advance(time)", time, zero=True)
+            is_exact = clock.now() - clock.millisecond() < _ORDER_S
+            until = (clock.millisecond() if is_exact else clock.now()) + seconds
+        await self._open_driver.advance_to(round(until * 1e6) / 1e6)
+
+    @property
+    def _open_driver(self) -> RunningDriver:
+        if self._running_driver is None:
+            raise ConfigError(
+                "the TestEngine is not open: use it in a `with` or `async with` block"
+            )
+        return self._running_driver
+
+    # --- in place of those of a `DurableEngine` ---
+
+    @property
+    def _driver(self) -> Driver | None:
+        return self._running_driver
+
+    @property
+    def _has_work(self) -> bool:
+        return True
+
+    async def start(self) -> None:
+        """Open the engine. Raises `ConfigError` if another `TestEngine` is open."""
+        if self._state == "new":
+            if not _opening.acquire(blocking=False):
+                raise ConfigError("another TestEngine is open: a process has only one at a time")
+            self._parts.callback(_opening.release)
+        await super().start()
+
+    def _new_system(self) -> ActorSystem:
+        return ActorSystem("durable", attach=False)
+
+    async def _start_periodic_tasks(self, runner: JobRunner, jobs: JobStore, _: Context) -> None:
+        faults = self._steps.faults = Faults(
+            self._points, self._timeline, self._crash, self._cancel
+        )
+        runner.steps.stand_in = self._steps
+        self._observed.on_wait = faults.at_wait
+        if (host := self._entities.host) is not None:
+            host.on_turn = faults.at_turn
+        driver = self._running_driver = RunningDriver(
+            runner, jobs, self._entities, self._observed, self._clock, self._steps
+        )
+        set_open_driver(driver)
+        use_test_clock(self._clock.now)
+        self._parts.callback(set_open_driver, None)
+        self._parts.callback(use_test_clock, None)
+
+    async def _close(self, timeout_s: float | None) -> None:
+        if self._running_driver is not None and self._runner is not None:
+            self._running_driver.close()
+            self._drop_jobs()
+        await super()._close(0.0)
+
+    # --- faults ---
+
+    def _drop_jobs(self) -> bool:
+        assert self._runner is not None
+        has_unknown_outcome = self._steps.lose_all()
+        for run in tuple(self._runner.runs.values()):
+            run.drop()
+        return has_unknown_outcome
+
+    def _crash(self) -> bool:
+        has_unknown_outcome = self._drop_jobs()
+        if self._entities.host is not None:
+            self._entities.host.drop_without_hooks()
+        self._observed.commits += 1  # so that the next round recovers them
+        return has_unknown_outcome
+
+    async def _cancel(self, head: Head) -> None:
+        heads = self._observed.heads
+        while head.parent is not None and head.parent[0] in heads:
+            head = heads[head.parent[0]]
+        # With a connection of its own, as that of the engine may be in the middle of a commit.
+        await JobStore(self._observed, self._retention_s).cancel(head.id)

@@ -1,0 +1,118 @@
+"""Injects the faults that are planned for a run of a crash test."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+
+from holon_actors.durable.replay import Submission
+from holon_actors.durable.rows import Head, Name, Record
+from holon_actors.durable.testing.attempts import Attempt
+from holon_actors.durable.testing.errors import InjectedError
+from holon_actors.durable.testing.points import Fault, Points
+from holon_actors.durable.testing.store import wait_name
+from holon_actors.durable.testing.timeline import Timeline
+
+__all__ = ["Faults"]
+
+_RETRIES_MAX = 100  # that an error before a step fails too
+
+
+class Faults:
+    """Without `points` there are none. `crash` makes the engine lose all that it has in memory, and
+    returns whether that included a step with `idempotent=False`. `cancel` cancels the top-level job
+    above a job.
+    """
+
+    def __init__(
+        self,
+        points: Points | None,
+        timeline: Timeline,
+        crash: Callable[[], bool],
+        cancel: Callable[[Head], Awaitable[None]],
+    ) -> None:
+        self._points = points
+        self._timeline = timeline
+        self._crash = crash
+        self._cancel = cancel
+        self._failing: dict[str, int] = {}  # by the idempotency key of a step: its further errors
+
+    @property
+    def are_possible(self) -> bool:
+        """True in a crash test, until its invariant is checked."""
+        return self._points is not None and self._points.is_on
+
+    async def at_step(self, attempt: Attempt) -> bool:
+        """Act before or after the function of a step. Returns True after a crash or a cancel."""
+        if self._points is None or not self._points.is_on:
+            return False
+        name, key = attempt.step.name, attempt.call.key.text
+        if attempt.phase == "before":
+            attempt.number = self._points.number("step", name)
+            if self._failing.get(key):
+                self._failing[key] -= 1
+                attempt.injected = InjectedError(f"step {name!r} still fails")
+                return False
+        # A submit has no error of its own: it waits for the store.
+        is_submit = type(attempt.call.value) is Submission
+        faults: list[Fault] = ["crash", "cancel"] if is_submit else ["crash", "error", "cancel"]
+        is_cleanup = attempt.call.level > 0
+        lane = attempt.head.id
+        fault = self._planned(faults, attempt.phase, name, attempt.number, lane, is_cleanup)
+        if fault == "error":
+            attempt.injected = InjectedError(f"an error {attempt.phase} step {name!r}")
+            self._failing[key] = _RETRIES_MAX if attempt.phase == "before" else 0
+            return False
+        await self._inject(fault, attempt.head)
+        return fault is not None
+
+    async def at_wait(self, head: Head, record: Record) -> None:
+        """Act when the start of a wait is stored."""
+        if self._points is not None:
+            name = wait_name(record)
+            number = self._points.number("wait", name)
+            faults: list[Fault] = ["crash", "cancel"]
+            fault = self._planned(faults, "during", name, number, head.id, record.is_cleanup)
+            await self._inject(fault, head)
+
+    def at_turn(self, entity: Name, message_class: type) -> None:
+        """Act when the handler of an entity has returned, before its turn is committed."""
+        name, lane = f"{entity.type}.{message_class.__name__}", str(entity)
+        self._timeline.add(lane, "turn", f"handles {message_class.__name__}")
+        if self._points is not None:
+            number = self._points.number("turn", name)
+            if self._planned(["crash"], "after", name, number, lane, False):
+                asyncio.get_running_loop().call_soon(self._crash_now)
+
+    def is_repeated(self, name: str) -> bool:
+        """Return whether a call from outside the jobs and entities is made twice."""
+        if self._points is None:
+            return False
+        number = self._points.number("call", name)
+        return self._planned(["duplicate"], "of", name, number, "test", False) is not None
+
+    def _planned(
+        self,
+        faults: Sequence[Fault],
+        where: str,
+        name: str,
+        number: int,
+        lane: str,
+        is_cleanup: bool,
+    ) -> Fault | None:
+        assert self._points is not None
+        found = self._points.reach(faults, where, name, number, is_cleanup=is_cleanup)
+        if found is None:
+            return None
+        self._timeline.add(lane, "fault", found[1])
+        return found[0]
+
+    async def _inject(self, fault: Fault | None, head: Head) -> None:
+        if fault == "crash":
+            self._crash_now()
+        elif fault == "cancel":
+            await self._cancel(head)
+
+    def _crash_now(self) -> None:
+        assert self._points is not None
+        self._points.may_raise |= self._crash()

@@ -1,0 +1,155 @@
+"""The store of a test. It follows the jobs and their waits through the rows that are written."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from contextvars import Context
+from copy import deepcopy
+from typing import Any
+
+from holon_actors.durable.codec import values
+from holon_actors.durable.rows import Head, JobInput, Record, keys
+from holon_actors.durable.testing.clock import VirtualClock, VirtualConnection
+from holon_actors.durable.testing.timeline import Call, Timeline, duration_text, shown
+from holon_actors.flows.current_time import whole_milliseconds
+from holon_actors.jobs import FINISHED
+from holon_actors.storage.memory_store import Table
+from holon_actors.storage.store import Range, Row, Snapshot, Write
+
+__all__ = ["ObservedStore", "wait_name"]
+
+_JOBS = keys.job("")[:-1]
+_LAST_TIME = 253_402_300_799.0  # of a `datetime`
+_WAITS = ("event", "sleep", "backoff")
+
+
+class ObservedStore:
+    """A store in memory. `on_commit` is called in any thread, and `on_wait` on the engine's event
+    loop, before the engine learns that the start of a wait is stored.
+    """
+
+    name = ":memory:"
+
+    def __init__(self, clock: VirtualClock, timeline: Timeline) -> None:
+        self.heads: dict[str, Head] = {}
+        self.commits = 0
+        self.operations = 0  # reads and commits
+        self.on_commit: Callable[[], None] = lambda: None
+        self.on_wait: Callable[[Head, Record], Awaitable[None]] | None = None
+        self._clock = clock
+        self._timeline = timeline
+        self._table = Table()
+        self._lock = threading.Lock()
+        self._inputs: dict[bytes, Any] = {}  # as they were given, by the nonce of a new job
+        self._waiting: set[tuple[bytes, int]] = set()  # the nonce of a job, and a record's number
+
+    def holon_connection(self, context: Context | None) -> VirtualConnection:
+        """Return a connection for the running event loop."""
+        return VirtualConnection(self, context, self._clock)
+
+    def note_input(self, nonce: bytes, data: Any) -> None:
+        """See `Driver.note_input`."""
+        with suppress(Exception):  # the stored input stands in for one that cannot be copied
+            self._inputs[nonce] = deepcopy(data)
+
+    def rows_in(self, wanted: Range) -> Sequence[Row]:
+        """Read without counting as an operation."""
+        with self._lock:
+            return self._table.read(0.0, [wanted], ()).rows[0]
+
+    async def read(self, ranges: Sequence[Range], counted: Sequence[Range] = ()) -> Snapshot:
+        """See `Store.read`."""
+        with self._lock:
+            self.operations += 1
+            return self._table.read(self._clock.now(), ranges, counted)
+
+    async def commit(self, writes: Sequence[Write]) -> Sequence[bool]:
+        """See `Store.commit`."""
+        begun: list[tuple[Head, Record]] = []
+        with self._lock:
+            self.operations += 1
+            applied = self._table.commit(writes)
+            for write in (each for each, holds in zip(writes, applied, strict=True) if holds):
+                self.commits += 1
+                begun += self._observe(write)
+        self.on_commit()
+        for head, record in begun:
+            if self.on_wait is not None:
+                await self.on_wait(head, record)
+        return applied
+
+    def close(self) -> None:
+        """Do nothing: a test may read the rows after its engine has closed."""
+
+    def _observe(self, write: Write) -> list[tuple[Head, Record]]:
+        """Note what a write has changed. Returns the waits that it has begun."""
+        begun = []
+        rows = {write.key: write.value, **dict(write.puts)}
+        for key, value in rows.items():
+            if not key.startswith(_JOBS) or key != keys.with_next_text(key, _JOBS) + b"h":
+                continue
+            if value is None:
+                self.heads = {i: head for i, head in self.heads.items() if keys.head(i) != key}
+                continue
+            head = Head.of(value)
+            if head.is_being_deleted:
+                self.heads.pop(head.id, None)
+                continue
+            if head.id not in self.heads:
+                self._note_submit(head, rows.get(keys.job_input(head.id)))
+            prefix = keys.records(head.id)
+            records = [Record.of(row) for at, row in write.puts if at.startswith(prefix)]
+            begun += [(head, each) for each in records if self._note_record(head, each)]
+            self._note_status(self.heads.get(head.id), head)
+            self.heads[head.id] = head
+        return begun
+
+    def _note_submit(self, head: Head, stored: bytes | None) -> None:
+        self._clock.move_to(head.created_at)  # jobs with a key get their order without the clock
+        if head.nonce in self._inputs:
+            given = self._inputs.pop(head.nonce)
+        else:
+            given = None if stored is None else values.load_as_given(JobInput.of(stored).value)
+        timeline = self._timeline
+        timeline.submitted.append(Call(head.flow, given, head.id, timeline.now()))
+        timeline.add(head.id, "job", f"job {head.flow} is submitted")
+
+    def _note_status(self, before: Head | None, head: Head) -> None:
+        was = None if before is None else before.status
+        if head.status == was:
+            return
+        if head.status in ("failed", "paused"):
+            reason = f"{head.pause_reason}: " if head.pause_reason else ""
+            self._timeline.add(head.id, "error", f"job is {head.status}: {reason}{head.error}")
+        elif head.status in FINISHED:
+            self._timeline.add(head.id, "job", f"job is {head.status}")
+        elif was in ("failed", "paused") and not head.stopping:
+            self._timeline.add(head.id, "job", "job is resumed")
+
+    def _note_record(self, head: Head, record: Record) -> bool:
+        """Returns whether a wait has begun."""
+        place = head.nonce, record.seq
+        if record.kind not in _WAITS or (record.status == "waiting") == (place in self._waiting):
+            return False
+        what = f"event {shown(record.name)}" if record.kind == "event" else record.kind
+        if record.status != "waiting":
+            self._waiting.remove(place)
+            if record.kind == "event":
+                ends = {"done": "is received", "failed": "has not come in time"}
+                end = ends.get(record.status, "is no longer awaited")
+                self._timeline.add(head.id, "wait", f"{what} {end}")
+            return False
+        self._waiting.add(place)
+        text = f"waits for {what}" if record.kind == "event" else what
+        if record.due is not None and record.due < _LAST_TIME:
+            length = whole_milliseconds(max(record.due, self._clock.now())) - self._timeline.now()
+            text += f"{', at most' if record.kind == 'event' else ''} {duration_text(length)}"
+        self._timeline.add(head.id, "wait", text)
+        return True
+
+
+def wait_name(record: Record) -> str:
+    """Return the name of a wait in a point: that of its event, "sleep" or "backoff"."""
+    return record.name if record.kind == "event" else record.kind

@@ -1,0 +1,87 @@
+"""Draws the timeline of a failed crash test as SVG, with a vertical line for each job."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from html import escape
+
+from holon_actors.durable.testing import Entry
+
+__all__ = ["timeline_svg"]
+
+_ROW = 24  # pixels
+_TOP = 84
+_MARGIN = 20
+_CHARACTER = 7.9  # the width of one
+_LANE = 16
+_LANES_MAX = 12  # further jobs share the last line
+_TEXT_MAX = 110  # characters
+_STYLE = """
+text { font: 13px ui-monospace, Menlo, Consolas, monospace; fill: #1f2328 }
+.page { fill: #fff } .title { font-size: 16px; font-weight: bold } .muted { fill: #59636e }
+line { stroke: #d1d9e0; stroke-width: 2 } .band { fill: #ffebe9 }
+circle { fill: #59636e } circle.step, circle.turn { fill: #0969da } circle.wait { fill: #9a6700 }
+circle.error, circle.fault, text.error, text.fault { fill: #cf222e }
+text.fault { font-weight: bold }
+@media (prefers-color-scheme: dark) {
+  text { fill: #f0f6fc } .page { fill: #0d1117 } .muted, circle { fill: #9198a1 }
+  line { stroke: #3d444d } .band { fill: #3c1618 }
+  circle.step, circle.turn { fill: #4493f8 } circle.wait { fill: #d29922 }
+  circle.error, circle.fault, text.error, text.fault { fill: #ff7b72 }
+}
+"""
+
+
+def timeline_svg(point: str, cause: str, entries: Sequence[Entry]) -> str:
+    """Return the picture."""
+    lanes = [*dict.fromkeys(each.lane for each in entries)]
+    lanes_x = _MARGIN + _width(each.after for each in entries) + _LANE
+    names_x = lanes_x + min(len(lanes), _LANES_MAX) * _LANE
+    texts_x = names_x + _width(lanes) + _LANE
+    title, cause = _short(f"Fails with: {point}"), _short(cause)
+    title_width = _MARGIN + round(_width([title]) * 1.25)
+    widths = (texts_x + _width(_short(each.text) for each in entries), _MARGIN + _width([cause]))
+    width = max(title_width, *widths) + _MARGIN
+    height = _TOP + len(entries) * _ROW
+    x_of = {lane: lanes_x + min(at, _LANES_MAX - 1) * _LANE for at, lane in enumerate(lanes)}
+    rows = [(_TOP + at * _ROW, each) for at, each in enumerate(entries)]
+
+    size = f'width="{width}" height="{height}" viewBox="0 0 {width} {height}"'
+    parts = [
+        f'<svg xmlns="http://www.w3.org/2000/svg" {size} role="img">',
+        f"<title>{escape(title)}</title><style>{_STYLE}</style>",
+        f'<rect class="page" width="{width}" height="{height}"/>',
+        _text(_MARGIN, 26, "title", title),
+        _text(_MARGIN, 50, "error", cause),
+    ]
+    for y, entry in rows:
+        if entry.kind == "fault":
+            parts.append(
+                f'<rect class="band" y="{y - _ROW // 2}" width="{width}" height="{_ROW}"/>'
+            )
+    for lane, x in x_of.items():
+        ys = [y for y, entry in rows if entry.lane == lane]
+        parts.append(f'<line x1="{x}" x2="{x}" y1="{ys[0]}" y2="{ys[-1]}"/>')
+    previous = None
+    for y, entry in rows:
+        if entry.after != previous:
+            parts.append(_text(_MARGIN, y, "muted", entry.after))
+        previous = entry.after
+        parts.append(f'<circle class="{entry.kind}" cx="{x_of[entry.lane]}" cy="{y}" r="5"/>')
+        parts.append(_text(names_x, y, "muted", entry.lane))
+        parts.append(_text(texts_x, y, entry.kind, _short(entry.text)))
+    return "\n".join([*parts, "</svg>\n"])
+
+
+def _short(text: str) -> str:
+    """Return the start of a text, with only characters that XML allows."""
+    line = "".join(each if each.isprintable() else " " for each in text[: _TEXT_MAX + 1])
+    return line if len(line) <= _TEXT_MAX else f"{line[: _TEXT_MAX - 3]}..."
+
+
+def _width(texts: Iterable[str]) -> int:
+    return round(max(map(len, texts), default=0) * _CHARACTER)
+
+
+def _text(x: int, y: int, kind: str, text: str) -> str:
+    return f'<text class="{kind}" x="{x}" y="{y + 4}">{escape(text)}</text>'

@@ -1,0 +1,241 @@
+"""`crash_test`: runs a scenario once for each point at which something can go wrong."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import logging
+import tempfile
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Self
+
+from holon_actors.durable import JobPaused
+from holon_actors.durable.testing import FAULTS, Points, Reached
+from holon_actors.errors import ConfigError
+from holon_actors.flows._function import FunctionBody
+from holon_actors.telemetry.tracer import error_line
+from holon_actors.testing._text.timeline_picture import timeline_svg
+from holon_actors.testing.engine import TestEngine, add_timeline
+from holon_actors.testing.errors import CrashTestFailed
+from holon_actors.typed_values.setting_checks import check_one_of, require
+from holon_actors.util.asyncio_private import running_loop
+
+__all__ = ["crash_test"]
+
+_ENDS_THE_TEST = ("Skipped", "XFailed", "Exit")  # the outcomes of pytest that are no failure
+
+
+def crash_test(
+    scenario: Callable[[Any], Any],
+    invariant: Callable[[Any], Any],
+    *,
+    faults: Iterable[str] = FAULTS,
+    only: str | None = None,
+    **engine_arguments: Any,
+) -> list[str]:
+    """Run a scenario without faults, and then once for each point at which a fault can happen, such
+    as "crash after charge#1". Returns the points.
+
+    Each run has a new `TestEngine`. After the scenario, time is skipped until no job has a timer,
+    and then the invariant is checked. A run fails if a job is paused, the invariant raises or
+    returns False, or the scenario raises. Exceptions of the scenario are ignored after an error, a
+    cancel, or a crash in a step with `idempotent=False`.
+
+    Args:
+        scenario: gets the engine, which is async if the scenario is. It has to reset the state of
+            the application first.
+        invariant: gets the engine too. It may be async if the scenario is.
+        faults: the kinds to try, of "crash", "duplicate", "error" and "cancel".
+        only: a point. Only its run is made.
+        engine_arguments: those of `TestEngine`.
+
+    Raises:
+        CrashTestFailed: for the first run with a fault that fails. If the run without faults fails,
+            its exception is raised unchanged.
+        ConfigError: a fault is unknown, there are no points, a point is not reached, or an event
+            loop is running.
+    """
+    kinds = [faults] if isinstance(faults, str) else [*faults]
+    for kind in kinds:
+        check_one_of("crash_test(faults)", kind, FAULTS)
+    is_point = only is None or (isinstance(only, str) and bool(only))
+    require("crash_test(only)", only, is_point, 'a point, such as "crash after charge#1"')
+    if running_loop() is not None:
+        raise ConfigError(
+            "crash_test() blocks, and has its own event loops: call it in a test that is a plain"
+            " `def`. Its scenario may be async."
+        )
+    trial = _Trial(scenario, invariant, engine_arguments)
+    if only is not None:
+        trial.run(only)
+        return [only]
+    usual = trial.run("")
+    points = [
+        each.point for kind in FAULTS if kind in kinds for each in usual if each.fault == kind
+    ]
+    if not points:
+        raise ConfigError(
+            f"the scenario has no point for the faults {kinds}: it has to submit a job, or to call"
+            " an entity, that the engine has in flows= or entities="
+        )
+    further = []
+    for point in points:
+        reached = trial.run(point)
+        if "crash" in kinds and point.startswith(("error", "cancel")):
+            further += [f"{point}, {each}" for each in _compensations(reached, usual)]
+    for point in further:
+        trial.run(point)
+    return points + further
+
+
+def _compensations(reached: Sequence[Reached], usual: Sequence[Reached]) -> list[str]:
+    """Return the crash points of the calls that occur only after the fault of a run. Of the many
+    backoffs of a step that keeps failing, only the first counts.
+    """
+    names = {each.name for each in usual}
+    usual_cleanup = {each.point for each in usual if each.is_cleanup}
+    crashes = [each for each in reached if each.follows_fault and each.fault == "crash"]
+    first_backoff = next((each for each in crashes if each.name == "backoff"), None)
+    return [
+        each.point
+        for each in crashes
+        if each.name != "backoff" or each is first_backoff
+        if each.name not in names or (each.is_cleanup and each.point not in usual_cleanup)
+    ]
+
+
+@dataclass(frozen=True)
+class _Trial:
+    """Makes the runs of one test."""
+
+    scenario: Callable[[Any], Any]
+    invariant: Callable[[Any], Any]
+    engine_arguments: Mapping[str, Any]
+
+    def __post_init__(self) -> None:
+        for name, function in (("scenario", self.scenario), ("invariant", self.invariant)):
+            require(f"crash_test({name})", function, callable(function), "a function of the engine")
+        is_possible = _is_async(self.scenario) or not _is_async(self.invariant)
+        expected = "a plain function, unless the scenario is async too"
+        require("crash_test(invariant)", self.invariant, is_possible, expected)
+
+    def run(self, point: str) -> list[Reached]:
+        """Make the run of a point, or without one that without faults. Returns its points."""
+        engine = TestEngine(**self.engine_arguments)
+        points = engine._points = Points(point)
+        with _held_logs() as logs:
+            if _is_async(self.scenario):
+                error = asyncio.run(self._run_async(engine, points))
+            else:
+                error = self._run_blocking(engine, points)
+            if error is None and not points.planned:
+                logs.clear()
+                return points.reached
+        if error is not None and not point:
+            add_timeline(error, engine.timeline)
+            raise error
+        if points.planned:
+            raise ConfigError(
+                f"the run has not reached the point {point!r}: check its spelling, and that the"
+                f" scenario resets all state and does the same in every run\n{engine.timeline}"
+            ) from error
+        assert error is not None
+        raise _failure(point, error, engine) from error
+
+    def _run_blocking(self, engine: TestEngine, points: Points) -> BaseException | None:
+        with engine as blocking, _Outcome() as outcome:
+            with _Outcome(is_ignored=lambda: points.may_raise) as of_scenario:
+                _check_not_awaitable("scenario", self.scenario(blocking))
+            of_scenario.raise_error()
+            blocking._loop.run(_finish(engine, points))
+            _check_invariant(_check_not_awaitable("invariant", self.invariant(blocking)))
+        return outcome.error
+
+    async def _run_async(self, engine: TestEngine, points: Points) -> BaseException | None:
+        async with engine:
+            with _Outcome() as outcome:
+                with _Outcome(is_ignored=lambda: points.may_raise) as of_scenario:
+                    await self.scenario(engine)
+                of_scenario.raise_error()
+                await _finish(engine, points)
+                result = self.invariant(engine)
+                _check_invariant(await result if inspect.isawaitable(result) else result)
+        return outcome.error
+
+
+class _Outcome:
+    """Catches what a block of the test raises, which includes `pytest.fail`."""
+
+    def __init__(self, is_ignored: Callable[[], bool] = bool) -> None:
+        self.error: BaseException | None = None
+        self._is_ignored = is_ignored
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> bool:
+        is_interrupt = isinstance(error, KeyboardInterrupt | SystemExit | asyncio.CancelledError)
+        if is_interrupt or type(error).__name__ in _ENDS_THE_TEST:
+            return False
+        self.error = None if self._is_ignored() else error
+        return True
+
+    def raise_error(self) -> None:
+        """Raise the error that was caught, if any."""
+        if self.error is not None:
+            raise self.error
+
+
+def _is_async(function: Callable[..., Any]) -> bool:
+    return FunctionBody(function).is_async
+
+
+def _check_not_awaitable(name: str, result: Any) -> Any:
+    if inspect.iscoroutine(result):
+        result.close()
+        raise ConfigError(f"the {name} has returned a coroutine: make it an `async def`")
+    return result
+
+
+def _check_invariant(result: object) -> None:
+    if result is False:
+        raise AssertionError("the invariant has returned False")
+
+
+async def _finish(engine: TestEngine, points: Points) -> None:
+    """Let the jobs do all that they can, and end the faults. Raises `JobPaused`."""
+    await engine._open_driver.skip_timers_of_jobs()
+    points.is_on = False
+    for head in tuple(engine._observed.heads.values()):
+        if head.status == "paused":
+            raise JobPaused(head.id, head.pause_reason or "", head.step, head.error)
+
+
+def _failure(point: str, error: BaseException, engine: TestEngine) -> CrashTestFailed:
+    cause = error_line(error)
+    svg = timeline_svg(point, cause, engine._timeline.entries())
+    with tempfile.NamedTemporaryFile(prefix="holon-crash-", suffix=".svg", delete=False) as file:
+        file.write(svg.encode())
+    return CrashTestFailed(point, Path(file.name), cause, engine.timeline)
+
+
+@contextmanager
+def _held_logs() -> Iterator[list[logging.LogRecord]]:
+    """Hold back the records of the engine, and write those that are left at the end."""
+    logger = logging.getLogger("holon_actors.durable")
+    records: list[logging.LogRecord] = []
+
+    def hold(record: logging.LogRecord) -> bool:
+        records.append(record)
+        return False
+
+    logger.addFilter(hold)
+    try:
+        yield records
+    finally:
+        logger.removeFilter(hold)
+        for record in records:
+            logger.handle(record)

@@ -1,0 +1,129 @@
+"""`TestEngine`: a durable engine in memory, on a clock that the test moves."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import datetime
+from types import TracebackType
+from typing import Any
+
+from holon_actors.blocking._loop import Loop
+from holon_actors.blocking.durable import DurableEngine
+from holon_actors.durable.testing import Call, DrivenEngine, WaitingThread
+from holon_actors.flows.durations import Duration
+
+__all__ = ["BlockingTestEngine", "TestEngine", "add_timeline"]
+
+
+class TestEngine(DrivenEngine):
+    """A `DurableEngine` for tests. `async with` gives you its async API, and `with` a
+    `BlockingTestEngine`.
+
+    Its store is in memory, and it has all labels and unlimited retention. `submit`, `send_event`,
+    `send` and `cancel` only store. Jobs run during `run_until_idle`, `advance`, an entity's `ask`,
+    and while you wait for a result or for output, which also skips time. Waiting for a job that
+    cannot finish raises `JobStuck`. Steps do real I/O in this process, whatever their isolation.
+
+    While it is open, every other `DurableEngine` of the process that runs no jobs yet is only its
+    client. An exception that leaves its block gets the `timeline` as a note.
+
+    Args:
+        flows, schedules, entities: as for `DurableEngine`.
+        start: when its clock begins, with a time zone. By default that is now.
+        settings: further arguments of `DurableEngine`. `lease` and `isolation` have no effect.
+    """
+
+    __test__ = False
+    _blocking: BlockingTestEngine
+
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        add_timeline(error, self.timeline)
+        await self.shutdown()
+
+    def __enter__(self) -> BlockingTestEngine:
+        self._blocking = BlockingTestEngine(self)
+        return self._blocking
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        self._blocking.__exit__(kind, error, traceback)
+
+
+class BlockingTestEngine(DurableEngine):
+    """A `TestEngine` with the methods of `blocking.DurableEngine`. `with TestEngine(...)` and the
+    fixture `holon_engine` return one.
+
+    Sync steps run one at a time in the thread that has opened it, whenever that thread waits.
+    """
+
+    _engine: TestEngine
+
+    def __init__(self, engine: TestEngine) -> None:
+        self._engine = engine
+        self._given_loop = self._own_loop = None
+        loop = Loop("test engine")
+        try:
+            loop.run(engine.start())
+        except BaseException:
+            loop.close()
+            raise
+        self._own_loop = loop
+        thread = engine._steps.thread = WaitingThread()
+        Loop.while_waiting = thread.wait
+
+    @property
+    def submitted(self) -> list[Call]:
+        """All jobs that were stored, oldest first, also children and those of schedules."""
+        return self._engine.submitted
+
+    @property
+    def steps(self) -> list[Call]:
+        """All attempts of steps, oldest first."""
+        return self._engine.steps
+
+    @property
+    def timeline(self) -> str:
+        """The jobs, steps, waits and errors so far, as lines of text."""
+        return self._engine.timeline
+
+    def fake(self, step: Any, function: Callable[..., Any]) -> None:
+        """Call `function` in place of a step. See `TestEngine.fake`."""
+        self._engine.fake(step, function)
+
+    def run_until_idle(self) -> None:
+        """Do all work that is due, without skipping time."""
+        self._loop.run(self._engine.run_until_idle())
+
+    def advance(self, time: Duration | datetime) -> None:
+        """Skip a duration, or to a datetime, and do all work that is due until then."""
+        self._loop.run(self._engine.advance(time))
+
+    def shutdown(self, timeout: float | None = 0.0) -> None:
+        """Close the engine. Its unfinished jobs do not continue."""
+        if self._own_loop is not None:
+            Loop.while_waiting = None
+            super().shutdown(timeout)
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        add_timeline(error, self.timeline)
+        self.shutdown()
+
+
+def add_timeline(error: BaseException | None, timeline: str) -> None:
+    """Add a timeline to an error, unless that has it already."""
+    if error is not None and timeline not in getattr(error, "__notes__", ()):
+        error.add_note(timeline)
