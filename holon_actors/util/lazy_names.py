@@ -11,7 +11,9 @@ import dis
 import sys
 from functools import cache
 from importlib import import_module
+from importlib.machinery import SourceFileLoader
 from importlib.util import find_spec
+from typing import Any
 
 __all__ = ["load"]
 
@@ -36,7 +38,10 @@ def _homes(package: str) -> dict[str, str]:
     """Return the module of each public name."""
     spec = find_spec(package)
     assert spec is not None
-    code = spec.loader.get_code(package)  # type: ignore[union-attr]  # all loaders of files have it
+    loader: Any = spec.loader
+    if not hasattr(loader, "get_code"):  # that of pytest, which rewrites packages with a plugin
+        loader = SourceFileLoader(package, spec.origin or "")
+    code = loader.get_code(package)
     homes: dict[str, str] = {}
     names: object = None
     for instruction in dis.get_instructions(code):
