@@ -44,6 +44,7 @@ from holon_actors.testing.linearizability import Model, Operation, Verdict, chec
 from holon_actors.testing.network import SimNetwork
 from holon_actors.testing.probes import Probe
 from holon_actors.testing.profiles import DiskProfile, LinkProfile, LinkStatistics, StoreProfile
+from holon_actors.testing.replay_checks import check_replay
 from holon_actors.testing.simulated import simulated
 from holon_actors.testing.simulation import Simulation
 from holon_actors.testing.store import SimStore
@@ -99,6 +100,7 @@ __all__ = [
     "Verdict",
     "always",
     "check_linearizable",
+    "check_replay",
     "crash_test",
     "eventually",
     "explore",

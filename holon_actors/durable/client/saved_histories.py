@@ -1,0 +1,177 @@
+"""Saves the history of a job to a file, and loads it.
+
+A history has the job's row, input, records and outcome. Child jobs are not part of it, apart from
+their outcomes: a job may have any number of them, and each replays on code of its own.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import tempfile
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+
+from holon_actors.actors.system import is_simulated
+from holon_actors.durable.client.history_format import History, history_text, parse_history
+from holon_actors.durable.client.outcomes import not_found
+from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.rows import Head, Record, keys
+from holon_actors.errors import ConfigError
+from holon_actors.storage.store import Range, Row
+from holon_actors.typed_values.setting_checks import require
+
+__all__ = ["export_job", "history_path", "load_history", "read_history"]
+
+_PAGE_BYTES = 2_000_000  # a larger result has a page of its own
+_PAGE_ROWS = 256
+_UNKNOWN_SIZE = 500_000  # of a result that 0.2.0 has recorded
+_STORE_SUFFIXES = ("", "-wal", "-shm")  # of the files of SQLite
+
+
+def history_path(setting: str, path: str | os.PathLike[str]) -> Path:
+    """Return an argument as a `Path`. Raises `ConfigError` if it is none."""
+    text = os.fspath(path) if isinstance(path, str | os.PathLike) else None
+    require(setting, path, isinstance(text, str) and text != "" and "\0" not in text, "a path")
+    return Path(path)
+
+
+async def export_job(
+    connection: StoreConnection,
+    job_id: str,
+    path: str | os.PathLike[str],
+    timeout_s: float | None = None,
+) -> History:
+    """Write a job's history to a file, and return it. `timeout_s` limits each read of the store.
+
+    Raises `JobNotFound`, and `ConfigError` if the file cannot be written.
+    """
+    file = history_path("export(path)", path)
+    try:
+        target = _target_of(file, os.fspath(path), connection.store.name)
+    except OSError as error:
+        raise _unwritable(file, _reason_of(error)) from error
+    history = await read_history(connection, job_id, timeout_s)
+    try:
+        if is_simulated(connection.loop):  # which has no threads
+            _replace(target, history_text(history))
+        else:
+            await asyncio.to_thread(_replace, target, history_text(history))
+    except OSError as error:
+        raise _unwritable(file, _reason_of(error)) from error
+    return history
+
+
+def load_history(file: Path) -> History:
+    """Return the history in a file. Raises `ConfigError`."""
+    try:
+        return parse_history(file.read_bytes())
+    except (OSError, ConfigError) as error:
+        reason = _reason_of(error) if isinstance(error, OSError) else error
+        raise ConfigError(f"cannot read the saved history {str(file)!r}: {reason}") from None
+
+
+# --- the store ---
+
+
+async def read_history(
+    connection: StoreConnection, job_id: str, timeout_s: float | None = None
+) -> History:
+    """Return the rows that a job had at one moment. Raises `JobNotFound`."""
+    reader = _Reader(connection, job_id, timeout_s)
+    rows = await reader.in_pages() or await reader.at_once()
+    found = {row.key: row.value for row in rows}
+    if keys.head(job_id) not in found:
+        raise not_found(job_id)
+    head = Head.of(found[keys.head(job_id)])
+    if head.is_being_deleted or keys.job_input(job_id) not in found:
+        raise not_found(job_id)
+    takes_secrets = await reader.read([keys.only(keys.SECRET_FLOWS + keys.text(head.flow))])
+    return History(head, found, bool(takes_secrets))
+
+
+class _Reader:
+    def __init__(self, connection: StoreConnection, job_id: str, timeout_s: float | None) -> None:
+        self._connection = connection
+        self._job_id = job_id
+        self._timeout_s = timeout_s
+        single = (keys.head(job_id), keys.job_input(job_id), keys.outcome(job_id))
+        self._without_results = [*map(keys.only, single), keys.under(keys.records(job_id))]
+
+    async def read(self, ranges: Sequence[Range]) -> list[Row]:
+        async with self._connection.time_limit(None, self._timeout_s):
+            snapshot = await self._connection.read(ranges)
+        return [row for rows in snapshot.rows for row in rows]
+
+    async def in_pages(self) -> list[Row] | None:
+        """Read the large results a few at a time, so that no read occupies the store for long.
+        Returns None if the job has changed the record of one meanwhile.
+        """
+        rows = await self.read(self._without_results)
+        records, results = keys.records(self._job_id), keys.results(self._job_id)
+        for page in _pages([row for row in rows if row.key.startswith(records)]):
+            wanted = [row.key for row in page] + [results + row.key[len(records) :] for row in page]
+            found = await self.read([keys.only(key) for key in wanted])
+            if found[: len(page)] != page:
+                return None
+            rows += found[len(page) :]
+        return rows
+
+    async def at_once(self) -> list[Row]:
+        return await self.read([*self._without_results, keys.under(keys.results(self._job_id))])
+
+
+def _pages(records: Iterable[Row]) -> Iterator[list[Row]]:
+    """Yield the records that have large results."""
+    page: list[Row] = []
+    size = 0
+    for row in records:
+        record = Record.of(row.value)
+        if record.is_large:
+            page.append(row)
+            size += record.size or _UNKNOWN_SIZE
+        if size >= _PAGE_BYTES or len(page) == _PAGE_ROWS:
+            yield page
+            page, size = [], 0
+    if page:
+        yield page
+
+
+# --- the file ---
+
+
+def _target_of(file: Path, spelled: str, store_name: str) -> Path:
+    """Return the file to replace. A symbolic link stays one."""
+    target = Path(os.path.realpath(file))
+    if spelled.endswith(os.sep) or file.is_dir():
+        raise _unwritable(file, "it is a directory; add a file name")
+    if file.exists() and not file.is_file():
+        raise _unwritable(file, "it is not a regular file")
+    if not target.parent.is_dir():
+        raise _unwritable(file, f"there is no directory {str(target.parent)!r}")
+    if str(target) in [os.path.realpath(store_name) + suffix for suffix in _STORE_SUFFIXES]:
+        raise _unwritable(file, "it is the store")
+    return target
+
+
+def _replace(target: Path, pieces: Iterable[str]) -> None:
+    """Write a file that only its owner can read, completely or not at all."""
+    handle, name = tempfile.mkstemp(dir=target.parent, prefix=".holon-export-")
+    draft = Path(name)
+    try:
+        with os.fdopen(handle, "w", encoding="utf-8") as file:
+            file.writelines(pieces)
+            file.flush()
+            os.fsync(handle)
+        draft.replace(target)
+    except BaseException:
+        draft.unlink(missing_ok=True)
+        raise
+
+
+def _unwritable(file: Path, reason: str) -> ConfigError:
+    return ConfigError(f"cannot write the history to {str(file)!r}: {reason}")
+
+
+def _reason_of(error: OSError) -> str:
+    return (error.strerror or str(error)).lower()
