@@ -61,7 +61,7 @@ def crash_test(
     kinds = [faults] if isinstance(faults, str) else [*faults]
     for kind in kinds:
         check_one_of("crash_test(faults)", kind, FAULTS)
-    is_point = only is None or (isinstance(only, str) and bool(only))
+    is_point = only is None or (type(only) is str and only != "")
     require("crash_test(only)", only, is_point, 'a point, such as "crash after charge#1"')
     if running_loop() is not None:
         raise ConfigError(

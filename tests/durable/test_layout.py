@@ -16,7 +16,7 @@ FOR_TOOLS = {DURABLE, f"{DURABLE}.admin", f"{DURABLE}.client"}
 ALLOWED = {
     "": {DURABLE},
     "blocking": FOR_TOOLS,
-    "cli": FOR_TOOLS,
+    "cli": FOR_TOOLS | {f"{DURABLE}.testing"},
     "viz": FOR_TOOLS,
     "testing": FOR_TOOLS | {f"{DURABLE}.connection", f"{DURABLE}.testing"},
     "serving": {DURABLE, f"{DURABLE}.served"},

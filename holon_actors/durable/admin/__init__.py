@@ -1,7 +1,6 @@
 """What commands and the dashboard read and change in a store. They build no row keys themselves."""
 
 from holon_actors.durable.admin import dead_letters, entity_queries, job_views
-from holon_actors.durable.admin.crash_store import Crash, CrashingConnection, CrashStore
 from holon_actors.durable.admin.dead_letters import DeadLetterInfo, replay_dead_letters
 from holon_actors.durable.admin.entity_queries import (
     EntityDetails,
@@ -34,9 +33,6 @@ __all__ = [
     "FILTERS",
     "CheckReport",
     "CopyReport",
-    "Crash",
-    "CrashStore",
-    "CrashingConnection",
     "DeadLetterInfo",
     "Dropped",
     "EntityDetails",

@@ -45,12 +45,13 @@ class Attempt:
     `thread` if that is given and is waiting, or else in a thread of the engine.
     """
 
+    execution: Execution[Any]  # after `submit`
+
     def __init__(
         self,
         head: Head,
         call: Call,
         *,
-        engine: Engine,
         fake: Callable[..., Any] | None,
         thread: WaitingThread | None,
         stops_after: bool,
@@ -74,14 +75,17 @@ class Attempt:
         event = asyncio.Event if self.is_async else threading.Event
         self._may_run: Any = event()
         self._may_end: Any = event()
-        if self.is_async:
+
+    def submit(self, engine: Engine, *, keeps_isolation: bool) -> None:
+        """Start it. With `keeps_isolation`, it is an ordinary step, without a fake or a stop."""
+        step = self.step
+        placement = None
+        if not keeps_isolation and self.is_async:
             placement = Placement("loop", self._run_on_loop)
-        else:
+        elif not keeps_isolation:
             placement = Placement("thread", self._run_in_thread)
-        self.execution: Execution[Any] = submit_valid(
-            engine, self.step.flow, call.value, None, placement
-        )
-        self.execution.add_done_callback(lambda _: on_change())
+        self.execution = submit_valid(engine, step.flow, self.call.value, step.isolation, placement)
+        self.execution.add_done_callback(lambda _: self._on_change())
 
     @property
     def is_stopped(self) -> bool:

@@ -96,6 +96,10 @@ class RunningDriver:
             with suppress(RuntimeError):  # the event loop has closed
                 self._loop.call_soon_threadsafe(self._has_changed.set)
 
+    def next_timer(self) -> float:
+        """See `Work.next_timer`."""
+        return self._work.next_timer()
+
     def close(self) -> None:
         """End all waits with an error."""
         self._is_closed = True

@@ -46,12 +46,14 @@ class _AllLabels(frozenset[str]):
     def __ge__(self, other: object) -> bool:
         return True
 
-    def __rsub__(self, other: object) -> frozenset[str]:
+    def __rsub__(self, other: Any) -> Any:
         return frozenset()
 
 
 class DrivenEngine(DurableEngine):
     """The async API of `holon_actors.testing.TestEngine`."""
+
+    _is_for_the_process = True  # other engines become its clients, and `flows.now` follows it
 
     def __init__(
         self,
@@ -153,7 +155,7 @@ class DrivenEngine(DurableEngine):
 
     async def start(self) -> None:
         """Open the engine. Raises `ConfigError` if another `TestEngine` is open."""
-        if self._state == "new":
+        if self._state == "new" and self._is_for_the_process:
             if not _opening.acquire(blocking=False):
                 raise ConfigError("another TestEngine is open: a process has only one at a time")
             self._parts.callback(_opening.release)
@@ -173,10 +175,11 @@ class DrivenEngine(DurableEngine):
         driver = self._running_driver = RunningDriver(
             runner, jobs, self._entities, self._observed, self._clock, self._steps
         )
-        set_open_driver(driver)
-        use_test_clock(self._clock.now)
-        self._parts.callback(set_open_driver, None)
-        self._parts.callback(use_test_clock, None)
+        if self._is_for_the_process:
+            set_open_driver(driver)
+            use_test_clock(self._clock.now)
+            self._parts.callback(set_open_driver, None)
+            self._parts.callback(use_test_clock, None)
 
     async def _close(self, timeout_s: float | None) -> None:
         if self._running_driver is not None and self._runner is not None:

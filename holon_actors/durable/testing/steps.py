@@ -29,6 +29,7 @@ class Steps:
     def __init__(self, clock: VirtualClock, timeline: Timeline) -> None:
         self.fakes: dict[str, Callable[..., Any]] = {}  # by the name of a step
         self.thread: WaitingThread | None = None
+        self.keeps_isolation = False  # steps start at once, where a real engine would run them
         self.on_change: Callable[[], None] = lambda: None
         self._clock = clock
         self._timeline = timeline
@@ -39,12 +40,14 @@ class Steps:
         attempt = Attempt(
             head,
             call,
-            engine=engine,
             fake=self.fakes.get(call.name),
             thread=self.thread,
             stops_after=self.faults.are_possible,
             on_change=self.on_change,
         )
+        if self.keeps_isolation:
+            attempt.proceed(self._clock.now())
+        attempt.submit(engine, keeps_isolation=self.keeps_isolation)
         self._attempts[attempt] = None
         attempt.execution.add_done_callback(lambda _: self._note_end(attempt))
         return attempt.execution

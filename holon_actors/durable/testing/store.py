@@ -38,6 +38,7 @@ class ObservedStore:
         self.operations = 0  # reads and commits
         self.on_commit: Callable[[], None] = lambda: None
         self.on_wait: Callable[[Head, Record], Awaitable[None]] | None = None
+        self.rejects: Callable[[Sequence[Write]], bool] = lambda writes: False
         self._clock = clock
         self._timeline = timeline
         self._table = Table()
@@ -67,6 +68,8 @@ class ObservedStore:
 
     async def commit(self, writes: Sequence[Write]) -> Sequence[bool]:
         """See `Store.commit`."""
+        if self.rejects(writes):
+            return [False] * len(writes)
         begun: list[tuple[Head, Record]] = []
         with self._lock:
             self.operations += 1

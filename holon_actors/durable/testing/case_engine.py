@@ -1,0 +1,101 @@
+"""The engine for one run of a case of `holon test`, which may crash at a commit.
+
+A crash comes as late as possible after a commit: in place of the next one. The steps in flight have
+then had their effects, and the store does not know.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from holon_actors.durable.errors import JobPaused
+from holon_actors.durable.rows import Record, keys
+from holon_actors.durable.testing.engine import DrivenEngine
+from holon_actors.durable.testing.errors import JobStuck
+from holon_actors.jobs import FINISHED
+from holon_actors.runtime import Engine
+from holon_actors.serving.catalog import Flows
+from holon_actors.storage.store import Write
+
+__all__ = ["CaseEngine", "Crash"]
+
+
+@dataclass(frozen=True)
+class Crash:
+    """Where a job was when its engine crashed."""
+
+    place: str  # such as "after commit 3, in step 'charge'"
+    is_outcome_unknown: bool  # a step with `idempotent=False` was in flight
+
+
+class CaseEngine(DrivenEngine):
+    """Runs its steps on `steps`, with their own isolation. Cases run side by side, so other engines
+    do not become its clients.
+    """
+
+    _is_for_the_process = False
+
+    def __init__(self, flows: Flows, steps: Engine) -> None:
+        super().__init__(flows, max_concurrency=steps.max_concurrency)
+        self.crash: Crash | None = None
+        self._given_engine = steps
+        self._steps.keeps_isolation = True
+        self._commits = 0
+        self._crash_after: int | None = None
+
+    async def run_job(self, job_id: str, crash_after: int | None) -> str:
+        """Run a job, with a crash after so many commits. Returns why it is stuck, or "" if it has
+        finished.
+        """
+        self._crash_after = crash_after
+        self._observed.rejects = self._crashes_at
+        driver = self._open_driver
+        while True:
+            try:
+                head, outcome = await driver.final_state(job_id, skips_time=True)
+            except JobPaused as paused:
+                return str(paused)
+            except JobStuck:
+                if driver.next_timer() < math.inf:  # only the timeout of the case limits its skips
+                    continue
+                waits = [each for each in self._records() if each.status == "waiting"]
+                names = ", ".join(repr(each.name) for each in waits if each.kind == "event")
+                return (
+                    f'the job waits for an event that the case does not have in "events": {names}'
+                )
+            if outcome is None:
+                return str(JobPaused(head.id, head.pause_reason or "", head.step, head.error))
+            return ""
+
+    def _crashes_at(self, writes: Sequence[Write]) -> bool:
+        if self.crash is not None or all(write.key.startswith(keys.LEASES) for write in writes):
+            return False
+        if self._commits != self._crash_after:
+            self._commits += 1
+            return False
+        self.crash = _crash_at(self._commits, self._records())
+        self._crash()
+        return True
+
+    def _records(self) -> list[Record]:
+        """Return the records of all unfinished jobs."""
+        store = self._observed
+        unfinished = [head for head in store.heads.values() if head.status not in FINISHED]
+        rows = (
+            row for head in unfinished for row in store.rows_in(keys.under(keys.records(head.id)))
+        )
+        return sorted((Record.of(row.value) for row in rows), key=lambda each: each.started_at)
+
+
+def _crash_at(commits: int, records: list[Record]) -> Crash:
+    shown = [each for each in records if each.kind in ("step", "sleep", "event", "child")]
+    running = [each for each in shown if each.status == "running"]
+    place = "before the first step"
+    if running:
+        place = f"in step {', '.join(dict.fromkeys(repr(each.name) for each in running))}"
+    elif shown:
+        last = shown[-1]
+        place = f"{'in' if last.status == 'waiting' else 'after'} {last.kind} {last.name!r}"
+    return Crash(f"after commit {commits}, {place}", any(each.at_most_once for each in running))
