@@ -1,6 +1,6 @@
 """`export` saves a job to a file, and `check_replay` replays that on other code."""
 
-# ruff: noqa: ASYNC110, ASYNC240  # the files are small
+# ruff: noqa: ASYNC110  # the files are small
 
 import asyncio
 import errno

@@ -11,6 +11,7 @@ from holon_actors.durable.admin.entity_queries import (
     StateReport,
     TypeInfo,
 )
+from holon_actors.durable.admin.history_checks import check_histories
 from holon_actors.durable.admin.job_checks import CheckReport, JobProblem, check_jobs
 from holon_actors.durable.admin.job_reports import plain_input, plain_progress, plain_value
 from holon_actors.durable.admin.job_search import Search, find_jobs
@@ -51,6 +52,7 @@ __all__ = [
     "TypeInfo",
     "Window",
     "allow_classes_of",
+    "check_histories",
     "check_jobs",
     "check_resumable",
     "dead_letters",

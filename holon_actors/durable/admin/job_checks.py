@@ -33,6 +33,7 @@ __all__ = [
     "CheckReport",
     "JobProblem",
     "check_jobs",
+    "registry_of",
 ]
 
 _UNFINISHED = tuple(status for status in STATUSES if status not in FINISHED)
@@ -72,15 +73,7 @@ async def check_jobs(
 
     Raises `StoreUnavailable`, and `ConfigError` if the store does not exist or cannot be used.
     """
-    served = list(Catalog(flows))
-    scheduled = [(each.flow, each.name) for each in schedules if not isinstance(each.flow, str)]
-    all_flows = [each.flow for each in served] + [flow for flow, _ in scheduled]
-    registry = Registry((), {label for flow in all_flows for label in labels_of(flow)})
-    for each in served:
-        registry.add(each.name, each.flow)
-    for flow, name in scheduled:
-        registry.adopt(flow, name)
-    registry.find_fallbacks()
+    registry = registry_of(flows, schedules)
     opened = store_at(store, create=False)
     jobs = JobStore(opened, 0.0)
     checked = 0
@@ -94,6 +87,20 @@ async def check_jobs(
         if opened is not store:
             opened.close()
     return CheckReport(checked, problems)
+
+
+def registry_of(flows: Flows, schedules: Iterable[Schedule] = ()) -> Registry:
+    """Return a registry with these flows, and with all labels that they require."""
+    served = list(Catalog(flows))
+    scheduled = [(each.flow, each.name) for each in schedules if not isinstance(each.flow, str)]
+    all_flows = [each.flow for each in served] + [flow for flow, _ in scheduled]
+    registry = Registry((), {label for flow in all_flows for label in labels_of(flow)})
+    for each in served:
+        registry.add(each.name, each.flow)
+    for flow, name in scheduled:
+        registry.adopt(flow, name)
+    registry.find_fallbacks()
+    return registry
 
 
 async def _unfinished(jobs: JobStore) -> AsyncGenerator[list[Head], None]:

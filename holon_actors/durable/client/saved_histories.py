@@ -11,6 +11,7 @@ import os
 import tempfile
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
+from typing import Any
 
 from holon_actors.actors.system import is_simulated
 from holon_actors.durable.client.history_format import History, history_text, parse_history
@@ -29,7 +30,7 @@ _UNKNOWN_SIZE = 500_000  # of a result that 0.2.0 has recorded
 _STORE_SUFFIXES = ("", "-wal", "-shm")  # of the files of SQLite
 
 
-def history_path(setting: str, path: str | os.PathLike[str]) -> Path:
+def history_path(setting: str, path: Any) -> Path:
     """Return an argument as a `Path`. Raises `ConfigError` if it is none."""
     text = os.fspath(path) if isinstance(path, str | os.PathLike) else None
     require(setting, path, isinstance(text, str) and text != "" and "\0" not in text, "a path")
