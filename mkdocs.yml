@@ -62,7 +62,6 @@ nav:
       - Limiting each tenant: tenants.md
       - Running jobs in order: ordering.md
       - Retrying after a 429: retry-after.md
-      - Retrying after a 429: retry-after.md
       - Showing a job's progress: progress.md
       - Streaming a job's output: streaming.md
       - Managing many jobs: managing-jobs.md

@@ -102,7 +102,7 @@ def _lists(store: str, title: str) -> tuple[Work, ...]:
         ),
         Work(
             name=f"tag-page-{store}",
-            title=f"A tag's page among 1,000,000 jobs: {title}",
+            title=f"A page of one tag: {title}",
             unit=MILLISECONDS,
             entrants=(entrant(1_000_000), entrant(1_000, FEW_JOBS)),
             targets=(Relative(factor=0.8, peers=(FEW_JOBS,)),),
@@ -114,7 +114,7 @@ def _output(store: str, title: str) -> Work:
     needs = ("postgres",) if store == "postgres" else ()
     return Work(
         name=f"output-{store}",
-        title=f"Output of a step to a live reader: {title}",
+        title=f"Output to a live reader: {title}",
         unit=THOUSANDS_PER_S,
         entrants=(Entrant(system=OURS, worker="durable_output", size=200_000, options=needs),),
         targets=(Absolute(bound=10_000),),
