@@ -29,7 +29,14 @@ from holon_actors.durable.admin import (
     plain_result,
     plain_value,
 )
-from holon_actors.durable.client import CANCEL_WAIT_S, JobFilter, JobStore, info_of, position_of
+from holon_actors.durable.client import (
+    CANCEL_WAIT_S,
+    JobFilter,
+    JobStore,
+    export_job,
+    info_of,
+    position_of,
+)
 from holon_actors.jobs import FINISHED
 from holon_actors.typed_values.to_json import dump_json
 
@@ -230,6 +237,12 @@ class StoredJobs:
             report = await check_jobs(self.engine._store, file.flows, file.schedules)
         click.echo(dump_json(report) if self.as_json else check_text(report))
         self.exit_code = ExitCode.FAILED if report.problems else ExitCode.OK
+
+    async def export(self, job_id: str, path: str) -> None:
+        """Save the history of a job to a file."""
+        status = (await export_job(self.store.connection, job_id, path, self.timeout_s)).head.status
+        data = {"exported": job_id, "status": status, "path": path}
+        self.print(data, f"exported {job_id} ({status}) to {path}")
 
     async def schedules(self) -> None:
         """List the schedules."""

@@ -10,9 +10,12 @@ from urllib.request import Request, urlopen
 import psutil
 import pytest
 
+from holon_actors import load_flow
 from holon_actors.cli.options.durable import hide_store
 from holon_actors.cli.servers.durable_file import load_durable
+from holon_actors.durable import JobPaused
 from holon_actors.durable.admin import job_checks
+from holon_actors.testing import check_replay
 from tests.support.waiting import until
 
 SHOP = """
@@ -155,9 +158,34 @@ def test_check_lists_the_jobs_that_new_code_would_stop(holon, shop, write, monke
     assert holon("jobs", "--json", *STORE).out == before
 
 
+def test_export_saves_a_job_for_check_replay(holon, shop, write):
+    holon("submit", "order", "--input", 500, "--id", "a", *STORE)
+    assert holon("jobs", "export", "a", "a.json", *STORE).out == "exported a (queued) to a.json\n"
+    shop()
+    ended = holon("jobs", "export", "a", "a.json", "--json", *STORE)
+    assert data(ended) == {"exported": "a", "status": "waiting", "path": "a.json"}
+
+    check_replay("a.json", [load_flow("shop.py:order")])
+    write("renamed.py", SHOP.replace("reserve", "hold"))
+    with pytest.raises(JobPaused, match=r"a\.json.*'reserve'"):
+        check_replay("a.json", [load_flow("renamed.py:order")])
+
+
+@pytest.mark.parametrize(
+    ("words", "code", "message"),
+    [("a", 2, "the file to write"), ("a .", 2, "it is a directory"), ("b b.json", 3, "'b'")],
+)
+def test_export_names_what_is_wrong_with_its_arguments(holon, shop, words, code, message):
+    holon("submit", "order", "--input", 500, "--id", "a", *STORE)
+    ended = holon("jobs", "export", *words.split(), *STORE)
+    assert (ended.code, ended.out) == (code, "")
+    assert message in ended.err
+
+
 @pytest.mark.parametrize(
     "words",
     [
+        "jobs export a a.json",
         *("jobs", "jobs show a", "jobs cancel a", "jobs send a b", "jobs resume a"),
         "jobs terminate a",
         *("jobs schedules", "jobs check shop.py", "submit shop.py:order --input [1]"),

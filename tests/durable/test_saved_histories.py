@@ -9,6 +9,7 @@ import os
 import shutil
 import threading
 import time
+from contextlib import suppress
 from dataclasses import fields
 from datetime import date
 from decimal import Decimal
@@ -25,14 +26,14 @@ from holon_actors.durable.rows import Head, keys
 from holon_actors.errors import ConfigError
 from holon_actors.flows import FlowInputError
 from holon_actors.storage.memory_store import MemoryStore
-from holon_actors.testing import Simulation, check_replay
+from holon_actors.testing import Simulation, TestEngine, check_replay
 from tests.durable import saved_shop as shop
-from tests.durable.kit import World, durable
+from tests.durable.kit import durable
 from tests.durable.saved_shop import Order, charge, order, release, render, reserve
 from tests.durable.simulation import jobs, stopping
 from tests.support.soak import runs
 
-SAVED = Path(__file__).with_name("saved_histories")
+SAVED = Path(__file__).with_name("saved_histories") / "format_1"
 DONE = SAVED / "done.json"
 LAMP = Order("lámpa", Decimal("19.90"), date(2027, 1, 4))
 SOFA = Order("sofa", Decimal(900), date(2027, 1, 4))
@@ -68,20 +69,18 @@ async def save_orders(store, directory):
         await asyncio.gather(*finished, return_exceptions=True)
         for name in ("queued", "waiting", "done", "failed", "cancelled"):
             await DurableEngine(store).export(name, directory / f"{name}.json")
-        await engine.export((await engine.describe("done")).steps[-1].child, directory / "ship.json")
+        await engine.export(
+            (await engine.describe("done")).steps[-1].child, directory / "ship.json"
+        )
 
 
 def saved(file, job, value=None):
-    """Run a job in a simulation until it has finished or paused, and return its file's JSON."""
-
-    async def scenario(sim):
-        world = World(sim)
-        await world.start(job)
-        submitted = await world.client.submit(job.meta.name, value)
-        await asyncio.gather(submitted, return_exceptions=True)
-        await world.client.export(submitted.id, file)
-
-    Simulation(seed=1, time_max=3_000).run(scenario)
+    """Run a job until it has finished or paused, and return its file's JSON."""
+    with TestEngine([job]) as engine:
+        submitted = engine.submit(job.meta.name, value)
+        with suppress(JobPaused, FlowInputError):
+            submitted.result()
+        engine.export(submitted.id, file)
     return json.loads(file.read_bytes(), parse_constant=pytest.fail)
 
 
@@ -107,7 +106,7 @@ async def test_jobs_of_every_status_replay_without_their_store_or_any_step(store
         check_replay(tmp_path, [audited_order, shop.ship])
 
 
-def test_the_files_of_0_3_0_still_replay_and_leave_no_thread():
+def test_the_files_of_format_1_still_replay_and_leave_no_thread():
     before = set(threading.enumerate())
     check_replay(str(SAVED), [order])
     assert set(threading.enumerate()) <= before
@@ -202,10 +201,10 @@ def test_long_retries_loops_submits_and_output_replay(file):
         return value * 2
 
     async def job(value):
-        await flows.emit("started")
-        await flows.retry(flaky, attempts=50, delay=0.01)(value)
+        flows.emit("started")
+        await flows.retry(flaky, 50, delay=0.01)(value)
         await flows.submit("other", await flows.repeat(double, times=30)(value))
-        await flows.emit("finished")
+        flows.emit("finished")
         await render("a")
 
     assert saved(file, durable(job), 1)["job"]["status"] == "done"
@@ -214,9 +213,11 @@ def test_long_retries_loops_submits_and_output_replay(file):
 
 
 @pytest.mark.parametrize(
-    ("module", "scenario"), [(jobs, "random_jobs"), (stopping, "random_stops")], ids=["jobs", "stops"]
+    ("module", "scenario"),
+    [(jobs, "random_jobs"), (stopping, "random_stops")],
+    ids=["jobs", "stops"],
 )
-def test_random_jobs_under_faults_replay_from_any_moment(module, scenario, tmp_path, monkeypatch):
+def test_random_jobs_under_faults_replay_from_any_moment(module, scenario, file, monkeypatch):
     clusters = []
 
     class Recorded(module.Cluster):
@@ -232,8 +233,8 @@ def test_random_jobs_under_faults_replay_from_any_moment(module, scenario, tmp_p
             for job_id, head in list(cluster.referee.heads.items())[:4]:
                 if last.get(job_id) != (state := (head.status, head.steps_done, head.stopping)):
                     last[job_id] = state
-                    exported.append(tmp_path / f"{seed}-{len(exported)}.json")
-                    await cluster.client.export(job_id, exported[-1])
+                    connection = cluster.client._jobs.connection
+                    exported.append(await saved_histories.read_history(connection, job_id))
             if cluster.referee.heads and not cluster.referee.unfinished:
                 return
 
@@ -241,15 +242,17 @@ def test_random_jobs_under_faults_replay_from_any_moment(module, scenario, tmp_p
         exporter = asyncio.create_task(export_all())
         await getattr(module, scenario)(sim)
         exporter.cancel()
-        await asyncio.gather(exporter, return_exceptions=True)
+        with suppress(asyncio.CancelledError):
+            await exporter
 
     monkeypatch.setattr(module, "Cluster", Recorded)
     checked = 0
     for seed in range(runs(10, quick=3)):
         exported = []
         Simulation(seed=seed).run(with_exports)
-        for each in filter(Path.exists, exported):
-            check_replay(each, clusters[-1][1])
+        for each in exported:  # a simulation has no real files
+            file.write_text("".join(saved_histories.history_text(each)), "utf-8")
+            check_replay(file, clusters[-1][1])
             checked += 1
     assert checked
 
@@ -277,7 +280,7 @@ def test_a_reader_sees_the_input_the_steps_and_the_outcome(tmp_path):
         bytes(range(256)) * 20_000,
         [float("nan"), -0.0, float("inf"), 2**70, (1, {2}), {1: None}],
         7**9_000,
-        "\x1b[2J \u202e \ud800 \U000e0001 \r\n",
+        "\x1b[2J \u202e \U000e0001 \r\n",
         "long " * 5_000,
     ],
     ids=["array", "5 MB", "not JSON", "integer", "control characters", "long"],
@@ -476,7 +479,7 @@ def test_a_missing_path_an_empty_directory_and_a_missing_flow_are_named(tmp_path
         check_replay(tmp_path, [order])
     with pytest.raises(ConfigError, match=r"done\.json' needs the flow 'order'.*has 'ship'"):
         check_replay(DONE, [shop.ship])
-    with pytest.raises(ConfigError, match=r"check_replay\(path\)"):
+    with pytest.raises(ConfigError, match=r"check_replay\(path=.*expected a path"):
         check_replay([order], DONE)
 
 

@@ -71,6 +71,7 @@ VERBS = {
     **dict.fromkeys(("suspend", "unsuspend"), ("FLOW",)),
     "suspended": (),
     "check": ("FILE",),
+    "export": ("ID", "PATH"),
     "schedules": (),
 }
 _WORDS = {
@@ -78,6 +79,7 @@ _WORDS = {
     "NAME": "the name of an event",
     "FLOW": "the name of a flow",
     "FILE": "a file",
+    "PATH": "the file to write",
 }
 _OF_BOTH = ("", "show", "result", "cancel")
 _OF_COORDINATOR = ("logs", "trace")
@@ -174,6 +176,7 @@ def command(
     unsuspend FLOW  Start its jobs again.
     suspended       List the suspended flows.
     check FILE      List the unfinished jobs that would not continue on this code.
+    export ID PATH  Save a job with all its values as JSON, for check_replay in a test.
     schedules       List the schedules.
 
     With a store, cancel, resume and delete also take filters instead of an ID, and then apply to
@@ -297,6 +300,7 @@ def _action(verb: str, rest: list[str], timeout_s: float, options: dict[str, Any
         "suspend": lambda jobs: jobs.suspend(first),
         "unsuspend": lambda jobs: jobs.unsuspend(first),
         "suspended": lambda jobs: jobs.suspended(),
+        "export": lambda jobs: jobs.export(first, rest[1]),
         "schedules": lambda jobs: jobs.schedules(),
     }
     return by_filter[verb] if verb in by_filter and not rest else others[verb]

@@ -13,7 +13,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from holon_actors.actors.system import is_simulated
 from holon_actors.durable.client.history_format import History, history_text, parse_history
 from holon_actors.durable.client.outcomes import not_found
 from holon_actors.durable.connection import StoreConnection
@@ -54,10 +53,7 @@ async def export_job(
         raise _unwritable(file, _reason_of(error)) from error
     history = await read_history(connection, job_id, timeout_s)
     try:
-        if is_simulated(connection.loop):  # which has no threads
-            _replace(target, history_text(history))
-        else:
-            await asyncio.to_thread(_replace, target, history_text(history))
+        await asyncio.to_thread(_replace, target, history_text(history))
     except OSError as error:
         raise _unwritable(file, _reason_of(error)) from error
     return history
