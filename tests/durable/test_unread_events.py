@@ -38,4 +38,5 @@ async def test_describe_shows_the_events_that_a_job_has_not_received(world):
     details = await world.client.describe(submitted.id)
     unread = [(each.name, each.value) for each in details.unread_events]
     assert unread == [("other", 1), ("note", "second")]
-    assert "unread event 'other' at " in durable_views.details_text(details, "first", 100)
+    text = durable_views.details_text(details, "first", 100, is_suspended=False)
+    assert "unread event 'other' at " in text

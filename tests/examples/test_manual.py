@@ -120,9 +120,11 @@ def test_every_class_of_holon_that_the_manual_names_is_in_the_reference():
     ]
     classes = {name for path in sources for name in re.findall(r"\nclass (\w+)", path.read_text())}
     code = " ".join(span for path in PAGES for span in re.findall(r"`([^`]+)`", prose(path)))
-    # Of libraries, HTTP and the examples.
-    of_others = {"Field", "Forwarded", "Host", "Key", "Pool", "Session", "Table", "Tally"}
-    assert set(re.findall(r"\b[A-Z]\w+", code)) & classes - public - of_others == set()
+    named = set(re.findall(r"\b[A-Z][\w-]+", code))  # `Cache-Control` is one name
+    headers = {"Connection", "Forwarded", "Host", "Origin"}
+    # Of libraries and the examples.
+    of_others = {"Field", "Key", "PeriodicTask", "Pool", "Session", "Table", "Tally"}
+    assert named & classes - public - headers - of_others == set()
 
 
 def test_the_image_in_the_deployment_files_has_the_version_of_the_package():

@@ -40,7 +40,8 @@ def test_the_docstring_of_dead_letters_explains_each_reason() -> None:
 
 
 def test_no_dead_letter_has_a_reason_of_its_own() -> None:
-    own = re.compile(r'dead_letter\([^()]*"[^()]*\)')
+    # `add_dead_letter` stores a message of an entity, which has no such reason.
+    own = re.compile(r'(?<!add_)dead_letter\([^()]*"[^()]*\)')
     sources = Path(holon_actors.__file__).parent.rglob("*.py")
     assert [path.name for path in sources if own.search(path.read_text())] == []
 
