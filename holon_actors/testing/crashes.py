@@ -25,6 +25,7 @@ from holon_actors.util.asyncio_private import running_loop
 
 __all__ = ["crash_test"]
 
+_LOGGERS = ("holon_actors", "holon_actors.actor", "holon_actors.durable", "holon_actors.retries")
 _ENDS_THE_TEST = ("Skipped", "XFailed", "Exit")  # the outcomes of pytest that are no failure
 
 
@@ -68,6 +69,9 @@ def crash_test(
             "crash_test() blocks, and has its own event loops: call it in a test that is a plain"
             " `def`. Its scenario may be async."
         )
+    for name, value in engine_arguments.items():
+        if isinstance(value, Iterator):  # which only the first engine could read
+            engine_arguments[name] = [*value]
     trial = _Trial(scenario, invariant, engine_arguments)
     if only is not None:
         trial.run(only)
@@ -201,7 +205,8 @@ def _check_not_awaitable(name: str, result: Any) -> Any:
 
 
 def _check_invariant(result: object) -> None:
-    if result is False:
+    is_boolean = type(result).__name__ in ("bool", "bool_")  # also that of NumPy and pandas
+    if is_boolean and not result:
         raise AssertionError("the invariant has returned False")
 
 
@@ -225,17 +230,19 @@ def _failure(point: str, error: BaseException, engine: TestEngine) -> CrashTestF
 @contextmanager
 def _held_logs() -> Iterator[list[logging.LogRecord]]:
     """Hold back the records of the engine, and write those that are left at the end."""
-    logger = logging.getLogger("holon_actors.durable")
+    loggers = [logging.getLogger(name) for name in _LOGGERS]
     records: list[logging.LogRecord] = []
 
     def hold(record: logging.LogRecord) -> bool:
         records.append(record)
         return False
 
-    logger.addFilter(hold)
+    for logger in loggers:
+        logger.addFilter(hold)
     try:
         yield records
     finally:
-        logger.removeFilter(hold)
+        for logger in loggers:
+            logger.removeFilter(hold)
         for record in records:
-            logger.handle(record)
+            logging.getLogger(record.name).handle(record)

@@ -147,7 +147,7 @@ class DrivenEngine(DurableEngine):
 
     @property
     def _driver(self) -> Driver | None:
-        return self._running_driver
+        return self._open_driver if self._state == "new" else self._running_driver
 
     @property
     def _has_work(self) -> bool:

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from uuid import uuid4
 from xml.etree import ElementTree as ET
 
+import numpy as np
 import pytest
 
 from holon_actors import ConfigError, flow, flows
@@ -339,3 +340,21 @@ def test_a_test_that_cannot_check_anything_is_rejected():
     ):
         with pytest.raises(ConfigError, match=message):
             test()
+
+
+def test_passing_runs_log_no_retries_and_all_get_the_flows_of_an_iterator(caplog):
+    registered = iter([flow(charge.retry(2), name="order")])
+
+    def scenario(engine):
+        shop.reset()
+        engine.execute("order", "lamp")
+
+    points = crash_test(scenario, lambda _: True, faults=["error"], flows=registered)
+
+    assert points == ["error before charge#1", "error after charge#1"]
+    assert caplog.records == []
+
+
+def test_an_invariant_may_return_the_false_of_numpy():
+    with pytest.raises(AssertionError, match="has returned False"):
+        crash_test(lambda _: None, lambda _: np.zeros(2).all())

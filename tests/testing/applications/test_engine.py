@@ -393,3 +393,8 @@ def test_invalid_times_are_rejected():
             with pytest.raises(ConfigError):
                 engine.advance(invalid)
         assert flows.now() == START
+
+
+async def test_an_engine_that_was_not_opened_raises_instead_of_waiting_forever():
+    with pytest.raises(ConfigError, match="not open"):
+        await TestEngine([approval]).execute(approval)
