@@ -1,4 +1,4 @@
-"""An order that waits for an approval, and releases its stock if it does not complete."""
+"""An order that waits for an approval, and releases its stock if it ends before its charge."""
 
 import asyncio
 
@@ -28,10 +28,11 @@ async def order(item: str, cents: int) -> str:
         await reserve(item)
         if cents > 50_000 and not await flows.wait_for_event("approved", bool, timeout="3d"):
             raise Rejected(f"the {item} was not approved")
-        return await charge(cents)
-    except (Rejected, flows.FlowTimeout, asyncio.CancelledError):
+    except (Exception, asyncio.CancelledError):
         await release(item)
         raise
+    # From here on the customer may have paid, so the item stays reserved, also if the job fails.
+    return await flows.shield(charge)(cents)
 
 
 async def main() -> None:

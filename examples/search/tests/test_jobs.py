@@ -1,4 +1,6 @@
+from datetime import UTC, datetime
 from pathlib import Path
+from uuid import uuid4
 
 import pytest
 from search import jobs
@@ -7,7 +9,7 @@ from search.embedding import embedder, lexical
 from search.settings import Settings, settings
 
 from holon_actors import NotFound, as_caller
-from holon_actors.durable import DurableEngine
+from holon_actors.testing import TestEngine, crash_test
 
 
 @pytest.fixture(autouse=True)
@@ -41,21 +43,41 @@ def test_a_user_can_ingest_only_their_own_directories(directory):
         jobs.ingest(directory)
 
 
-async def test_each_file_is_one_step():
-    async with DurableEngine(":memory:", flows=[jobs.ingest]) as engine:
-        assert await engine.execute(jobs.ingest, ".", id="all") == {"documents": 5, "passages": 5}
-        steps = [step.name for step in (await engine.describe("all")).steps]
-    assert steps == ["locate", "files", *["index"] * 5, "total"]
+def test_each_file_is_one_step(holon_engine):
+    engine = holon_engine(flows=[jobs.ingest])
+    assert engine.execute(jobs.ingest, ".") == {"documents": 5, "passages": 5}
+    assert [step.name for step in engine.steps] == ["locate", "files", *["index"] * 5, "total"]
 
 
-async def test_the_job_reports_how_many_files_are_done():
-    async with DurableEngine(":memory:", flows=[jobs.ingest]) as engine:
-        await engine.execute(jobs.ingest, ".", id="all")
-        assert (await engine.describe("all")).progress == {"done": 5, "total": 5}
+def test_the_job_reports_how_many_files_are_done(holon_engine):
+    engine = holon_engine(flows=[jobs.ingest])
+    engine.execute(jobs.ingest, ".", id="all")
+    assert engine.describe("all").progress == {"done": 5, "total": 5}
 
 
 async def test_the_nightly_job_gives_each_user_their_own_files():
-    async with DurableEngine(":memory:", [jobs.ingest], schedules=[jobs.nightly]) as engine:
-        await engine.execute("reindex")
+    midnight = datetime(2030, 1, 1, tzinfo=UTC)
+    async with TestEngine([jobs.ingest], [jobs.nightly], start=midnight) as engine:
+        await engine.advance("2h")
+        assert engine.submitted == []
+        await engine.advance("30min")
     assert await texts_of("ada") == {"one", "two", "three", "four", "five"}
     assert await texts_of("bob") == {"six"}
+
+
+def test_no_crash_loses_a_file_or_adds_it_twice(files):
+    users = []
+
+    async def scenario(engine):
+        users.append(uuid4().hex)  # a new user has an empty index
+        (files / users[-1]).mkdir()
+        for word in ("one", "two"):
+            (files / users[-1] / f"{word}.txt").write_text(word)
+        with as_caller(users[-1]):
+            assert await engine.execute(jobs.ingest, ".") == {"documents": 2, "passages": 2}
+
+    async def invariant(engine):
+        with as_caller(users[-1]):
+            assert sorted(hit.text for hit in await search("anything")) == ["one", "two"]
+
+    crash_test(scenario, invariant, faults=["crash", "duplicate"], flows=[jobs.ingest])

@@ -1,11 +1,9 @@
-import asyncio
-
 import pytest
 from search.jobs import LIST_MAX, Enqueue, GetActivity, Session, ingest
 from search.settings import Settings, settings
 
 from holon_actors import Rejected
-from holon_actors.durable import DurableEngine
+from holon_actors.testing import crash_test
 
 
 @pytest.fixture(autouse=True)
@@ -17,38 +15,37 @@ def _files(tmp_path):
         yield
 
 
-async def ended(session):
-    while (activity := await session.ask(GetActivity())).ingestions[0].status == "running":  # noqa: ASYNC110
-        await asyncio.sleep(0.02)
-    return [(each.directory, each.status, each.totals) for each in reversed(activity.ingestions)]
+def ingestions_of(session):
+    ingestions = session.ask(GetActivity()).ingestions
+    return [(each.directory, each.status, each.totals) for each in reversed(ingestions)]
 
 
-async def test_a_session_works_through_its_directories_after_a_restart(tmp_path):
-    async with DurableEngine(tmp_path / "jobs.db", entities=[Session]) as engine:  # runs no jobs
+def test_a_session_works_through_its_directories_whenever_it_crashes():
+    def scenario(engine):
         for directory in ["notes", "missing", "mail", "mail"]:
-            activity = await engine.ref(Session, "ada").ask(Enqueue(directory))
-        assert activity.waiting == ["missing", "mail"]
-    async with DurableEngine(tmp_path / "jobs.db", [ingest], entities=[Session]) as engine:
-        assert await ended(engine.ref(Session, "ada")) == [
+            engine.ref(Session, "ada").send(Enqueue(directory))
+
+    def invariant(engine):
+        assert ingestions_of(engine.ref(Session, "ada")) == [
             ("notes", "done", {"documents": 2, "passages": 2}),
             ("missing", "failed", None),
             ("mail", "done", {"documents": 1, "passages": 1}),
         ]
-        assert (await engine.ref(Session, "bob").ask(GetActivity())).ingestions == []
+        assert ingestions_of(engine.ref(Session, "bob")) == []
+
+    crash_test(scenario, invariant, faults=["crash"], flows=[ingest], entities=[Session])
 
 
-async def test_a_session_hears_that_its_job_was_cancelled():
-    async with DurableEngine(":memory:", entities=[Session]) as engine:
-        ada = engine.ref(Session, "ada")
-        job = (await ada.ask(Enqueue("notes"))).ingestions[0].job
-        await engine.cancel(job)
-        assert await ended(ada) == [("notes", "cancelled", None)]
+def test_a_session_hears_that_its_job_was_cancelled(holon_engine):
+    engine = holon_engine(entities=[Session])  # without the flow, so its jobs stay queued
+    ada = engine.ref(Session, "ada")
+    engine.cancel(ada.ask(Enqueue("notes")).ingestions[0].job)
+    assert ingestions_of(ada) == [("notes", "cancelled", None)]
 
 
-async def test_only_so_many_directories_can_wait():
-    async with DurableEngine(":memory:", entities=[Session]) as engine:
-        ada = engine.ref(Session, "ada")
-        for number in range(1 + LIST_MAX):
-            await ada.ask(Enqueue(str(number)))
-        with pytest.raises(Rejected, match="are waiting already"):
-            await ada.ask(Enqueue("notes"))
+def test_only_so_many_directories_can_wait(holon_engine):
+    ada = holon_engine(entities=[Session]).ref(Session, "ada")
+    for number in range(1 + LIST_MAX):
+        ada.ask(Enqueue(str(number)))
+    with pytest.raises(Rejected, match="are waiting already"):
+        ada.ask(Enqueue("notes"))
