@@ -7,9 +7,9 @@ bound to. Whatever crosses goes in groups: each crossing takes longer than a sho
 from __future__ import annotations
 
 import asyncio
+import queue
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator
-from queue import SimpleQueue
 from typing import Any
 
 from holon_actors.blocking._loop import Loop
@@ -65,7 +65,7 @@ class _Exchange:
     input_wanted, results_ready, ended = object(), object(), object()
 
     def __init__(self, begin: Mapped) -> None:
-        self.events: SimpleQueue[object] = SimpleQueue()
+        self.events: queue.SimpleQueue[object] = queue.SimpleQueue()
         self._begin = begin
         self._results: list[Any] = []
         self._room = asyncio.Event()

@@ -15,6 +15,7 @@ from typing import Any, ClassVar, Self, TypeVar
 from holon_actors.actors import SystemNotRunning
 from holon_actors.actors.kernel.construction import release_loop
 from holon_actors.errors import HolonError
+from holon_actors.util.green_threads import new_event_loop
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["BlockedLoop", "EndedByBlock", "Loop", "client_loop"]
@@ -46,7 +47,7 @@ class Loop:
 
     def __init__(self, name: str) -> None:
         self._name = name
-        self._loop = asyncio.new_event_loop()
+        self._loop = new_event_loop()
         self._thread = threading.Thread(
             target=self._serve, name=f"holon-blocking {name}", daemon=True
         )

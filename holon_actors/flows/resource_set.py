@@ -143,9 +143,9 @@ class ResourceSet:
         return keeper
 
     def _start_loop(self) -> AbstractEventLoop:
-        import asyncio  # noqa: PLC0415  # sync programs do not load it
+        from holon_actors.util.green_threads import new_event_loop  # noqa: PLC0415  # loads asyncio
 
-        loop = asyncio.new_event_loop()
+        loop = new_event_loop()
 
         def run() -> None:
             loop.run_forever()

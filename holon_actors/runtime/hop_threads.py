@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import queue
 import threading
 from collections.abc import Callable
 from contextvars import ContextVar
-from queue import SimpleQueue
 from typing import Any
 
 from holon_actors.runtime.threads import Completions
@@ -50,7 +50,7 @@ class CancelScope:
 
 current_scope: ContextVar[CancelScope | None] = ContextVar("holon_cancel_scope", default=None)
 
-_Inbox = SimpleQueue[tuple[Callable[[], Any], "asyncio.Future[Any]"] | None]
+_Inbox = queue.SimpleQueue[tuple[Callable[[], Any], "asyncio.Future[Any]"] | None]
 
 
 class HopThreads:
@@ -79,7 +79,7 @@ class HopThreads:
             self._idle.pop().put(None)
 
     def _start_thread(self) -> _Inbox:
-        inbox: _Inbox = SimpleQueue()
+        inbox: _Inbox = queue.SimpleQueue()
         threading.Thread(target=self._serve, args=(inbox,), name=self._name, daemon=True).start()
         return inbox
 

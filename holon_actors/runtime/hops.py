@@ -10,12 +10,12 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import queue
 import threading
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from contextlib import nullcontext, suppress
 from contextvars import ContextVar, copy_context
 from functools import partial
-from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows import FlowTimeout
@@ -281,7 +281,7 @@ class _Branches:
 
     def __init__(self) -> None:
         self._running: dict[int, concurrent.futures.Future[Outcome]] = {}
-        self._ended: SimpleQueue[int] = SimpleQueue()
+        self._ended: queue.SimpleQueue[int] = queue.SimpleQueue()
         self._results: dict[int, Any] = {}
         self._failure: tuple[int, BaseException] | None = None
 

@@ -8,18 +8,19 @@ its timeout, the thread goes on and is free only when the flow returns.
 from __future__ import annotations
 
 import asyncio
+import queue
 import threading
 import time
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
-from queue import SimpleQueue
 from typing import Any
 
 from holon_actors.runtime.attempt import begin, perform
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.leases import SlotLease
 from holon_actors.runtime.planner import SLICE_S
+from holon_actors.util.green_threads import threads_are_green
 
 __all__ = ["Completions", "WorkerThread"]
 
@@ -68,7 +69,7 @@ class WorkerThread:
     """A daemon thread that serves one executor."""
 
     def __init__(self, name: str, completions: Completions, clock: Callable[[], float]) -> None:
-        self._inbox: SimpleQueue[AnyLease | None] = SimpleQueue()
+        self._inbox: queue.SimpleQueue[AnyLease | None] = queue.SimpleQueue()
         self._completions = completions
         self._clock = clock
         self.lease_done: asyncio.Future[int] | None = None  # None while the thread is free
@@ -114,8 +115,9 @@ class WorkerThread:
         self._thread.join(timeout_s)
 
     def _serve(self) -> None:
-        with suppress(AttributeError, OSError):  # macOS has no such clock
-            self._cpu_clock = time.pthread_getcpuclockid(threading.get_ident())
+        if not threads_are_green():  # the id of a greenlet would crash the process
+            with suppress(AttributeError, OSError):  # macOS has no such clock
+                self._cpu_clock = time.pthread_getcpuclockid(threading.get_ident())
         while (lease := self._inbox.get()) is not None:
             ended = self._work_through(lease)
             self.execution = None

@@ -9,17 +9,18 @@ from __future__ import annotations
 import asyncio
 import atexit
 import os
+import queue
 import threading
 import time
 import weakref
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from queue import Empty, SimpleQueue
 from typing import Any, NamedTuple, Protocol, TypeVar
 
 from holon_actors.errors import ConfigError
 from holon_actors.storage.copy_support import INCOMPLETE, CopyQueries
 from holon_actors.storage.store import FORMAT, Range, Snapshot, StoreFailure, Write
+from holon_actors.util.green_threads import call_in_native_thread, halt_if_forked, threads_are_green
 
 __all__ = ["FORMAT_SINCE", "TIMEOUT_S", "Connection", "ThreadedStore", "check_format"]
 
@@ -106,7 +107,7 @@ class ThreadedStore:
         """See `Store.commit`."""
         is_waiting = threading.Event()
         future = self._submit("writer", lambda on: on.commit(writes, is_waiting.set))
-        if len(writes) >= _LARGE_BATCH:
+        if len(writes) >= _LARGE_BATCH and not _process.is_green:
             # Their event loop is busy, and would keep the GIL until it has nothing left to do.
             is_waiting.wait(_HEAD_START_S)
         applied: Sequence[bool] = await future
@@ -125,6 +126,8 @@ class ThreadedStore:
         request = _Request(run, asyncio.get_running_loop().create_future())
         if _process.pid != os.getpid():  # forked by C code that runs no handlers, such as uWSGI
             _process.after_fork_in_child()
+        if not _process.is_green and threads_are_green():  # patched after the import
+            _process.is_green, _process.lock = True, threading.Lock()
         with _process.lock:
             worker = self._workers.get(role)
             if worker is None or worker.is_closing:
@@ -140,13 +143,14 @@ class _Worker:
     """A thread and its connection. Once it `is_closing`, it gets no more requests."""
 
     def __init__(self, role: str, connect: Connect, close_before_fork: bool) -> None:
-        self.requests: SimpleQueue[_Request | None] = SimpleQueue()
+        self.requests: queue.SimpleQueue[_Request | None] = queue.SimpleQueue()
         self.is_closing = False
         self.in_use = threading.Lock()  # of the connection
         self.close_before_fork = close_before_fork
         self.thread = threading.Thread(target=self._run, name=f"holon-store-{role}", daemon=True)
         self._connect = connect
         self._connection: Connection | None = None
+        self._pid = os.getpid()
 
     def stop(self) -> None:
         """End the thread after its requests. Takes no lock, as a finalizer may call it anywhere."""
@@ -175,9 +179,11 @@ class _Worker:
             due_s = self._maintain()
             try:
                 return self.requests.get(timeout=_IDLE_S if due_s is None else due_s)
-            except Empty:
+            except queue.Empty:
                 if due_s is None:
                     return None
+            finally:
+                halt_if_forked(self._pid)
 
     def _serve(self, request: _Request) -> None:
         if request.future.cancelled():
@@ -185,7 +191,7 @@ class _Worker:
         began = time.monotonic()
         with self.in_use:
             try:
-                result = request.run(self._connected())
+                result = self._call(lambda: request.run(self._connected()))
             except Exception as error:  # noqa: BLE001 - raised in the caller
                 self.disconnect()
                 _respond(request.future, None, error)
@@ -193,6 +199,10 @@ class _Worker:
                     self._fail_queued(str(error))
             else:
                 _respond(request.future, result, None)
+
+    def _call(self, function: Callable[[], T]) -> T:
+        """Under gevent, SQLite would block all greenlets. A socket must stay in its thread."""
+        return call_in_native_thread(function) if self.close_before_fork else function()
 
     def _connected(self) -> Connection:
         if self._connection is not None and not self._connection.is_usable():
@@ -212,8 +222,10 @@ class _Worker:
 
     def _maintain(self) -> float | None:
         with self.in_use:
+            if self._connection is None:
+                return None
             try:
-                return None if self._connection is None else self._connection.maintain()
+                return self._call(self._connection.maintain)
             except (StoreFailure, ConfigError):  # the next operation reports it, if it lasts
                 self.disconnect()
                 return None
@@ -259,6 +271,7 @@ class _Process:
     def __init__(self) -> None:
         self.pid = os.getpid()
         self.lock = threading.Lock()  # for starting a worker, and for adding a request to one
+        self.is_green = threads_are_green()
         self._fork_locks: dict[int, threading.Lock] = {}  # by process id
         self.workers: set[_Worker] = set()
         self._suspended: list[_Worker] = []
@@ -267,9 +280,12 @@ class _Process:
     def before_fork(self) -> None:
         self.lock.acquire()
         for worker in tuple(self.workers):
-            if worker.close_before_fork and worker.in_use.acquire(timeout=2 * TIMEOUT_S):
+            # A greenlet would continue its operation in both processes.
+            must_be_idle = worker.close_before_fork or self.is_green
+            if must_be_idle and worker.in_use.acquire(timeout=2 * TIMEOUT_S):
                 self._suspended.append(worker)
-                worker.disconnect()
+                if worker.close_before_fork:
+                    worker.disconnect()
 
     def after_fork_in_parent(self) -> None:
         while self._suspended:

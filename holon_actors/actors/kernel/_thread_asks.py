@@ -8,12 +8,12 @@ that is an `AskFuture`, or a `BlockedAsk` if the thread waits for nothing else.
 from __future__ import annotations
 
 import asyncio
+import queue
 import threading
 from _thread import allocate_lock
 from collections.abc import Callable, Coroutine, Sequence
 from concurrent.futures import Future, InvalidStateError
 from contextlib import suppress
-from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import ActorStopped, AskTimeout
@@ -73,7 +73,7 @@ class BlockedAsk:
     def __init__(self) -> None:
         self._callbacks: list[Callable[[Any], object]] | None = None
         self._ended = False
-        self._outcome: SimpleQueue[tuple[Any, BaseException | None]] = SimpleQueue()
+        self._outcome: queue.SimpleQueue[tuple[Any, BaseException | None]] = queue.SimpleQueue()
 
     def done(self) -> bool:
         """Return True if the ask has ended."""
@@ -148,7 +148,7 @@ def wait_for_answer(cell: Cell, message: Any, sender: ActorRef[Any] | None, limi
     try:
         post_ask(cell, message, sender, asking)  # a Ctrl-C may come before it returns
         return asking.wait(limit_s)
-    except Empty:
+    except queue.Empty:
         status = cell._status()
         raise AskTimeout(cell.address, type(message).__name__, limit_s, *status) from None
     finally:

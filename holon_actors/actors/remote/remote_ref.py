@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from threading import get_ident
+import threading
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import NodeUnreachable
@@ -85,7 +85,7 @@ class RemoteRef(ActorRef[Any]):
         if (
             type(message) is run.cls
             and sender is run.sender
-            and get_ident() == self._thread
+            and threading.get_ident() == self._thread
             and run.put(run, message)
         ):
             return

@@ -10,9 +10,9 @@ from __future__ import annotations
 
 import asyncio
 import math
+import queue
 import socket
 from itertools import count
-from queue import Empty, SimpleQueue
 from typing import Any
 
 from holon_actors import blocking
@@ -118,7 +118,7 @@ class Running:
 
     def new_endpoint(self) -> Endpoint:
         """Return another endpoint for a thread of the program."""
-        inbox: SimpleQueue[Any] = SimpleQueue()
+        inbox: queue.SimpleQueue[Any] = queue.SimpleQueue()
         return Endpoint(self, self.system.spawn(External, inbox), inbox)
 
     def close(self) -> None:
@@ -142,12 +142,12 @@ class Running:
 
     # --- waiting ---
 
-    def settle(self, inbox: SimpleQueue[Any]) -> None:
+    def settle(self, inbox: queue.SimpleQueue[Any]) -> None:
         """Wait until the actors have nothing to do, or a message has come."""
         if self._waits and not self.system._dispatcher.on_loop:
             self.holon._loop.run(self._settled(inbox))
 
-    async def _settled(self, inbox: SimpleQueue[Any]) -> None:
+    async def _settled(self, inbox: queue.SimpleQueue[Any]) -> None:
         system = self.system
         dispatcher = system._dispatcher
         # Actors of Holon may have tasks that never end.
@@ -172,7 +172,7 @@ class Running:
 class Endpoint:
     """An address to which actors can answer a thread of the program."""
 
-    def __init__(self, running: Running, ref: ActorRef[Any], inbox: SimpleQueue[Any]) -> None:
+    def __init__(self, running: Running, ref: ActorRef[Any], inbox: queue.SimpleQueue[Any]) -> None:
         self._running = running
         self._ref = ref
         self._inbox = inbox
@@ -183,7 +183,7 @@ class Endpoint:
 
     def settle(self) -> None:
         """Wait until the actors are idle, if they are those of the simple base."""
-        self._running.settle(SimpleQueue())
+        self._running.settle(queue.SimpleQueue())
 
     def receive(self, timeout_s: float) -> Any:
         """Return the next message, or None if none comes in time, or none can come. Raises
@@ -200,7 +200,7 @@ class Endpoint:
                 left_s = running.patience(left_s)
             try:
                 return self._inbox.get(timeout=None if left_s == math.inf else left_s)
-            except Empty:
+            except queue.Empty:
                 if left_s == 0.0 or running.system.clock() >= end:
                     return None
 

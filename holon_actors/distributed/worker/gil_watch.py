@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import logging
 import sys
+import threading
 import time
-from threading import Event, Thread
 from typing import Any
 
 from holon_actors.actors.system import is_simulated
@@ -32,8 +32,8 @@ class GilWatch:
     def __init__(self, engine: Engine, worker: str) -> None:
         self._engine = engine
         self._worker = worker
-        self._stopping = Event()
-        self._thread: Thread | None = None
+        self._stopping = threading.Event()
+        self._thread: threading.Thread | None = None
 
     def start(self) -> None:
         """Start, unless processes would be no faster, or threads cannot be measured."""
@@ -44,7 +44,7 @@ class GilWatch:
             and hasattr(time, "pthread_getcpuclockid")
             and getattr(sys, "_is_gil_enabled", lambda: True)()
         ):
-            self._thread = Thread(target=self._watch, name="holon-gil-watch", daemon=True)
+            self._thread = threading.Thread(target=self._watch, name="holon-gil-watch", daemon=True)
             self._thread.start()
 
     def stop(self) -> None:

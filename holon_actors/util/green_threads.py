@@ -1,0 +1,106 @@
+"""Lets event loops and stores work under gevent's monkey patching, where a thread is a greenlet.
+
+Holon's threads are then greenlets too, so that all waiting goes through gevent. They differ from
+threads in three ways: they share asyncio's running loop, a call of C code stops them all, and they
+continue in a forked process.
+
+`gunicorn --preload` patches after the imports. So write `queue.SimpleQueue()`: an imported name
+would stay the class that blocks all greenlets.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import selectors
+import sys
+import threading
+from collections.abc import Callable
+from typing import Any, TypeVar
+from weakref import WeakKeyDictionary, WeakSet
+
+from holon_actors.util.asyncio_private import running_loop, set_running_loop
+
+__all__ = ["call_in_native_thread", "halt_if_forked", "new_event_loop", "threads_are_green"]
+
+T = TypeVar("T")
+
+_traced_hubs: WeakSet[Any] = WeakSet()
+
+
+def threads_are_green() -> bool:
+    """Return whether gevent has replaced threads with greenlets."""
+    monkey = sys.modules.get("gevent.monkey")
+    return monkey is not None and bool(monkey.is_module_patched("threading"))
+
+
+def call_in_native_thread(function: Callable[[], T]) -> T:
+    """Call a function that waits in C code, while other greenlets run."""
+    if not threads_are_green():
+        return function()
+
+    def outcome() -> tuple[Any, Exception | None]:
+        try:
+            return function(), None
+        except Exception as error:  # noqa: BLE001 - the pool would print it
+            return None, error
+
+    pid = os.getpid()
+    result: T
+    result, error = sys.modules["gevent"].get_hub().threadpool.apply(outcome)
+    halt_if_forked(pid)
+    if error is not None:
+        raise error
+    return result
+
+
+def halt_if_forked(pid: int) -> None:
+    """Never return in a fork of the process `pid`, whose sockets and jobs stay its own."""
+    if os.getpid() != pid:
+        threading.Event().wait()
+
+
+def new_event_loop() -> asyncio.AbstractEventLoop:
+    """Return an event loop for a new thread, which no other thread sees as running."""
+    if not threads_are_green():
+        return asyncio.new_event_loop()
+    _keep_running_loops_apart()
+    pid = os.getpid()
+
+    class Selector(selectors.DefaultSelector):  # gevent's, by now
+        def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+            ready = super().select(timeout)
+            if os.getpid() != pid:
+                self.close()  # or the parent's sockets would keep waking this process
+                halt_if_forked(pid)
+            return ready
+
+    return asyncio.SelectorEventLoop(Selector())
+
+
+def _keep_running_loops_apart() -> None:
+    """Hide a greenlet's running loop while it waits. Otherwise no second loop could start, and
+    Django would reject the queries of all other greenlets.
+
+    Only switches to and from gevent's hub count: SQLAlchemy's greenlets need their parent's loop.
+    """
+    hub, greenlet = sys.modules["gevent"].get_hub(), sys.modules["greenlet"]
+    if hub in _traced_hubs:
+        return
+    _traced_hubs.add(hub)
+    hidden: WeakKeyDictionary[Any, tuple[asyncio.AbstractEventLoop, Any]] = WeakKeyDictionary()
+
+    def on_switch(event: str, greenlets: tuple[Any, Any]) -> None:
+        origin, target = greenlets
+        if target is hub and (loop := running_loop()) is not None:
+            hidden[origin] = loop, sys.get_asyncgen_hooks()
+            set_running_loop(None)
+            sys.set_asyncgen_hooks(None, None)
+        elif target in hidden:
+            loop, hooks = hidden.pop(target)
+            set_running_loop(loop)
+            sys.set_asyncgen_hooks(*hooks)
+        if earlier is not None:
+            earlier(event, greenlets)
+
+    earlier = greenlet.settrace(on_switch)
