@@ -14,7 +14,14 @@ from hypothesis import HealthCheck, settings
 
 from tests.hosts.network import Network, missing, refused
 from tests.support.fork_server import end_fork_server
-from tests.support.last_release import COMMIT, WITH_SERVICES, WITH_WORKERS, Release, unpack_release
+from tests.support.last_release import (
+    COMMIT,
+    WITH_SERVICES,
+    WITH_STORES,
+    WITH_WORKERS,
+    Release,
+    unpack_release,
+)
 from tests.support.soak import SOAK
 from tests.support.stores import _shared_postgres, postgres, postgres_url, store_url  # noqa: F401
 
@@ -82,6 +89,14 @@ def earlier_mesh(
 ) -> Release:
     """The first version with services, like `last_release`."""
     return _unpacked(request, tmp_path_factory, WITH_SERVICES)
+
+
+@pytest.fixture(scope="session")
+def release_0_2_0(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Release:
+    """The first release with durable jobs and entities, like `last_release`."""
+    return _unpacked(request, tmp_path_factory, WITH_STORES)
 
 
 def _unpacked(

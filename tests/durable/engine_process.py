@@ -5,6 +5,7 @@ have the same result.
 """
 
 import asyncio
+import ctypes
 import os
 import signal
 import sys
@@ -95,10 +96,24 @@ async def bystander() -> str:
     return "done"
 
 
+@flow
+def computes(job: str) -> None:
+    effect(job, "0", "-")
+    end = time.thread_time() + 0.4
+    while time.thread_time() < end:
+        sum(range(1_000))
+
+
+@flow
+def holds_the_gil(job: str) -> None:
+    effect(job, "0", "-")
+    ctypes.PyDLL(None).sleep(60)
+
+
 async def main(store: str, lease_s: str) -> None:
     stop = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
-    registered = [chain, until_file, kills_its_process, bystander]
+    registered = [chain, until_file, kills_its_process, bystander, computes, holds_the_gil]
     engine = DurableEngine(store, registered, lease=float(lease_s))
     await engine.start()
     os.write(1, b"started\n")

@@ -9,7 +9,7 @@ from holon_actors.durable import DurableEngine
 from holon_actors.durable.rows import keys
 from holon_actors.serving.errors import KeyReused
 from holon_actors.storage.store import Range
-from tests.durable.kit import simulated
+from tests.durable.kit import CountingStore, simulated
 
 
 def inputs(world):
@@ -119,6 +119,31 @@ async def test_a_queue_that_is_held_back_costs_no_read_of_its_jobs(world):
     assert not any(table.read(0.0, seen, ()).rows)
     await jobs[0].cancel()
     await world.until(jobs[2], "waiting")
+
+
+async def rows_read_for_claims(key_count):
+    """Return the rows that an engine reads for 100 of 1,000 jobs, once each queue has its turn."""
+    store, has_turns, runs = CountingStore(), asyncio.Event(), asyncio.Queue()
+
+    @flow
+    async def work(number):
+        await has_turns.wait()
+        runs.put_nowait(number)
+
+    engine = DurableEngine(store, [work], max_concurrency=10)
+    await engine.submit_many(work, range(1_000), key=lambda number: str(number % key_count))
+    async with engine:
+        while (await store.read([keys.under(keys.NOTICES, 1)])).rows[0]:  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+        store.rows_read = 0
+        has_turns.set()
+        for _ in range(100):
+            await runs.get()
+        return store.rows_read
+
+
+async def test_the_rows_that_a_claim_reads_do_not_grow_with_the_number_of_keys():
+    assert await rows_read_for_claims(1_000) < 2 * await rows_read_for_claims(20)
 
 
 @simulated

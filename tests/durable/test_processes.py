@@ -17,6 +17,7 @@ import pytest
 
 from holon_actors.durable import DurableEngine, JobPaused
 from holon_actors.durable.rows import keys
+from tests.durable.kit import LEASE_S
 from tests.support.services.postgres import PASSWORD, running_pgbouncer
 from tests.support.soak import SOAK, runs
 from tests.support.waiting import until
@@ -174,6 +175,19 @@ async def test_an_engine_that_was_frozen_past_its_lease_records_nothing(engines,
 
     await engines.under_load(freeze())
     await engines.verify(was_frozen=True)
+
+
+@pytest.mark.skipif(not SOAK, reason="takes minutes: set HOLON_SOAK=1")
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize(("name", "count"), [("computes", 200), ("holds_the_gil", 1)])
+async def test_busy_engines_keep_their_leases_and_run_no_step_twice(
+    engines, store_url, name, count
+):
+    engines.use(store_url, LEASE_S)
+    await asyncio.gather(engines.start(), engines.start())
+    labels = [f"job-{number}" for number in range(count)]
+    await asyncio.gather(*await engines.client.submit_many(name, labels))
+    assert sorted(line[0] for line in engines.lines()) == sorted(labels)
 
 
 async def test_graceful_restarts_repeat_no_step(engines, tmp_path):

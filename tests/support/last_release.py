@@ -17,13 +17,21 @@ import zipfile
 from dataclasses import dataclass
 from pathlib import Path
 
-__all__ = ["THIS_VERSION", "WITH_SERVICES", "WITH_WORKERS", "Release", "unpack_release"]
+__all__ = [
+    "THIS_VERSION",
+    "WITH_SERVICES",
+    "WITH_STORES",
+    "WITH_WORKERS",
+    "Release",
+    "unpack_release",
+]
 
 ROOT = Path(__file__).parents[2]
 COMMIT = "fa66e218fbd8"
 # The last release had no services and no workers. These commits of the main branch have them.
 WITH_SERVICES = "99266a4ab677"
 WITH_WORKERS = "88bf088ac38e"
+WITH_STORES = "6b85196b7e23"  # 0.2.0
 
 
 @dataclass(frozen=True)
