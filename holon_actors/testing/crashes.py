@@ -24,6 +24,7 @@ from holon_actors.typed_values.setting_checks import check_one_of, require
 from holon_actors.util.asyncio_private import running_loop
 
 __all__ = ["crash_test"]
+__tracebackhide__ = True  # pytest shows the frames of the test, and not those of this module
 
 _LOGGERS = ("holon_actors", "holon_actors.actor", "holon_actors.durable", "holon_actors.retries")
 _ENDS_THE_TEST = ("Skipped", "XFailed", "Exit")  # the outcomes of pytest that are no failure
@@ -221,7 +222,7 @@ async def _finish(engine: TestEngine, points: Points) -> None:
 
 def _failure(point: str, error: BaseException, engine: TestEngine) -> CrashTestFailed:
     cause = error_line(error)
-    svg = timeline_svg(point, cause, engine._timeline.entries())
+    svg = timeline_svg(point, cause.partition("\n")[0], engine._timeline.entries())
     with tempfile.NamedTemporaryFile(prefix="holon-crash-", suffix=".svg", delete=False) as file:
         file.write(svg.encode())
     return CrashTestFailed(point, Path(file.name), cause, engine.timeline)
