@@ -3,6 +3,8 @@
 The main classes and most errors can be imported from here; the other public names are in the
 packages that the API reference lists. A name's module is loaded when you first use the name, so
 `import holon_actors` costs nothing. The combinators are in `holon_actors.flows`.
+
+PYTEST_DONT_REWRITE: a program may import this package before it starts pytest.
 """
 
 from typing import TYPE_CHECKING

@@ -4,8 +4,10 @@ of Holon until a test uses the fixture.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterator
+import sys
+from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import ExitStack
+from importlib.machinery import ModuleSpec, PathFinder
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -14,6 +16,33 @@ if TYPE_CHECKING:
     from holon_actors.testing import BlockingTestEngine
 
 _engines = pytest.StashKey["list[BlockingTestEngine]"]()
+
+
+class _PlainImports:
+    """Finds Holon's modules before pytest does. That would rewrite the assertions in all of them,
+    as they come with a plugin, which takes seconds in every new environment.
+    """
+
+    def find_spec(
+        self, name: str, path: Sequence[str] | None, target: object = None
+    ) -> ModuleSpec | None:
+        """See `importlib.abc.MetaPathFinder`."""
+        is_ours = name.startswith(("holon_actors.", "holon_transports."))
+        return PathFinder.find_spec(name, path) if is_ours else None
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
+    """Let Holon load from its ordinary bytecode."""
+    finder = _PlainImports()
+    kinds = [type(each).__name__ for each in sys.meta_path]
+    if "AssertionRewritingHook" in kinds:  # the finders of other plugins stay ahead
+        sys.meta_path.insert(kinds.index("AssertionRewritingHook"), finder)
+
+    def remove() -> None:
+        sys.meta_path[:] = [each for each in sys.meta_path if each is not finder]
+
+    early_config.add_cleanup(remove)
 
 
 @pytest.fixture

@@ -1,4 +1,7 @@
-"""Carries frames between nodes, and encodes values as frames. Independent of actors."""
+"""Carries frames between nodes, and encodes values as frames. Independent of actors.
+
+PYTEST_DONT_REWRITE: a program may import this package before it starts pytest.
+"""
 
 from holon_transports.errors import (
     CodecError,

@@ -54,3 +54,15 @@ def test_a_pytest_that_does_not_use_the_fixture_loads_only_the_plugin(tmp_path):
         "import sys\ndef test(): print(sorted(name for name in sys.modules if 'holon' in name))"
     )
     assert "['holon_actors', 'holon_actors.pytest_plugin']" in run_pytest(tmp_path, "-s")
+
+
+def test_pytest_neither_rewrites_holon_nor_warns_that_it_is_already_imported(tmp_path):
+    (tmp_path / "test_loader.py").write_text(
+        "import pytest, holon_actors, holon_transports\n"
+        "pytest.register_assert_rewrite('holon_actors', 'holon_transports')  # as for a wheel\n"
+        "def test():\n"
+        "    import holon_actors.flows\n"
+        "    assert type(holon_actors.flows.__loader__).__name__ == 'SourceFileLoader'"
+    )
+    printed = run_pytest(tmp_path, "")
+    assert "1 passed in" in printed, printed
