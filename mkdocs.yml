@@ -66,6 +66,8 @@ nav:
       - Streaming a job's output: streaming.md
       - Managing many jobs: managing-jobs.md
       - Schedules for customers: customer-schedules.md
+      - Testing jobs: testing-jobs.md
+      - Finding crash bugs: crash-testing.md
       - Debugging: debugging.md
       - Simulation: simulation.md
   - Operate:
@@ -97,7 +99,7 @@ nav:
       - Durable flows and entities: reference/durable.md
       - Raft: reference/consensus.md
       - State machines: reference/machines.md
-      - Simulation: reference/testing.md
+      - Testing and simulation: reference/testing.md
       - Blocking API: reference/blocking.md
       - Debugger, dashboard and metrics: reference/viz.md
       - Storage: reference/storage.md

@@ -121,6 +121,16 @@ def _output(store: str, title: str) -> Work:
     )
 
 
+def _testing(name: str, title: str, runs: int, bound_s: float) -> Work:
+    return Work(
+        name=name,
+        title=title,
+        unit=MILLISECONDS,
+        entrants=(Entrant(system=OURS, worker="durable_testing", size=runs),),
+        targets=(Absolute(bound=bound_s),),
+    )
+
+
 DURABLE_WORKS = (
     _steps("sqlite", "SQLite, one job", 1, 2.0),
     _steps("sqlite", "SQLite, 64 jobs", 64, 10.0),
@@ -132,6 +142,8 @@ DURABLE_WORKS = (
     *_lists("postgres", "PostgreSQL"),
     _output("sqlite", "SQLite"),
     _output("postgres", "PostgreSQL"),
+    _testing("test-engine", "A test of a job with three steps", 50, 0.05),
+    _testing("pytest-plugin", "Loading the pytest plugin", 5, 0.01),
     _changes("sqlite-1-1", "SQLite, one caller", 0.4),
     _changes("sqlite-64-64", "SQLite, 64 keys", 4.0),
     _changes("sqlite-1-64", "SQLite, one hot key", 2.0),

@@ -43,7 +43,7 @@ PAGES = {
         "distributed.consensus.machines.key_value",
     ),
     "testing": (
-        "Simulation",
+        "Testing and simulation",
         *("testing", "testing.models", "testing.stateful", "testing.strategies"),
     ),
     "blocking": ("Blocking API", "blocking"),
@@ -140,7 +140,7 @@ def _page(page: str) -> Iterator[str]:
         module = import_module(package)
         own = {name: text for (home, name), text in _headings(page).items() if home == package}
         yield f"## {package}"
-        yield _markdown(inspect.getdoc(module) or "")
+        yield _markdown((inspect.getdoc(module) or "").partition("\n\nPYTEST_DONT_REWRITE")[0])
         yield _wrapped(", ".join(f"[{name}](#{_anchor(text)})" for name, text in own.items()))
         for name, heading in own.items():
             yield f"### {heading}"
