@@ -6,6 +6,7 @@ import asyncio
 import os
 from collections.abc import Callable, Coroutine, Generator, Iterable
 from concurrent.futures import CancelledError
+from functools import partial
 from types import TracebackType
 from typing import Any, Generic, Self, TypeVar, Unpack, overload
 
@@ -14,6 +15,7 @@ from holon_actors.actors import SystemNotRunning
 from holon_actors.blocking._loop import Loop, client_loop
 from holon_actors.blocking.entity_ref import EntityRef
 from holon_actors.blocking.system import ActorSystem
+from holon_actors.blocking.transactions import call_with
 from holon_actors.durable import DRAIN_S
 from holon_actors.durable.client import (
     JobFilters,
@@ -21,6 +23,7 @@ from holon_actors.durable.client import (
     ManyJobOptions,
     StreamPosition,
     many_inputs,
+    reject_connection,
 )
 from holon_actors.flows import Flow
 from holon_actors.jobs import JobStatus, Progress
@@ -140,6 +143,14 @@ class DurableEngine:
                 raise
         return self._loop.run(call())
 
+    def _call_with(self, connection: Any, call: Callable[..., Coroutine[Any, Any, T]]) -> T:
+        return call_with(
+            connection,
+            lambda given: call(connection=given),
+            lambda work: self._loop.run(work),  # noqa: PLW0108  # most calls need no loop
+            self._engine._driver,
+        )
+
     @property
     def state(self) -> str:
         """The engine's lifecycle state. It runs jobs while the state is "running"."""
@@ -155,6 +166,7 @@ class DurableEngine:
     ) -> Any: ...
     def execute(self, flow_or_name: Any, data: Any = None, **options: Any) -> Any:
         """Submit a job and return its result, or raise its error."""
+        reject_connection(options)
         return self.submit(flow_or_name, data, **options).result()
 
     @overload
@@ -169,7 +181,9 @@ class DurableEngine:
         """Store a job, and return it once it is durable. See
         `holon_actors.durable.DurableEngine.submit` for arguments and errors.
         """
-        return DurableJob(self, self._loop.run(self._engine.submit(flow_or_name, data, **options)))
+        connection = options.pop("connection", None)
+        submit = partial(self._engine.submit, flow_or_name, data, **options)
+        return DurableJob(self, self._call_with(connection, submit))
 
     @overload
     def submit_many(
@@ -185,9 +199,9 @@ class DurableEngine:
         """Store a job for each input, in their order and in few commits, and return the jobs. The
         inputs, and the functions among the options, are evaluated in the calling thread.
         """
-        stored = self._loop.run(
-            self._engine._submit_all(flow_or_name, many_inputs(inputs, options))
-        )
+        connection = options.pop("connection", None)
+        submit = partial(self._engine._submit_all, flow_or_name, many_inputs(inputs, options))
+        stored = self._call_with(connection, submit)
         return [DurableJob(self, job) for job in stored]
 
     def job(self, id: str) -> DurableJob[Any]:  # noqa: A002  # the name that users expect
@@ -280,11 +294,13 @@ class DurableEngine:
         name: str,
         value: Any = None,
         key: str | None = None,
+        *,
+        connection: Any = None,
     ) -> bool:
         """Send an event to a job. Returns True once it is stored, and False if the job has
         finished.
         """
-        return self._loop.run(self._engine.send_event(id, name, value, key))
+        return self._call_with(connection, partial(self._engine.send_event, id, name, value, key))
 
     def resume(self, id: str, force: bool = False) -> DurableJob[Any]:  # noqa: A002
         """Continue a failed or paused job, and its failed and paused descendants."""

@@ -6,11 +6,13 @@ import asyncio
 import atexit
 from collections.abc import Callable, Coroutine, Iterator
 from contextvars import Context
+from functools import partial
 from typing import Any, TypeVar, overload
 
 from holon_actors import durable
 from holon_actors.actors import ActorSystem, Request
 from holon_actors.blocking._loop import BlockedLoop, Loop, client_loop
+from holon_actors.blocking.transactions import call_with
 from holon_actors.durable import (
     ASK_TIMEOUT_S,
     client_system,
@@ -94,8 +96,20 @@ class EntityRef(durable.EntityRef):
         """Have the entity handle a message, and return its reply once the turn is durable."""
         return self._blocking(self._run(lambda: durable.EntityRef.ask(self, message, timeout, id)))
 
-    def send(self, message: object, id: str | None = None) -> None:  # type: ignore[override]  # noqa: A002
-        """Store a message for the entity, and return once it is durable."""
+    def send(  # type: ignore[override]
+        self,
+        message: object,
+        id: str | None = None,  # noqa: A002
+        *,
+        connection: Any = None,
+    ) -> None:
+        """Store a message for the entity, and return once it is durable, or a part of the
+        transaction of `connection`.
+        """
+        if connection is not None and self._engine._driver is None:
+            stage = partial(self._stage, message, id)
+            call_with(connection, stage, lambda work: self._run(lambda: work), None)
+            return
         sent = start_send_of_task(self._name)  # in this thread, whose later asks come after it
         self._run(lambda: self._send(message, id, sent))
 

@@ -24,7 +24,7 @@ from holon_actors.durable.entities import (
     bound_ref,
     load_with_refs,
 )
-from holon_actors.durable.host import JobRunner, prepare_steps
+from holon_actors.durable.host import JobRunner, StagedWatcher, prepare_steps
 from holon_actors.durable.metrics import EngineMetrics
 from holon_actors.durable.replay import Registry
 from holon_actors.durable.rows import Head, Outcome
@@ -263,6 +263,7 @@ class DurableEngine(ScheduleClient):
             runner.leases.note_outage()
         runner.leases.on_expired = partial(_confirm_ownership, runner)
         scheduler = self._make_scheduler(runner, jobs)
+        runner.poller.watchers.append(StagedWatcher(jobs.staged, runner.tasks, runner.poll_soon))
         metrics = EngineMetrics(runner, jobs, self._entities)
         self.system.add_metrics(metrics.read)
         self._parts.callback(self.system.remove_metrics, metrics.read)
@@ -309,7 +310,7 @@ class DurableEngine(ScheduleClient):
             report=runner.report,
             on_created=runner.poll_soon,
         )
-        stored = runner.poller.watcher = StoredScheduler(
+        stored = StoredScheduler(
             connection=jobs.connection,
             registry=self._registry,
             leases=runner.leases,
@@ -317,6 +318,7 @@ class DurableEngine(ScheduleClient):
             report=runner.report,
             on_created=runner.poll_soon,
         )
+        runner.poller.watchers.append(stored)
         runner.periodic_tasks += [*scheduler.periodic_tasks, stored.periodic_task]
 
         def on_unloaded(head: Head, outcome: Outcome | None) -> None:

@@ -68,6 +68,12 @@ INVALID_EVENTS = Metric(
     "Events that were rejected, because they are not valid for their type.",
     ("flow",),
 )
+REJECTED_CALLS = Metric(
+    "holon_durable_rejected_calls_total",
+    "counter",
+    "Calls with `connection=` that were rejected after their commit: a reused id, or no such job.",
+    ("kind",),
+)
 MISSED = Metric(
     "holon_durable_schedule_missed_total",
     "counter",
@@ -172,6 +178,7 @@ class EngineMetrics:
             (OLDEST_DUE, self._ages),
             (INVALID_EVENTS, {**dict.fromkeys(names, 0), **report.invalid_events}),
             (MISSED, report.missed),
+            (REJECTED_CALLS, self._jobs.staged.rejected),
         ):
             for label, value in singles.items():
                 readings.add(metric, value, label)

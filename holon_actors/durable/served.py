@@ -396,8 +396,8 @@ class ServedJobs:
         """
         if not job_id or _SCHEDULED.search(job_id):
             raise JobNotFound(job_id)
-        wanted = [key_of(job_id) for key_of in (keys.head, *others)]
-        row, *rows = await self.durable._jobs.connection.get(wanted)
+        wanted = [key_of(job_id) for key_of in others]
+        row, *rows = await self.durable._jobs.connection.get_job(job_id, *wanted)
         head = None if row is None else Head.of(row.value)
         if head is None or head.is_being_deleted or head.caller != caller:
             raise JobNotFound(job_id)

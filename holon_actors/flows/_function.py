@@ -115,6 +115,10 @@ class FunctionBody(Body):
             return with_field_defaults(call, self._field_defaults, self.parameters.positional)
         return call
 
+    def receiver_of_needs(self, label: str) -> Callable[..., Any]:
+        """Return what is called with the inputs, and with the `needs` by keyword."""
+        return self.function
+
     @cached_property
     def _field_defaults(self) -> dict[str, Any]:
         return {} if isinstance(self.function, type) else field_defaults(self.function)

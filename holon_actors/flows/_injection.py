@@ -80,7 +80,7 @@ def injecting(body: FunctionBody, flow: str) -> Callable[..., Any]:
 
 class _Injector:
     def __init__(self, body: FunctionBody, flow: str) -> None:
-        self._function = body.function
+        self._function = body.receiver_of_needs(flow)
         self._needs = body.needs
         self._flow = flow
         self._positional = body.parameters.positional

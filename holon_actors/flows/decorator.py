@@ -16,6 +16,7 @@ from holon_actors.flows._loaded_sources import keep_sources
 from holon_actors.flows.errors import NotAFlow
 from holon_actors.flows.flow import AsyncFunction, Flow, P, SyncFunction, build
 from holon_actors.flows.meta import FlowMeta, Isolation
+from holon_actors.flows.resources import Resource
 from holon_actors.flows.route import Route
 
 A = TypeVar("A")
@@ -47,6 +48,7 @@ class FlowOptions(TypedDict, total=False):
     global_rate: str | None
     key_concurrency: int | None
     key_rate: str | None
+    transaction: Resource[Any] | None
 
 
 class TakesOne(Protocol[P, A_contra, R_co]):
@@ -142,6 +144,9 @@ def flow(fn: Any = None, **options: Any) -> Any:
         key_concurrency: how many jobs of the flow with the same `submit(key=)` may have started and
             not finished, on all engines together. With 1, they run in order. It needs a store.
         key_rate: how often a job of the flow with the same key may start, such as "10/min".
+        transaction: a resource with call scope that yields a connection to the store's PostgreSQL
+            database, and commits when it closes. As a step of a job, the function's changes through
+            that connection take effect exactly once.
 
     Raises:
         ConfigError: an option is unknown, or its value is invalid, or `durable=True` is given for
@@ -175,6 +180,8 @@ def changed_meta(meta: FlowMeta, changes: dict[str, Any]) -> FlowMeta:
         ConfigError: an option is unknown, or its value does not fit.
     """
     _check_options(changes)
+    for name in changes.keys() - _FACTS:
+        raise ConfigError(f"with_meta({name}=...): it is no metadata; pass it to flow(...)")
     return replace(meta, **_completed(changes))
 
 
@@ -182,7 +189,7 @@ _FACTS = tuple(field.name for field in fields(FlowMeta))
 
 
 def _check_options(options: dict[str, Any]) -> None:
-    known = (*_FACTS, "on_error")
+    known = (*_FACTS, "on_error", "transaction")
     for name in options:
         if name not in known:
             raise ConfigError(
@@ -200,6 +207,7 @@ def _completed(options: dict[str, Any]) -> dict[str, Any]:
 def _make(function: Any, options: dict[str, Any]) -> Any:
     facts = _completed({name: value for name, value in options.items() if value is not None})
     on_error = facts.pop("on_error", None)
+    transaction = facts.pop("transaction", None)
     if isinstance(function, Flow):
         made = function.with_meta(**facts) if facts else function
     elif callable(function):
@@ -208,6 +216,10 @@ def _make(function: Any, options: dict[str, Any]) -> Any:
     else:
         kind = type(function).__name__
         raise NotAFlow(f"expected a flow, a function or another callable; got {kind} {function!r}")
+    if transaction is not None:
+        from holon_actors.flows.transactions import with_transaction  # noqa: PLC0415
+
+        made = build(with_transaction(made.body, transaction), made.meta, made.settings)
     if on_error is None:
         return made
     from holon_actors.flows.combinators.failure import handled  # noqa: PLC0415

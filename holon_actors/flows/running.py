@@ -51,6 +51,7 @@ class StepInfo(NamedTuple):
     job_key: str | None = None
     attempt: int = 1  # the recorded starts of the step, with this one
     clock_offset_s: float = 0.0  # of the store's clock, for a step in a worker process
+    receipt: Any = None  # of a step with `transaction=`, until its function takes it
 
 
 NO_ORIGIN = Origin({})

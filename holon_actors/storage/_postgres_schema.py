@@ -8,14 +8,17 @@ The settings force index scans: a plan that was made for an empty table has to s
 from __future__ import annotations
 
 from holon_actors.storage._store_threads import FORMAT_SINCE
+from holon_actors.storage.shared_table import DATABASE_IDENTITY
 from holon_actors.storage.store import FORMAT
 
 __all__ = [
     "COMMIT",
+    "COMMIT_IF_PRESENT",
     "CREATE_FUNCTIONS",
     "CREATE_TABLES",
     "IDENTITY",
     "INSPECT",
+    "LOCATE",
     "READ",
     "READ_FORMAT",
     "SIZES",
@@ -26,6 +29,15 @@ __all__ = [
 # A changed function needs a new number, as engines of two versions may share a store.
 READ = "SELECT * FROM holon_read_1($1, $2, $3, $4)"
 COMMIT = "SELECT holon_commit_1($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)"
+COMMIT_IF_PRESENT = f"""
+SELECT CASE WHEN cardinality($12::bytea[]) = (
+    SELECT count(*) FROM (SELECT FROM holon_rows WHERE key = ANY ($12) FOR UPDATE SKIP LOCKED) r
+) THEN ({COMMIT}) END
+"""  # noqa: S608 - constants
+LOCATE = f"""
+SELECT relnamespace::regnamespace || '.holon_rows', ({DATABASE_IDENTITY})
+FROM pg_class WHERE oid = 'holon_rows'::regclass
+"""  # noqa: S608 - constants
 
 INSPECT = """
 SELECT pg_is_in_recovery(), to_regclass('holon_format') IS NOT NULL,

@@ -44,6 +44,8 @@ class Table:
         return held
 
     def _holds(self, write: Write) -> bool:
+        if write.requires and not all(key in self.rows for key in write.requires):
+            return False
         row = self.rows.get(write.key)
         return write.expected == (ABSENT if row is None else row.stamp)
 

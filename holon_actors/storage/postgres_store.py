@@ -12,7 +12,7 @@ import struct
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from functools import partial
+from operator import methodcaller
 from typing import Any
 from urllib.parse import unquote
 
@@ -24,7 +24,9 @@ from psycopg.pq.abc import PGresult
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.storage import _postgres_schema as schema
 from holon_actors.storage._store_threads import TIMEOUT_S, ThreadedStore, check_format
+from holon_actors.storage.app_connections import address_of
 from holon_actors.storage.copy_support import STAMP_MODULUS, Format, Totals
+from holon_actors.storage.shared_table import SharedTable
 from holon_actors.storage.store import Range, Row, Snapshot, StoreFailure, Write
 
 __all__ = ["PostgresStore"]
@@ -60,9 +62,26 @@ class PostgresStore(ThreadedStore):
     def __init__(self, url: str, *, create: bool = True, is_copy_target: bool = False) -> None:
         options = _options_of(url)
         name = _without_password(url)
-        connect = partial(_Connection, name, options, create, is_copy_target=is_copy_target)
+        known: list[SharedTable | None] = [None]
+        self._known = known
+
+        def connect(is_closing: Callable[[], bool]) -> _Connection:
+            known[0] = None  # another server may have the address by now
+            return _Connection(name, options, create, is_closing, is_copy_target=is_copy_target)
+
         super().__init__(name, connect, close_before_fork=False)
         self.address = lambda: url  # a function, so that no dump of attributes shows the password
+
+    @property
+    def known_table(self) -> SharedTable | None:
+        """See `SharedStore`."""
+        return self._known[0]
+
+    async def shared_table(self) -> SharedTable:
+        """See `SharedStore`."""
+        table: SharedTable = await self.query(methodcaller("shared_table"))
+        self._known[0] = table
+        return table
 
 
 class _Options(dict[str, Any]):
@@ -201,13 +220,22 @@ class _Connection:
     def commit(self, writes: Sequence[Write], on_wait: Callable[[], None]) -> Sequence[bool]:
         applied: dict[bytes, bool] = {}
         kept = [write.key for write in writes]  # from clears
-        for part in _statements(sorted(writes, key=lambda write: write.key)):
+        for part in _statements(sorted(writes, key=lambda write: (write.requires, write.key))):
             parameters = _commit_parameters(part, kept)
-            (flags,) = _cells(self._execute(schema.COMMIT, *parameters, on_sent=on_wait), 0)
-            for write, flag in zip(part, flags.decode(), strict=True):
+            statement = schema.COMMIT
+            if part[0].requires:
+                statement = schema.COMMIT_IF_PRESENT
+                parameters.append(_bytea_array(part[0].requires))
+            (flags,) = _cells(self._execute(statement, *parameters, on_sent=on_wait), 0)
+            for write, flag in zip(part, flags.decode() or "f" * len(part), strict=True):
                 applied[write.key] = flag == "t"
                 kept += [key for key, _ in write.puts if flag == "t"]
         return [applied[write.key] for write in writes]
+
+    def shared_table(self) -> SharedTable:
+        encoding = self._owner.info.encoding
+        name, database = (cell.decode(encoding) for cell in _cells(self._execute(schema.LOCATE), 0))
+        return SharedTable(self._name, name, database, address_of(self._owner))
 
     def identity(self) -> str:
         return _cells(self._execute(schema.IDENTITY), 0)[0].decode()
@@ -318,7 +346,8 @@ def _statements(writes: Sequence[Write]) -> Iterator[list[Write]]:
     part_bytes = 0
     for write in writes:
         size = len(write.value or b"") + sum(len(key) + len(value) for key, value in write.puts)
-        if part and part_bytes + size > _STATEMENT_BYTES_MAX:
+        is_full = part_bytes + size > _STATEMENT_BYTES_MAX
+        if part and (is_full or write.requires != part[0].requires):
             yield part
             part, part_bytes = [], 0
         part.append(write)

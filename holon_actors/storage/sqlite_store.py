@@ -76,6 +76,10 @@ _FAILED_GUARDS = """
 SELECT group_concat(column1) FROM (VALUES {rows})
 WHERE column3 != coalesce((SELECT stamp FROM holon_rows WHERE key = column2), 0)
 """
+_MISSING = """
+SELECT group_concat(1) FROM (VALUES {rows})
+WHERE NOT EXISTS (SELECT 1 FROM holon_rows WHERE key = column1)
+"""
 _PUT = """
 INSERT INTO holon_rows VALUES {rows}
 ON CONFLICT (key) DO UPDATE SET stamp = excluded.stamp, value = excluded.value
@@ -268,6 +272,9 @@ class _Connection:
         with self._translated(), self._write_lock(TIMEOUT_S, on_wait):
             self._db.execute("BEGIN IMMEDIATE")
             failed = set(map(int, self._query(_FAILED_GUARDS, guards)))
+            for required in {write.requires for write in writes if write.requires}:
+                if self._query(_MISSING, [(key,) for key in required]):
+                    failed.update(at for at, each in enumerate(writes) if each.requires == required)
             applied = [write for at, write in enumerate(writes) if at not in failed]
             for start, end in chain.from_iterable(write.clears for write in applied):
                 self._clear(start, end, writes)

@@ -66,6 +66,9 @@ class Write(NamedTuple):
     deletes: Sequence[bytes] = ()
     # Ranges to delete, as (start, end). A row that the same batch guards or puts is not deleted.
     clears: Sequence[tuple[bytes, bytes]] = ()
+    # Further rows that have to exist. It is also rejected, rather than waiting, while another
+    # transaction changes one. Writes of a batch that require the same rows see them at one moment.
+    requires: tuple[bytes, ...] = ()
 
 
 class Store(Protocol):

@@ -193,7 +193,7 @@ def _events(rows: Sequence[Row], *, with_values: bool) -> list[dict[str, Any]]:
 
 async def job_values(jobs: JobStore, job_id: str) -> dict[str, Any]:
     """Return the input of a job, and its result if it is done."""
-    head, outcome_row = await jobs.connection.get([keys.head(job_id), keys.outcome(job_id)])
+    head, outcome_row = await jobs.connection.get_job(job_id, keys.outcome(job_id))
     found = {}
     if head is not None:
         found["input"] = json_text(await plain_input(jobs, job_id, Head.of(head.value).flow))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import chain
 from typing import Protocol
 
 from holon_actors.durable.claiming.leases import Leases
@@ -49,7 +50,7 @@ class Poller:
         self._timers = timers
         self._next_jobs = next_jobs
         self._stopping_jobs = stopping_jobs
-        self.watcher: Watcher | None = None
+        self.watchers: list[Watcher] = []
 
     async def poll(self) -> float | Idle:
         """Poll once. Returns the seconds until the next poll."""
@@ -61,11 +62,14 @@ class Poller:
         ]
         queues = queue.ranges
         ranges += [*queues, *self._leases.orphan_ranges()]
-        watcher = self.watcher
-        watched = [] if watcher is None else watcher.ranges()
-        snapshot = await self._connection.read([*ranges, *watched], retry_config_errors=True)
-        if watcher is not None:
-            watcher.note_rows(snapshot.rows[len(ranges) :])
+        watched = [watcher.ranges() for watcher in self.watchers]
+        snapshot = await self._connection.read(
+            [*ranges, *chain(*watched)], retry_config_errors=True
+        )
+        at = len(ranges)
+        for watcher, own in zip(self.watchers, watched, strict=True):
+            watcher.note_rows(snapshot.rows[at : at + len(own)])
+            at += len(own)
         leases, timers, stopping, *rest = snapshot.rows[: len(ranges)]
         queued = rest[: len(queues)]
         orphans = [row for rows in rest[len(queues) :] for row in rows]
@@ -78,4 +82,5 @@ class Poller:
         has_more |= await self._next_jobs.claim_next(queue, queued)
         if has_more:
             return 0.0
-        return _IDLE._replace(timers=[*_IDLE.timers, *(watcher.timers if watcher else ())])
+        watched_timers = (prefix for watcher in self.watchers for prefix in watcher.timers)
+        return _IDLE._replace(timers=[*_IDLE.timers, *watched_timers])

@@ -14,7 +14,13 @@ from holon_actors.durable.client.job_streams import (
 )
 from holon_actors.durable.client.job_trees import plan_resume, resume_tree
 from holon_actors.durable.client.keyed_jobs import why_held
-from holon_actors.durable.client.keywords import JobFilters, JobOptions, ManyJobOptions, many_inputs
+from holon_actors.durable.client.keywords import (
+    JobFilters,
+    JobOptions,
+    ManyJobOptions,
+    many_inputs,
+    reject_connection,
+)
 from holon_actors.durable.client.new_jobs import (
     NewJob,
     cancelled_child,
@@ -41,6 +47,7 @@ from holon_actors.durable.client.saved_histories import (
     read_history,
 )
 from holon_actors.durable.client.schedule_reports import ScheduleInfo, read_schedules
+from holon_actors.durable.client.staged_calls import StagedCalls
 from holon_actors.durable.client.submit_options import (
     ID_MAX,
     SubmitOptions,
@@ -49,6 +56,7 @@ from holon_actors.durable.client.submit_options import (
     timestamp_of,
 )
 from holon_actors.durable.client.suspensions import suspended_flows
+from holon_actors.durable.client.transactions import AfterCommit, BlockingCall
 from holon_actors.durable.client.unreadable import Unreadable
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import needs_force
@@ -56,6 +64,8 @@ from holon_actors.durable.rows import needs_force
 __all__ = [
     "CANCEL_WAIT_S",
     "ID_MAX",
+    "AfterCommit",
+    "BlockingCall",
     "Deletion",
     "Driver",
     "DurableJob",
@@ -72,6 +82,7 @@ __all__ = [
     "NewJob",
     "Output",
     "ScheduleInfo",
+    "StagedCalls",
     "StepInfo",
     "StoreConnection",
     "StreamPosition",
@@ -103,6 +114,7 @@ __all__ = [
     "read_records",
     "read_schedules",
     "records_to_stop",
+    "reject_connection",
     "resume_tree",
     "set_open_driver",
     "suspended_flows",

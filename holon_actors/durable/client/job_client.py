@@ -6,7 +6,7 @@ import asyncio
 import os
 import sys
 import threading
-from collections.abc import AsyncGenerator, Generator, Iterable
+from collections.abc import AsyncGenerator, Callable, Generator, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
@@ -27,16 +27,20 @@ from holon_actors.durable.client.keywords import (
     filter_of,
     many_inputs,
     name_of,
+    reject_connection,
 )
+from holon_actors.durable.client.many_submits import distinct_jobs
 from holon_actors.durable.client.new_jobs import NewJob, flow_and_name, new_job
 from holon_actors.durable.client.outcomes import FinalState
 from holon_actors.durable.client.reports import DurableJobDetails, info_of
 from holon_actors.durable.client.saved_histories import export_job
 from holon_actors.durable.client.submit_options import IfQueued, SubmitOptions, Tags, check_id
+from holon_actors.durable.client.transactions import BlockingCall, Transactions, staged_submit
 from holon_actors.durable.codec import load_error, values
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.replay import Registry
 from holon_actors.durable.rows import Head
+from holon_actors.durable.rows.staged_rows import StagedCall, StagedEvent
 from holon_actors.flows import Flow
 from holon_actors.flows.durations import Duration
 from holon_actors.jobs import FINISHED, JobInfo, JobStatus, Progress
@@ -144,6 +148,7 @@ class JobClient:
 
     def __init__(self, store: Store, registry: Registry, retention_s: float) -> None:
         self._store = store
+        self._transactions = Transactions(store)
         self._registry = registry
         self._retention_s = retention_s
         self._own_jobs: JobStore | None = None  # of the event loop on which the engine runs
@@ -183,6 +188,9 @@ class JobClient:
             self._of_thread.pid = pid
         return found
 
+    async def _stage(self, method: str, connection: Any, calls: Sequence[StagedCall]) -> None:
+        await self._transactions.stage(method, connection, calls, lambda: self._jobs)
+
     def _in_background(self, work: Any) -> asyncio.Task[Any]:
         task = asyncio.get_running_loop().create_task(work)
         self._background.add(task)
@@ -215,6 +223,7 @@ class JobClient:
         self, flow_or_name: Any, data: Any = None, **options: Unpack[JobOptions]
     ) -> Any:
         """Submit a job and return its result, or raise its error. See `submit`."""
+        reject_connection(options)
         return await (await self.submit(flow_or_name, data, **options))
 
     @overload
@@ -237,6 +246,7 @@ class JobClient:
         key: str | None = None,
         tags: Tags | None = None,
         if_queued: IfQueued = "append",
+        connection: Any = None,
     ) -> DurableJob[Any]:
         """Store a job, and return it once it is durable. An engine that has the flow runs it.
 
@@ -258,6 +268,8 @@ class JobClient:
                 and has not started. "skip" returns that job. "replace" also gives it this input and
                 these options, and a `delay` postpones it to at most ten times that after its first
                 submit. Both need a `key` and no `id`.
+            connection: your connection or session to the store's PostgreSQL database. The job is
+                stored if, and when, its transaction commits.
 
         Raises:
             KeyReused: the id belongs to a job with another flow, key or input.
@@ -275,23 +287,18 @@ class JobClient:
             if_queued=if_queued,
         )
         name = self._registry.name_of(flow_or_name)
-        job = self._new_job(flow_or_name, name, data, id, options)
-        head = await self._jobs.submit(job, options)
+        if connection is not None and self._driver is None:
+            job = _new_job(flow_or_name, name, data, id, options, os.urandom)
+            await self._stage("submit", connection, [staged_submit(job, options)])
+            return DurableJob(self, job.head.id, job.head)
+        jobs = self._jobs
+        random_bytes = jobs.connection.rng.randbytes
+        job = _new_job(flow_or_name, name, data, id, options, random_bytes)
+        head = await jobs.submit(job, options)
         if self._is_repeated(job.head.flow):
-            head = await self._jobs.submit(
-                self._new_job(flow_or_name, name, data, id, options), options
-            )
+            job = _new_job(flow_or_name, name, data, id, options, random_bytes)
+            head = await jobs.submit(job, options)
         return DurableJob(self, head.id, head)
-
-    def _new_job(
-        self, target: Any, name: str | None, data: Any, job_id: str | None, options: SubmitOptions
-    ) -> NewJob:
-        rng = self._jobs.connection.rng
-        nonce = rng.randbytes(16)
-        job_id = rng.randbytes(16).hex() if job_id is None else job_id
-        job = new_job(job_id, nonce, target, data, name=name)
-        options.apply_to(job.head)
-        return job
 
     @overload
     async def submit_many(
@@ -310,22 +317,26 @@ class JobClient:
         be. If an input is invalid or an id is used for another job, none is stored. After
         `StoreUnavailable` some may be: repeat the call with the same ids.
         """
-        return await self._submit_all(flow_or_name, many_inputs(inputs, options))
+        connection = options.pop("connection", None)
+        return await self._submit_all(flow_or_name, many_inputs(inputs, options), connection)
 
-    async def _submit_all(self, flow_or_name: Any, many: ManyInputs) -> list[DurableJob[Any]]:
+    async def _submit_all(
+        self, flow_or_name: Any, many: ManyInputs, connection: Any
+    ) -> list[DurableJob[Any]]:
         flow, name = flow_and_name(flow_or_name, self._registry.name_of(flow_or_name))
+        if connection is not None and self._driver is None:
+            may_wait = not isinstance(connection, BlockingCall)
+            new = await _new_jobs(flow, name, many, os.urandom, may_wait=may_wait)
+            calls = [staged_submit(job, many.shared) for job in distinct_jobs(new)]
+            await self._stage("submit_many", connection, calls)
+            return [DurableJob(self, job.head.id, job.head) for job in new]
         jobs = await self._store_all(flow, name, many)
         return await self._store_all(flow, name, many) if self._is_repeated(name) else jobs
 
     async def _store_all(
         self, flow: Flow[Any, Any] | None, name: str, many: ManyInputs
     ) -> list[DurableJob[Any]]:
-        jobs = []
-        for at, (data, job_id, options) in enumerate(many.jobs):
-            with at_input(at):
-                jobs.append(self._new_job(flow or name, name, data, job_id, options))
-            if len(jobs) % _ENCODED_AT_ONCE == 0:
-                await asyncio.sleep(0)
+        jobs = await _new_jobs(flow, name, many, self._jobs.connection.rng.randbytes)
         heads = await self._jobs.submit_many(jobs, many.shared, has_own_ids=many.has_own_ids)
         return [DurableJob(self, head.id, head) for head in heads]
 
@@ -470,17 +481,24 @@ class JobClient:
         name: str,
         value: Any = None,
         key: str | None = None,
+        *,
+        connection: Any = None,
     ) -> bool:
         """Send an event to a job. It is kept until `flows.wait_for_event(name)` takes it. Of the
         events with the same name and `key`, the job gets only the first.
 
         Returns True once the event is stored, and False if the job has finished. Raises
-        `JobNotFound`, and `CodecError` for a value that cannot be stored.
+        `JobNotFound`, and `CodecError` for a value that cannot be stored. With the `connection` of
+        `submit`, it returns True without looking for the job.
         """
         _check_string("send_event(id)", id)
         check_id("send_event(name)", name)
         if key is not None:
             check_id("send_event(key)", key)
+        if connection is not None and self._driver is None:
+            call = StagedEvent(id, name, values.dump(value, any_class=True), key, self._retention_s)
+            await self._stage("send_event", connection, [call])
+            return True
         jobs = self._jobs
         async with jobs.connection.time_limit(id):
             if self._is_repeated(name):
@@ -504,6 +522,38 @@ class JobClient:
         jobs = self._jobs
         async with jobs.connection.time_limit(id):
             return DurableJob(self, id, await jobs.resume(id, force=bool(force)))
+
+
+def _new_job(
+    target: Any,
+    name: str | None,
+    data: Any,
+    job_id: str | None,
+    options: SubmitOptions,
+    random_bytes: Callable[[int], bytes],
+) -> NewJob:
+    nonce = random_bytes(16)
+    job_id = random_bytes(16).hex() if job_id is None else job_id
+    job = new_job(job_id, nonce, target, data, name=name)
+    options.apply_to(job.head)
+    return job
+
+
+async def _new_jobs(
+    flow: Flow[Any, Any] | None,
+    name: str,
+    many: ManyInputs,
+    random_bytes: Callable[[int], bytes],
+    *,
+    may_wait: bool = True,
+) -> list[NewJob]:
+    jobs = []
+    for at, (data, job_id, options) in enumerate(many.jobs):
+        with at_input(at):
+            jobs.append(_new_job(flow or name, name, data, job_id, options, random_bytes))
+        if may_wait and len(jobs) % _ENCODED_AT_ONCE == 0:
+            await asyncio.sleep(0)
+    return jobs
 
 
 @lru_cache(maxsize=1_024)

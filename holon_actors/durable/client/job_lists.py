@@ -136,6 +136,8 @@ class JobLists:
         """Return the prefixes of the lists that have all selected jobs. With both a key and a tag,
         they are those of the one with fewer jobs.
         """
+        async with self._connection.time_limit():
+            await self._connection.catch_up()
         roots = [] if selected.key is None else [keys.lists_of_key(selected.key)]
         roots += [] if selected.tag is None else [keys.lists_of_tag(selected.tag)]
         choices = [await self._prefixes_in(root, selected) for root in roots or [keys.LISTS]]

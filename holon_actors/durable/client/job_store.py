@@ -32,6 +32,7 @@ from holon_actors.durable.client.reports import (
     unread_events_range,
 )
 from holon_actors.durable.client.selections import Selections
+from holon_actors.durable.client.staged_calls import StagedCalls
 from holon_actors.durable.client.submit_options import SubmitOptions
 from holon_actors.durable.client.suspensions import set_suspended, suspended_flows
 from holon_actors.durable.client.unreadable import Unreadable
@@ -44,17 +45,15 @@ from holon_actors.durable.rows import (
     JobRows,
     Outcome,
     Peers,
-    expiry_of,
+    event_write,
     keys,
-    marker_for,
-    pack,
     schedule_key,
     schedule_of,
     schedule_rows,
 )
 from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.runtime.outside_waits import without_slot
-from holon_actors.storage.store import ABSENT, Row, Store, Write
+from holon_actors.storage.store import Row, Store, Write
 
 __all__ = ["JobStore"]
 
@@ -62,7 +61,6 @@ T = TypeVar("T")
 
 _NO_OPTIONS = SubmitOptions()
 _INVALID_EVENTS_SHOWN = 100
-_EVENT_MARK_S = 3600.0  # for which a repeated write of an event without a key is recognized
 
 
 class LocalRunner(Protocol):
@@ -97,6 +95,8 @@ class JobStore:
         self.outcomes = Outcomes(self.connection, context)
         self.streams = JobStreams(self.connection, context, self.without_slot)
         self._keyed = KeyedSubmits(self.connection)
+        self.staged = StagedCalls(self.connection, self._keyed, self.create_as)
+        self.connection.catch_up = self.staged.catch_up
         self.runner: LocalRunner | None = None
         self._retention_s = retention_s
         self.listed = JobLists(self.connection)
@@ -128,11 +128,17 @@ class JobStore:
         """Store a job that has the key, tags and priority of the options, within the time limit.
         Returns the stored job's row, or raises `KeyReused`.
         """
+        job_id = job.head.id if options.if_queued == "append" else None
+        async with self.connection.time_limit(job_id):
+            return await self.create_as(job, options)
+
+    async def create_as(self, job: NewJob, options: SubmitOptions) -> Head:
+        """Like `submit`, without a time limit."""
         if options.if_queued == "append":
-            async with self.connection.time_limit(job.head.id):
-                return await self.create(job, options)
-        async with self.connection.time_limit():
-            return await self.create_unless_queued(job, options)
+            return await self.create(job, options)
+        head = await self._keyed.create_unless_queued(job, options)
+        self._poll_soon()
+        return head
 
     async def submit_many(
         self, jobs: Sequence[NewJob], options: SubmitOptions, *, has_own_ids: bool
@@ -187,12 +193,6 @@ class JobStore:
             await Deletion(self.connection, Unreadable(), is_background=False).delete([job])
         return job.head.is_being_deleted
 
-    async def create_unless_queued(self, job: NewJob, options: SubmitOptions) -> Head:
-        """See `KeyedSubmits.create_unless_queued`."""
-        head = await self._keyed.create_unless_queued(job, options)
-        self._poll_soon()
-        return head
-
     async def _create_for_schedule(self, job: NewJob, attempt: NewJob, schedule: Row) -> bool:
         """Store a job whose id a schedule may be about to use. As the schedule's row guards all
         jobs with such ids, only one of the two writes is applied.
@@ -211,23 +211,16 @@ class JobStore:
         data = values.dump(value, any_class=True)
         connection = self.connection
         snapshot = await connection.read([keys.only(keys.head(job_id))])
+        if not snapshot.rows[0] and await connection.catch_up():
+            snapshot = await connection.read([keys.only(keys.head(job_id))])
         if not snapshot.rows[0]:
             raise not_found(job_id)
         head = Head.of(snapshot.rows[0][0].value)
         if head.status in FINISHED:
             return False
         row_version = connection.new_row_version()
-        sent_at = connection.ordered(snapshot.now)
-        unique = keys.number(row_version)
-        mark = keys.event_key(job_id, head.nonce, name, key) + (unique if key is None else b"")
-        event_key = keys.events(job_id, head.nonce, name) + keys.time(sent_at) + unique
-        puts = [(event_key, Event(name, data, sent_at).packed()), marker_for(head, row_version)]
-        marked = pack()
-        if key is None:
-            expires_at = sent_at + min(max(self._retention_s, 60), _EVENT_MARK_S)
-            puts.append(expiry_of(mark, expires_at))
-            marked = pack(expires_at)
-        await connection.write(Write(mark, ABSENT, row_version, marked, puts))
+        event = Event(name, data, connection.ordered(snapshot.now))
+        await connection.write(event_write(head, event, key, row_version, self._retention_s))
         self._poll_soon()
         return True
 

@@ -118,6 +118,8 @@ class JobStreams:
         job_id = position.job_id
         page = await self._pages.read(job_id, position.after, position.chunks)
         seen = position.head
+        if seen is None and page is None and await self._connection.catch_up():
+            page = await self._pages.read(job_id, position.after, position.chunks)
         if seen is not None and (page is None or page.head.nonce != seen.nonce):
             raise JobNotFound(f"job {job_id!r} was deleted while its output was read")
         if page is None:

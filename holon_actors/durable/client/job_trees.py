@@ -37,7 +37,7 @@ _AT_ONCE = 256  # descendants that are terminated
 
 async def find_job(connection: StoreConnection, job_id: str) -> JobRows:
     """Return a job. Raises `JobNotFound`."""
-    (row,) = await connection.get([keys.head(job_id)])
+    (row,) = await connection.get_job(job_id)
     job = None if row is None else JobRows.of(row)
     if job is None or job.head.is_being_deleted:
         raise not_found(job_id)

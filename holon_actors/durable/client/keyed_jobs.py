@@ -23,14 +23,14 @@ class KeyedSubmits:
         self._connection = connection
         self._last = 0.0
 
-    async def next_times(self, heads: Sequence[Head]) -> list[float]:
+    async def next_times(self, heads: Sequence[Head | None]) -> list[float]:
         """Return increasing times from the store's on, so that each job is behind all of its queue
         that were stored before. An estimate would depend on the clock of the client.
         """
         prefixes = {
             keys.backlog(head.flow, head.key) + keys.priority(head.priority): None
             for head in heads
-            if head.key is not None
+            if head is not None and head.key is not None
         }
         ranges = [keys.under(prefix, 1)._replace(reverse=True) for prefix in prefixes]
         snapshot = await self._connection.read(ranges)

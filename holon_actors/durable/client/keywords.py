@@ -35,6 +35,7 @@ __all__ = [
     "filter_of",
     "many_inputs",
     "name_of",
+    "reject_connection",
 ]
 
 
@@ -43,6 +44,7 @@ class _SharedOptions(TypedDict, total=False):
     priority: PriorityLevel
     delay: Duration | datetime
     if_queued: IfQueued
+    connection: Any
 
 
 class JobOptions(_SharedOptions, total=False):
@@ -78,6 +80,15 @@ class ManyInputs(NamedTuple):
     shared: SubmitOptions
     jobs: list[tuple[Any, str | None, SubmitOptions]]  # the input, id and options of each
     has_own_ids: bool
+
+
+def reject_connection(options: Mapping[str, Any]) -> None:
+    """Raise `ConfigError` if the options of `execute` have a connection."""
+    if options.get("connection") is not None:
+        raise ConfigError(
+            "execute(connection): the job would not start before the commit: use submit, and wait"
+            " for the job after the transaction"
+        )
 
 
 def many_inputs(inputs: Any, options: Mapping[str, Any]) -> ManyInputs:

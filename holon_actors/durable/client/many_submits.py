@@ -12,7 +12,7 @@ from holon_actors.durable.client.submit_options import SubmitOptions
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import Head, keys, schedule_of
 
-__all__ = ["ManySubmits"]
+__all__ = ["ManySubmits", "distinct_jobs"]
 
 _COMMIT_JOBS = 1_000
 _COMMIT_BYTES = 4 << 20
@@ -42,13 +42,11 @@ class ManySubmits:
         """
         if self._options.if_queued != "append":
             return await self._store_unless_queued(jobs)
-        first: dict[str, NewJob] = {}
-        for job in jobs:
-            job.check_same_as(first.setdefault(job.head.id, job).head)
+        distinct = distinct_jobs(jobs)
         stored: dict[str, Head] = {}
-        for batch in _batches([*first.values()] if has_own_ids else ()):
+        for batch in _batches(distinct if has_own_ids else ()):
             stored.update(await self._find(batch))
-        new = [job for job in first.values() if job.head.id not in stored]
+        new = [job for job in distinct if job.head.id not in stored]
         for is_reserved, run in groupby(new, lambda job: schedule_of(job.head.id) is not None):
             for batch in _batches([*run]):
                 stored.update(await (self._store_each if is_reserved else self._store)(batch))
@@ -98,6 +96,15 @@ class ManySubmits:
                     raise found
                 stored.update(found)
         return [stored[job.head.id] for job in jobs]
+
+
+def distinct_jobs(jobs: Sequence[NewJob]) -> list[NewJob]:
+    """Return the first job with each id. Raises `KeyReused` if a later one is not the same."""
+    first: dict[str, NewJob] = {}
+    for job in jobs:
+        if (other := first.setdefault(job.head.id, job)) is not job:
+            job.check_same_as(other.head)
+    return [*first.values()]
 
 
 def _batches(jobs: Sequence[NewJob]) -> Iterator[list[NewJob]]:

@@ -69,6 +69,8 @@ class Outcomes:
         """Return a job if it has finished or paused. Raises as `wait` does."""
         async with self._connection.time_limit(job_id):
             (found,) = await self._read([job_id])
+            if isinstance(found, JobNotFound) and await self._connection.catch_up():
+                (found,) = await self._read([job_id])
         if isinstance(found, Exception):
             raise found
         return found if _is_final(found[0]) else None

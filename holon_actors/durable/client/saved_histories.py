@@ -75,6 +75,8 @@ async def read_history(
     connection: StoreConnection, job_id: str, timeout_s: float | None = None
 ) -> History:
     """Return the rows that a job had at one moment. Raises `JobNotFound`."""
+    async with connection.time_limit(job_id, timeout_s):
+        await connection.catch_up()
     reader = _Reader(connection, job_id, timeout_s)
     rows = await reader.in_pages() or await reader.at_once()
     found = {row.key: row.value for row in rows}

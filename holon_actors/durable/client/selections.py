@@ -164,7 +164,7 @@ class Selections:
         job: _Job | None = None
         while True:
             async with self._connection.time_limit(job_id):
-                (row,) = await self._connection.get([keys.head(job_id)])
+                (row,) = await self._connection.get_job(job_id)
             if job is not None and (row is None or Head.of(row.value).nonce != job.nonce):
                 return  # another writer has begun the deletion
             if row is None:

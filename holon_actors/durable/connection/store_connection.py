@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from contextvars import Context, copy_context
+from functools import partial
+from typing import TypeVar
 
 from holon_actors.actors.system import is_simulated
 from holon_actors.durable.connection.idling import Cancellable
@@ -16,11 +18,14 @@ from holon_actors.durable.connection.write_queue import BATCH_WRITES, QueuedWrit
 from holon_actors.durable.errors import StoreUnavailable
 from holon_actors.durable.rows import keys
 from holon_actors.errors import ConfigError
+from holon_actors.storage.shared_table import SharedTable, is_shared
 from holon_actors.storage.store import Range, Row, Snapshot, Store, StoreFailure, Write
 from holon_actors.util.backoff import backoff_s
 from holon_actors.util.loop_clock import precise_clock
 
 __all__ = ["POLL_S", "StoreConnection", "connect"]
+
+T = TypeVar("T")
 
 POLL_S = 0.2  # between two polls for what other engines have done
 UNAVAILABLE_S = 30.0  # after which a method raises `StoreUnavailable`
@@ -48,6 +53,7 @@ class StoreConnection:
         self.had_outage = False
         self.failed_commits = 0  # each of them may still be applied
         self.on_commit: Callable[[float], None] = lambda seconds: None
+        self.catch_up: Callable[[], Awaitable[bool]] = _never  # see `StagedCalls.catch_up`
         self._failures: dict[str, str] = {}  # by operation
         self._context = context or copy_context()
         self._clock = StoreClock()
@@ -137,6 +143,21 @@ class StoreConnection:
             found += [rows[0] if rows else None for rows in snapshot.rows]
         return found
 
+    async def get_job(self, job_id: str, *others: bytes) -> list[Row | None]:
+        """Return the row of a job and some others, for a caller. It also finds a job that an
+        application has committed and that no engine has seen.
+        """
+        wanted = [keys.head(job_id), *others]
+        rows = await self.get(wanted)
+        return await self.get(wanted) if rows[0] is None and await self.catch_up() else rows
+
+    async def shared_table(self, *, retry_config_errors: bool = False) -> SharedTable:
+        """Return the table of a store in PostgreSQL."""
+        store = self.store
+        assert is_shared(store)
+        known = store.known_table
+        return known or await self._retried("table", store.shared_table, retry_config_errors)
+
     async def scan(
         self, wanted: Range, page: int = _PAGE, *, retry_config_errors: bool = False
     ) -> AsyncIterator[Sequence[Row]]:
@@ -174,18 +195,24 @@ class StoreConnection:
         self, writes: Sequence[Write], *, retry_config_errors: bool = False
     ) -> Sequence[bool]:
         """Like `write_now`, for writes that have to be in one commit. They share no key."""
+        commit = partial(self.store.commit, writes)
+        return await self._retried("write_now", commit, retry_config_errors)
+
+    async def _retried(
+        self, operation: str, attempt: Callable[[], Awaitable[T]], retry_config_errors: bool
+    ) -> T:
         failed = 0
         while True:
             try:
-                applied = await self.store.commit(writes)
+                result = await attempt()
             except (StoreFailure, ConfigError) as error:
                 if isinstance(error, ConfigError) and not retry_config_errors:
                     raise
                 failed += 1
-                await self._back_off("write_now", error, failed)
+                await self._back_off(operation, error, failed)
             else:
-                self._note_success("write_now")
-                return applied
+                self._note_success(operation)
+                return result
 
     def _start_committer(self) -> None:
         if self._committer is None:
@@ -345,6 +372,10 @@ class StoreConnection:
             self.failure = next(iter(self._failures.values()), None)
             if self.failure is None:
                 _log.info("store %s is available again", self.store.name)
+
+
+async def _never() -> bool:
+    return False
 
 
 def connect(store: Store, context: Context | None = None) -> StoreConnection:

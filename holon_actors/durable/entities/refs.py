@@ -15,9 +15,17 @@ from holon_actors.actors import ActorSystem, Request, register_message
 from holon_actors.durable.client import Driver, JobStore, check_id
 from holon_actors.durable.codec import values
 from holon_actors.durable.connection import StoreConnection, current_engine
-from holon_actors.durable.entities.sends import SendMark, Sent, marks_of_task, start_send_of_task
+from holon_actors.durable.entities.sends import (
+    SendMark,
+    Sent,
+    digest_of,
+    marks_of_task,
+    start_send_of_task,
+    stored_message,
+)
 from holon_actors.durable.replay import mark_as_message
 from holon_actors.durable.rows import Name
+from holon_actors.durable.rows.staged_rows import StagedCall, StagedSend
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, active_probe, flow
 from holon_actors.flows.durations import Duration, seconds_of
@@ -111,6 +119,8 @@ class EntityEngine(Protocol):
     def _own_loop(self) -> asyncio.AbstractEventLoop | None: ...
 
     def _system_for_asks(self) -> ActorSystem | None: ...
+
+    async def _stage(self, method: str, connection: Any, calls: Sequence[StagedCall]) -> None: ...
 
 
 @dataclass(frozen=True)
@@ -208,16 +218,33 @@ class EntityRef:
         return _routed(engine or self._engine, "ask", name, message, options)
 
     # Not `async def`, so that the caller's task learns of a send that `gather` runs in another one.
-    def send(self, message: object, id: str | None = None) -> Coroutine[Any, Any, None]:  # noqa: A002
+    def send(
+        self,
+        message: object,
+        id: str | None = None,  # noqa: A002
+        *,
+        connection: Any = None,
+    ) -> Coroutine[Any, Any, None]:
         """Store a message for the entity, and return once it is durable. No entity host has to run.
 
         It is applied exactly once, or becomes a dead letter. Sends from one task keep their order,
         and a later ask is handled after them. A second send with the same `id` does nothing. In a
-        durable function a send is a step.
+        durable function a send is a step. For `connection`, see `DurableEngine.submit`.
 
         Raises `KeyReused`, `CodecError` and `StoreUnavailable`.
         """
+        if connection is not None and self._engine._driver is None:
+            return self._stage(message, id, connection)
         return self._send(message, id, start_send_of_task(self._name, self._known_engine))
+
+    async def _stage(self, message: object, message_id: str | None, connection: Any) -> None:
+        engine = self._engine
+        stored = stored_message(message, self._version).packed()
+        call = StagedSend(self.type, self.key, stored, None, b"", engine._retention_s)
+        if message_id is not None:
+            call.id = checked_text("send(id)", message_id)
+            call.digest = digest_of(message)
+        await engine._stage("send", connection, [call])
 
     async def _send(self, message: object, message_id: str | None, of_caller: Sent) -> None:
         sent = of_caller, start_send_of_task(self._name)

@@ -9,7 +9,6 @@ import weakref
 from collections.abc import AsyncIterator, Coroutine, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field
-from hashlib import blake2b
 from math import inf
 from typing import Any, NamedTuple
 
@@ -23,7 +22,7 @@ from holon_actors.actors import (
     MailboxFull,
     NodeUnreachable,
 )
-from holon_actors.durable.codec import load_error, value_digest, values
+from holon_actors.durable.codec import load_error, values
 from holon_actors.durable.connection import POLL_S, StoreConnection
 from holon_actors.durable.entities.activation import Activation
 from holon_actors.durable.entities.effects import asking_entity
@@ -39,7 +38,7 @@ from holon_actors.durable.entities.messages import (
 )
 from holon_actors.durable.entities.placement import HostInfo, Hosts
 from holon_actors.durable.entities.refs import CallOptions, EntityEngine, load_with_refs
-from holon_actors.durable.entities.sends import RecentSends, SendMark
+from holon_actors.durable.entities.sends import RecentSends, SendMark, digest_of, stored_message
 from holon_actors.durable.entities.states import EntityType
 from holon_actors.durable.entities.used_ids import reused
 from holon_actors.durable.entities.waits import ClosingWaits, Deadlines, RemoteCalls
@@ -48,13 +47,11 @@ from holon_actors.durable.rows import (
     EntityHead,
     Lease,
     Name,
-    SendId,
     Stored,
     UsedId,
     entity_layouts,
     keys,
 )
-from holon_actors.storage.store import ABSENT, Write
 from holon_actors.trace_context import current_trace
 from holon_actors.util.backoff import backoff_s
 
@@ -169,7 +166,7 @@ class Router:
             name,
             values.dump(message),
             options.id,
-            b"" if options.id is None else _digest_of(message),
+            b"" if options.id is None else digest_of(message),
             options.job,
             None if options.sender is None else (options.sender.type, options.sender.key),
             bool(marks) or options.job is not None or recent is not None,
@@ -273,8 +270,9 @@ class Router:
     def _new_token(self, timeout_s: float | None) -> bytes:
         """Return the key of a row that expires after the caller's timeout."""
         seconds = _NO_TIMEOUT_MARK_S if timeout_s is None else timeout_s + _MARK_S
-        expires = keys.time(self.connection.in_seconds(seconds))
-        return entity_layouts.MARKS + expires + keys.number(self.connection.new_row_version())
+        connection = self.connection
+        expires_at = connection.in_seconds(seconds)
+        return entity_layouts.mark_until(expires_at, connection.new_row_version())
 
     async def _look_up(self, search: _Search) -> _Route | Reply:
         lookup = self._lookups.setdefault(search.name, asyncio.Event())
@@ -413,10 +411,8 @@ class Router:
     async def send(self, name: Name, message: object, options: CallOptions) -> None:
         """See `EntityRef.send`."""
         version = options.version or self._versions.get(name.type, 0)
-        stored = Stored(values.dump(message), 0.0, version=version)
-        if (trace := current_trace.get()) is not None:
-            stored.trace = trace._parts()
-        digest = b"" if options.id is None else _digest_of(message)
+        stored = stored_message(message, version)
+        digest = b"" if options.id is None else digest_of(message)
         limit = self.connection.time_limit(options.id) if options.job is None else nullcontext()
         self._sends.note(name)
         try:
@@ -441,13 +437,9 @@ class Router:
                     raise reused(message_id or "")
                 return
             row_version = connection.new_row_version()
-            rows = []
-            if key is not None and message_id is not None:
-                expires_at = connection.in_seconds(self._engine._retention_s)
-                rows.append(entity_layouts.id_rows(key, used, expires_at)[1])
-                stored.id = [*SendId(message_id, used.digest, used.job, expires_at)]
-            rows += entity_layouts.delivery(name, stored, keys.number(row_version))
-            write = Write(key or self._new_token(3600.0), ABSENT, row_version, used.packed(), rows)
+            write = entity_layouts.send_write(
+                name, stored, message_id, used, row_version, self._engine._retention_s
+            )
             if await connection.write(write) or key is None:
                 return
 
@@ -507,8 +499,3 @@ async def _keep_running(system: ActorSystem) -> None:
 def _cancel_soon(task: asyncio.Task[None]) -> None:
     with suppress(RuntimeError):  # the event loop is closed
         task.get_loop().call_soon_threadsafe(task.cancel)
-
-
-def _digest_of(message: object) -> bytes:
-    kind = type(message).__name__.encode()
-    return blake2b(kind + value_digest(message), digest_size=16).digest()

@@ -1,18 +1,46 @@
-"""Remembers sends, so that later asks come after them. Only such an ask has the inbox read."""
+"""Encodes sends, and remembers them so that later asks come after them. Only such an ask has the
+inbox read.
+"""
 
 from __future__ import annotations
 
 import threading
 from contextvars import ContextVar
+from hashlib import blake2b
 from typing import NamedTuple
 
-from holon_actors.durable.rows import Name
+from holon_actors.durable.codec import value_digest, values
+from holon_actors.durable.rows import Name, Stored
+from holon_actors.trace_context import current_trace
 
-__all__ = ["OwnSends", "RecentSends", "SendMark", "Sent", "marks_of_task", "start_send_of_task"]
+__all__ = [
+    "OwnSends",
+    "RecentSends",
+    "SendMark",
+    "Sent",
+    "digest_of",
+    "marks_of_task",
+    "start_send_of_task",
+    "stored_message",
+]
 
 _REMEMBERED = 10_000
 _ENGINES_REMEMBERED = 8  # for one task
 _OWN_REMEMBERED = 32  # entities, for one task or entity
+
+
+def stored_message(message: object, version: int) -> Stored:
+    """Return a message for an inbox, without its time. Raises `CodecError`."""
+    stored = Stored(values.dump(message), 0.0, version=version)
+    if (trace := current_trace.get()) is not None:
+        stored.trace = trace._parts()
+    return stored
+
+
+def digest_of(message: object) -> bytes:
+    """Return what tells a repeated message from another one with its id."""
+    kind = type(message).__name__.encode()
+    return blake2b(kind + value_digest(message), digest_size=16).digest()
 
 
 class Sent:

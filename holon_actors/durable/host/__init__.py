@@ -4,6 +4,7 @@ from holon_actors.durable.host.checking import check_job
 from holon_actors.durable.host.job_runner import JobRunner
 from holon_actors.durable.host.preparation import prepare_steps
 from holon_actors.durable.host.report import Report
+from holon_actors.durable.host.staged_watcher import StagedWatcher
 from holon_actors.durable.host.time_slice import TimeSlice
 
-__all__ = ["JobRunner", "Report", "TimeSlice", "check_job", "prepare_steps"]
+__all__ = ["JobRunner", "Report", "StagedWatcher", "TimeSlice", "check_job", "prepare_steps"]

@@ -134,6 +134,7 @@ class JobRun:
                 connection, job_id, records, retry_config_errors=True
             )
             await self._large_results.read_failed_cleanup()
+            await self._services.receipts.close_interrupted(self.head, records)
             assert given is not None or self._is_gone
             if given is not None:
                 self._is_unread = True

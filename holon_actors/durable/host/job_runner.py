@@ -34,6 +34,7 @@ from holon_actors.durable.connection import (
 from holon_actors.durable.host.changed_jobs import ChangedJobs
 from holon_actors.durable.host.cleanup import delete_expired
 from holon_actors.durable.host.job_run import JobRun
+from holon_actors.durable.host.receipts import Receipts
 from holon_actors.durable.host.report import Report
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_slots import StepSlots
@@ -106,6 +107,7 @@ class JobRunner:
             steps=steps,
             crashed_code=self.crashed_code,
             held_jobs=HeldJobs(registry, self.leases, self.capacity, steps.limits),
+            receipts=Receipts(connection, self.id, lease_s),
             report=self.report,
             spans=self._spans,
             retention_s=retention_s,

@@ -132,7 +132,8 @@ class Operations:
                 self._drop_attempts(record, call.subject)
             for each in journal.replay.finish_iteration(record):
                 journal.rows.discard(each)
-                if is_submission(each) and not call.place.is_retried:  # else it may be repeated
+                has_receipt = each.has_receipt or is_submission(each)
+                if has_receipt and not call.place.is_retried:  # else it may be repeated
                     head = journal.head
                     journal.rows.put(keys.receipt(head.id, head.nonce, each.key), None)
             journal.succeed(record, data)

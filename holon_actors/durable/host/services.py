@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from holon_actors.durable.claiming import Capacity, CrashedCode, HeldJobs, JobSpans, Leases
 from holon_actors.durable.connection import BackgroundTasks, SharedReads, StoreConnection
+from holon_actors.durable.host.receipts import Receipts
 from holon_actors.durable.host.report import Report
 from holon_actors.durable.host.step_slots import StepSlots
 from holon_actors.durable.host.time_slice import TimeSlice
@@ -30,6 +31,7 @@ class JobServices:
     steps: StepSlots
     crashed_code: CrashedCode
     held_jobs: HeldJobs
+    receipts: Receipts
     report: Report
     spans: JobSpans
     retention_s: float

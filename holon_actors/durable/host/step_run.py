@@ -17,6 +17,7 @@ from holon_actors.durable.codec import values
 from holon_actors.durable.host.interruptions import is_interruption
 from holon_actors.durable.host.job_output import StepOutput
 from holon_actors.durable.host.journal import Journal
+from holon_actors.durable.host.receipts import Committed, LateCommit
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.timeouts import Timeouts
 from holon_actors.durable.replay import Call, Limit, Pause, Permit, Step, pause_for
@@ -117,7 +118,8 @@ class StepRun:
         context.run(current_step.set, StepInfo(run.head.id, call.key.text, run.head.key))
         if self._step.flow.meta.requires:
             self._services.report.check_labels(self._step, run.head, self._services.registry.labels)
-        if not (self._step.pacing or call.place.permits or self._limits()):
+        needs_task = self._step.pacing or self._step.has_transaction
+        if not (needs_task or call.place.permits or self._limits()):
             self._release = self._services.steps.limits.take_free_slot(run.head)
         if self._release is None:
             run.new_steps += 1
@@ -271,6 +273,13 @@ class StepRun:
             run.wake()
             with suppress(asyncio.CancelledError):
                 await is_durable
+            if self._step.has_transaction and not self._is_interrupted and self.call.record:
+                return await self._services.receipts.run(
+                    run.head,
+                    self.call.record,
+                    lambda: self._outcome_of(self._submit(is_durable)),
+                    lambda: self._is_interrupted,
+                )
             return await self._outcome_of(self._submit(is_durable))
         finally:
             self._free_slot()
@@ -324,6 +333,7 @@ class StepRun:
         self._before = None if call.record is None else replace(call.record)
         record = journal.start_attempt(call, "running", at_most_once=self._step.at_most_once)
         record.may_have_run = self.has_started = True
+        record.has_receipt = self._step.has_transaction
         is_durable = self._waiting = journal.durable()
         return is_durable
 
@@ -380,7 +390,8 @@ class StepRun:
         name = self._step.name
         assert record is not None
         try:
-            self._run.journal.succeed(record, values.dump(result))
+            data = result.data if type(result) is Committed else values.dump(result)
+            self._run.journal.succeed(record, data)
         except CodecError as error:
             record.is_stopping = False
             if not self.call.future.done():
@@ -393,7 +404,10 @@ class StepRun:
         is_done = self._execution is not None and self._execution.done()
         if isinstance(error, KeyboardInterrupt) or not (is_done or isinstance(error, Exception)):
             raise error
-        if is_done and is_interruption(error, is_draining=self._services.capacity.is_draining):
+        is_draining = self._services.capacity.is_draining
+        if is_done and (
+            type(error) is LateCommit or is_interruption(error, is_draining=is_draining)
+        ):
             self._note_interruption(error)
         else:
             self._fail(error)

@@ -68,10 +68,9 @@ class SubmitOnce:
 
     async def _create(self, job: NewJob, options: SubmitOptions) -> Head:
         jobs: JobStore = current_engine.get()._jobs
-        create = jobs.create if options.if_queued == "append" else jobs.create_unless_queued
         while True:
             with suppress(StoreUnavailable):  # a job waits for its store
-                return await create(job, options)
+                return await jobs.create_as(job, options)
 
     async def _check_receipt(self) -> None:
         """Raise `_Submitted` if there is one, and `ExecutionCancelled` if the job is lost."""

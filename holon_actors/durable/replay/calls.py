@@ -73,6 +73,7 @@ class Step(NamedTuple):
     at_most_once: bool
     is_message: bool  # to an entity, or a submit: it may take effect whatever becomes of the step
     pacing_limit: Limit | None = None  # on the steps that wait in `pacing`, or for `limits`
+    has_transaction: bool = False
 
 
 @dataclass(slots=True)

@@ -21,6 +21,7 @@ from holon_actors.flows.combinators.waiting import ChildBody, EventBody, SleepBo
 from holon_actors.flows.flow import goes_by_kind
 from holon_actors.flows.rates import parse_rate
 from holon_actors.flows.requirements import stages_of
+from holon_actors.flows.transactions import TransactionBody
 from holon_actors.flows.wiring import located
 
 __all__ = ["compiled", "mark_as_message", "reject_key_limits", "step_name", "step_names_in"]
@@ -231,6 +232,7 @@ def _step_of(flow: Flow[Any, Any], inherited: _Inherited) -> Step:
         at_most_once=at_most_once,
         is_message=_MESSAGE in vars(flow),
         pacing_limit=_pacing_limit(name, pacing),
+        has_transaction=isinstance(inner.body, TransactionBody),
     )
 
 

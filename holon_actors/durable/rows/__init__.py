@@ -1,6 +1,13 @@
 """The rows of a store: their keys, their values, and how they change. No I/O."""
 
-from holon_actors.durable.rows import decisions, entity_layouts, keys, output_rows, schedule_rows
+from holon_actors.durable.rows import (
+    decisions,
+    entity_layouts,
+    keys,
+    output_rows,
+    schedule_rows,
+    staged_rows,
+)
 from holon_actors.durable.rows.entity_layouts import (
     DEAD_LETTERS,
     EMPTY_HEADS,
@@ -20,6 +27,7 @@ from holon_actors.durable.rows.job_rows import (
     INBOX_MARKERS,
     JobRows,
     child_nonce,
+    event_write,
     expiry_of,
     marker_for,
     request_to,
@@ -98,6 +106,7 @@ __all__ = [
     "decisions",
     "declared_by",
     "entity_layouts",
+    "event_write",
     "expiry_of",
     "id_rows",
     "job_id_of",
@@ -112,6 +121,7 @@ __all__ = [
     "schedule_key",
     "schedule_of",
     "schedule_rows",
+    "staged_rows",
     "time_of",
     "unpack",
 ]

@@ -23,6 +23,7 @@ from typing import Any, NamedTuple
 
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Layout, pack
+from holon_actors.storage.store import ABSENT, Write
 
 DEAD_LETTERS = b"D"
 DELETED_HISTORIES = b"C"
@@ -33,6 +34,8 @@ MARKS = b"A"
 OUTBOX = b"J"
 
 CLEARED_EVENTS_MAX = 1_000  # in one write
+
+_SEND_MARK_S = 3_660.0  # for which a repeated write of a message without an id is recognized
 
 
 class Name(NamedTuple):
@@ -131,6 +134,32 @@ def delivery(to: Name, message: Stored, unique: bytes) -> list[tuple[bytes, byte
 def id_rows(key: bytes, used: UsedId, expires_at: float) -> list[tuple[bytes, bytes]]:
     """Return the row of an id, and the one that has it deleted."""
     return [(key, used.packed()), (id_expiry(key, expires_at), pack(used.job))]
+
+
+def mark_until(expires_at: float, unique: int) -> bytes:
+    """Return the key of a row that is deleted at a time."""
+    return MARKS + keys.time(expires_at) + keys.number(unique)
+
+
+def send_write(
+    to: Name,
+    message: Stored,
+    message_id: str | None,
+    used: UsedId,
+    row_version: int,
+    retention_s: float,
+) -> Write:
+    """Return the write of a `send`. A second one with its id is not applied."""
+    rows = []
+    if message_id is None:
+        key = mark_until(message.sent_at + _SEND_MARK_S, row_version)
+    else:
+        key = to.id_key(message_id)
+        expires_at = message.sent_at + retention_s
+        rows.append(id_rows(key, used, expires_at)[1])
+        message.id = [*SendId(message_id, used.digest, used.job, expires_at)]
+    rows += delivery(to, message, keys.number(row_version))
+    return Write(key, ABSENT, row_version, used.packed(), rows)
 
 
 @dataclass(slots=True)

@@ -15,7 +15,7 @@ from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.entity_layouts import Name, Stored, delivery
 from holon_actors.durable.rows.job_span import JobSpan
 from holon_actors.durable.rows.key_queues import DueJob, notice_for
-from holon_actors.durable.rows.layouts import Head, Outcome, Record, pack, unpack
+from holon_actors.durable.rows.layouts import Event, Head, Outcome, Record, pack, unpack
 from holon_actors.jobs import FINISHED, JobCancelled, JobStatus, JobTimeout
 from holon_actors.storage.store import ABSENT, Row, Write
 
@@ -24,6 +24,7 @@ __all__ = [
     "INBOX_MARKERS",
     "JobRows",
     "child_nonce",
+    "event_write",
     "expiry_of",
     "marker_for",
     "request_to",
@@ -31,6 +32,7 @@ __all__ = [
 
 CLOCKS_DIFFER_S = 1.0  # the store's time, as two engines estimate it
 INBOX_MARKERS = keys.TIMERS + keys.time(0)
+_EVENT_MARK_S = 3600.0  # for which a repeated write of an event without a key is recognized
 _INLINE_MAX = 512  # bytes; larger results are not read for a list of steps
 _HELD_MAX_S = 3_600.0  # after which a job leaves the lane of a limit, which 0.2.0 does not read
 # The value of a request. An engine of 0.2.0 reads all messages but the cancellation as outcomes.
@@ -388,3 +390,17 @@ def marker_for(head: Head, row_version: int) -> tuple[bytes, bytes]:
 def request_to(head: Head, key: bytes, row_version: int) -> Write:
     """Return the write of a request to the owner of a job. A second one is not applied."""
     return Write(key, ABSENT, row_version, _REQUEST, [marker_for(head, row_version)])
+
+
+def event_write(
+    head: Head, event: Event, key: str | None, row_version: int, retention_s: float
+) -> Write:
+    """Return the write of an event for a job. A second one with its `key` is not applied."""
+    unique = keys.number(row_version)
+    mark = keys.event_key(head.id, head.nonce, event.name, key) + (unique if key is None else b"")
+    event_key = keys.events(head.id, head.nonce, event.name) + keys.time(event.sent_at) + unique
+    puts = [(event_key, event.packed()), marker_for(head, row_version)]
+    if key is not None:
+        return Write(mark, ABSENT, row_version, pack(), puts)
+    expires_at = event.sent_at + min(max(retention_s, 60), _EVENT_MARK_S)
+    return Write(mark, ABSENT, row_version, pack(expires_at), [*puts, expiry_of(mark, expires_at)])

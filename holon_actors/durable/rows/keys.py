@@ -3,7 +3,7 @@
     j ID h | i | o | r SEQ | v SEQ    a job: its row, input, outcome, records, large results
     j ID hs | p | s LAST              its output and progress, see `output_rows`
     m ID NONCE ...                    its inbox: e events, c messages, k event keys, x invalid ones,
-                                      d its children, s the receipts of `flows.submit`
+                                      d its children, s the receipts of submits and transactions
     q FLOW VERSION PRIORITY TIME ID   the queue of jobs that are ready to run
     f FLOW VERSION PRIORITY TIME ID   those of them that continue while their flow is suspended
     t ID                              those of them that are being stopped
@@ -21,6 +21,7 @@
     g STEP NUMBER                     the slots of `global_concurrency`
     v d LIMIT SIZE | v r STEP         demands for global limits, and the state of `global_rate`
     v s FLOW | v p FLOW               the flows that take secrets, and those that are suspended
+    i TIME ... | v b | v t            calls from applications' transactions, see `staged_rows`
     c NAME                            the schedules that engines declare
     r NAME | y ...                    stored schedules, see `schedule_rows`
 
@@ -166,7 +167,7 @@ def children(job_id: str, nonce: bytes) -> bytes:
 
 
 def receipt(job_id: str, nonce: bytes, step_key: str) -> bytes:
-    """Return the key of the row that names the job that a call of `flows.submit` has stored."""
+    """Return the key of the row with what a step has committed: a job's id, or its own result."""
     return inbox(job_id, nonce) + b"s" + text(step_key)
 
 

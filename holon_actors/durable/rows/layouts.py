@@ -218,6 +218,7 @@ class Record(Layout):
     dropped_starts: dict[str, int] | None = None
     exhaustion: list[Any] | None = None  # an `Exhaustion`, if that has led to the job's failure
     uncounted: int = 0  # the failures before a `resume`, which use up none of the attempts
+    has_receipt: bool = False  # it is a step with `transaction=`
     data: bytes = field(default=b"", init=False)  # the result, wherever it is stored
 
     @classmethod

@@ -55,6 +55,7 @@ class Attempt:
         fake: Callable[..., Any] | None,
         thread: WaitingThread | None,
         stops_after: bool,
+        committed: dict[str, Any],
         on_change: Callable[[], None],
     ) -> None:
         self.head = head
@@ -68,6 +69,7 @@ class Attempt:
         self.waits = 0  # for other jobs
         self.began = (0.0, 0.0)  # by the test's clock, and by `time.monotonic`
         self.is_async = self.step.flow.is_async if fake is None else FunctionBody(fake).is_async
+        self._committed = committed
         self._fake = fake
         self._thread = thread
         self._stops_after = stops_after
@@ -80,6 +82,7 @@ class Attempt:
         """Start it. With `keeps_isolation`, it is an ordinary step, without a fake or a stop."""
         step = self.step
         placement = None
+        keeps_isolation &= not step.has_transaction
         if not keeps_isolation and self.is_async:
             placement = Placement("loop", self._run_on_loop)
         elif not keeps_isolation:
@@ -118,9 +121,11 @@ class Attempt:
     async def _run_on_loop(self, value: Any) -> Any:
         current_attempt.set(self)
         await self._may_run.wait()
+        if self._has_committed:
+            return self._committed[self.call.key.text]
         self._raise_injected()
         try:
-            result = await self._apply(value)
+            result = self._note_result(await self._apply(value))
         except Exception:
             if self._stop_after():
                 await self._may_end.wait()
@@ -134,13 +139,17 @@ class Attempt:
     def _run_in_thread(self, value: Any) -> Any:
         current_attempt.set(self)
         self._may_run.wait()
+        if self._has_committed:
+            return self._committed[self.call.key.text]
         self._raise_injected()
         try:
             if self._thread is None:
                 result = self._apply(value)
             else:
                 result = self._thread.call(lambda: self._apply(value))
-            return asyncio.run(_awaited(result)) if inspect.iscoroutine(result) else result
+            if inspect.iscoroutine(result):
+                result = asyncio.run(_awaited(result))
+            return self._note_result(result)
         finally:
             if self._stop_after():
                 self._may_end.wait()
@@ -152,6 +161,16 @@ class Attempt:
         arguments = _arguments(self.step, value)
         return self._fake(*arguments.args, **arguments.kwargs)
 
+    @property
+    def _has_committed(self) -> bool:
+        return self.call.key.text in self._committed
+
+    def _note_result(self, result: Any) -> Any:
+        """Keep the result of a step with `transaction=`, as its receipt would."""
+        if self.step.has_transaction:
+            self._committed[self.call.key.text] = result
+        return result
+
     def _stop_after(self) -> bool:
         if not self._stops_after or self.is_lost:
             return False
@@ -160,7 +179,7 @@ class Attempt:
         return True
 
     def _raise_injected(self) -> None:
-        if self.injected is not None:
+        if self.injected is not None and not self._has_committed:
             raise self.injected
 
     # --- its input ---

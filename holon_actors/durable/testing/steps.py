@@ -33,6 +33,7 @@ class Steps:
         self.on_change: Callable[[], None] = lambda: None
         self._clock = clock
         self._timeline = timeline
+        self._committed: dict[str, Any] = {}  # the results of transactions, by idempotency key
         self._attempts: dict[Attempt, None] = {}
 
     def submit(self, engine: Engine, head: Head, call: JobCall) -> Execution[Any]:
@@ -43,6 +44,7 @@ class Steps:
             fake=self.fakes.get(call.name),
             thread=self.thread,
             stops_after=self.faults.are_possible,
+            committed=self._committed,
             on_change=self.on_change,
         )
         if self.keeps_isolation:

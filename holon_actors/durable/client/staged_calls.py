@@ -1,0 +1,307 @@
+"""Applies the calls that applications have committed: in their order, and each once.
+
+Engines do that, and so does a client that misses a job. Any number may work at once: each write
+requires the rows of all calls in its commit, and deletes those of its own.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import Counter
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+from holon_actors.durable.client.keyed_jobs import KeyedSubmits
+from holon_actors.durable.client.new_jobs import NewJob
+from holon_actors.durable.client.submit_options import SubmitOptions
+from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.rows import (
+    Event,
+    Head,
+    JobInput,
+    Name,
+    Stored,
+    UsedId,
+    entity_layouts,
+    event_write,
+    expiry_of,
+    keys,
+    schedule_of,
+    staged_rows,
+)
+from holon_actors.durable.rows.staged_rows import StagedCall, StagedEvent, StagedSend, StagedSubmit
+from holon_actors.errors import ConfigError
+from holon_actors.jobs import FINISHED
+from holon_actors.serving.errors import KeyReused
+from holon_actors.storage.shared_table import is_shared
+from holon_actors.storage.store import ABSENT, Range, Row, Write
+
+__all__ = ["StagedCalls"]
+
+_MARK_S = 3_600.0
+_PAGE = 500  # calls
+_BACKOFF_S = 0.02  # at most, while another process applies the same calls
+
+_log = logging.getLogger("holon_actors.durable")
+
+
+class _Submit(NamedTuple):
+    job: NewJob
+    options: SubmitOptions
+
+    @property
+    def is_plain(self) -> bool:
+        """True if only the job's own row guards its creation."""
+        return self.options.if_queued == "append" and schedule_of(self.job.head.id) is None
+
+
+class _Staged(NamedTuple):
+    row: Row
+    call: _Submit | StagedEvent | StagedSend
+
+    @property
+    def own_keys(self) -> list[bytes]:
+        key = self.row.key
+        return [key] if self.row.value else [key, staged_rows.content_key(key)]
+
+    @property
+    def subject(self) -> bytes | None:
+        """The key of the row that decides what becomes of the call."""
+        match self.call:
+            case _Submit(job):
+                return keys.head(job.head.id)
+            case StagedEvent(job_id):
+                return keys.head(job_id)
+            case StagedSend(entity_type, key, id=message_id):
+                return None if message_id is None else Name(entity_type, key).id_key(message_id)
+
+
+class _Rejection(NamedTuple):
+    kind: str
+    reason: str
+
+
+# What becomes of a call. None means that it has no effect, as a duplicate has none.
+_Effect = Write | _Rejection | None
+
+
+class _Taken(Exception):
+    """Another process has applied the call."""
+
+
+class StagedCalls:
+    """The staged calls of a store, on one event loop. `create` stores a single job."""
+
+    def __init__(
+        self,
+        connection: StoreConnection,
+        keyed: KeyedSubmits,
+        create: Callable[[NewJob, SubmitOptions], Awaitable[Head]],
+    ) -> None:
+        self.rejected: Counter[str] = Counter(submit=0, event=0, send=0)
+        self._connection = connection
+        self._keyed = keyed
+        self._create = create
+        self._unreadable: set[bytes] = set()
+        self._lock = asyncio.Lock()
+
+    async def catch_up(self) -> bool:
+        """Apply what was committed before now, for a reader. Returns False if the store takes no
+        staged calls. One that the reader may not write to is left to the engines.
+        """
+        if not is_shared(self._connection.store):
+            return False
+        last = keys.under(staged_rows.CALLS, 1)._replace(reverse=True)
+        for row in (await self._connection.read([last])).rows[0]:
+            with suppress(ConfigError):
+                await self._apply_until(row.key)
+        return True
+
+    async def store(self, calls: Sequence[StagedCall]) -> None:
+        """Stage and apply the calls of a transaction that was committed in another database."""
+        connection = self._connection
+        for at in range(0, len(calls), _PAGE):
+            async with connection.time_limit():
+                now = connection.ordered((await connection.read([])).now)
+                version = connection.new_row_version()
+                groups = staged_rows.rows_of(calls[at : at + _PAGE], keys.number(version))
+                puts = [(a + keys.time(now) + b, value) for rows in groups for a, b, value in rows]
+                # It outlives the calls, so that a repeated write stages none of them again.
+                mark = staged_rows.IN_USE + keys.number(version)
+                puts.append(expiry_of(mark, now + _MARK_S))
+                await connection.write(Write(mark, ABSENT, version, b"", puts))
+                await self._apply_until(keys.until(staged_rows.CALLS, now, 1).end)
+
+    async def _apply_until(self, last: bytes) -> None:
+        wanted = self.next_range()._replace(end=last + b"\x00")
+        async with self._lock:
+            while await self.apply((await self._connection.read([wanted])).rows[0]):
+                wanted = self.next_range()._replace(end=wanted.end)
+
+    def next_range(self) -> Range:
+        """Return the range of the next calls."""
+        return keys.under(staged_rows.CALLS, _PAGE + len(self._unreadable))
+
+    async def apply(self, rows: Sequence[Row]) -> bool:
+        """Apply the rows of `next_range`, or the first of them. Returns False if it has none."""
+        rows = [row for row in rows if row.key not in self._unreadable]
+        at = 0
+        while at < len(rows):
+            batch = await self._first_batch(rows[at:])
+            if not batch or not await self._apply_batch(batch):
+                await asyncio.sleep(self._connection.rng.uniform(0, _BACKOFF_S))
+                break
+            at += len(batch)
+        return bool(rows)
+
+    # --- reading ---
+
+    async def _first_batch(self, rows: Sequence[Row]) -> list[_Staged]:
+        """Return the first calls, as far as none depends on another one."""
+        if not rows[0].value:
+            (content,) = await self._connection.get([staged_rows.content_key(rows[0].key)])
+            staged = self._decode(rows[0], content.value) if content else None
+            return [] if staged is None else [staged]
+        batch: list[_Staged] = []
+        subjects: set[bytes | None] = set()
+        for row in rows:
+            staged = self._decode(row, row.value) if row.value else None
+            if staged is None or (staged.subject is not None and staged.subject in subjects):
+                break
+            if isinstance(staged.call, _Submit) and not staged.call.is_plain:
+                return batch or [staged]
+            batch.append(staged)
+            subjects.add(staged.subject)
+        return batch
+
+    def _decode(self, row: Row, value: bytes) -> _Staged | None:
+        try:
+            call = staged_rows.call_of(value)
+            return _Staged(row, _submit_of(call) if isinstance(call, StagedSubmit) else call)
+        except ConfigError as error:
+            self._skip(row, error)
+            return None
+
+    def _skip(self, row: Row, error: ConfigError) -> None:
+        self._unreadable.add(row.key)
+        _log.error("a call from a transaction is skipped, and stays in the store: %s", error)
+
+    # --- writing ---
+
+    async def _apply_batch(self, batch: Sequence[_Staged]) -> bool:
+        """Returns False if some calls have to be read again."""
+        if isinstance(first := batch[0].call, _Submit) and not first.is_plain:
+            return await self._submit_alone(batch[0], first)
+        rows = await self._connection.get([each.subject for each in batch if each.subject])
+        found = {row.key: row for row in rows if row is not None}
+        heads = [each.call.job.head if isinstance(each.call, _Submit) else None for each in batch]
+        effects: list[_Effect] = []
+        for staged, now in zip(batch, await self._keyed.next_times(heads), strict=True):
+            call = staged.call
+            try:
+                if isinstance(call, StagedSend):
+                    effects.append(self._send(call, found.get(staged.subject or b""), now))
+                    continue
+                head = _head_of(staged, found)
+            except ConfigError as error:
+                self._skip(staged.row, error)
+                return False
+            if isinstance(call, StagedEvent):
+                effects.append(await self._event(call, head, now))
+            elif head is None or not head.is_being_deleted:
+                effects.append(self._submit(call, head, now))
+            else:  # the deletion has to be completed first
+                if await self._commit(batch[: len(effects)], effects):
+                    await self._submit_alone(staged, call)
+                return False
+        return await self._commit(batch, effects)
+
+    def _submit(self, call: _Submit, stored: Head | None, now: float) -> _Effect:
+        if stored is None:
+            call.job.schedule_as(call.options, now, self._connection)
+            return call.job.write(self._connection.new_row_version())
+        try:
+            call.job.check_same_as(stored)
+        except KeyReused as error:
+            return _Rejection("submit", str(error))
+        return None
+
+    async def _event(self, call: StagedEvent, head: Head | None, now: float) -> _Effect:
+        if head is None or head.is_being_deleted:
+            return _Rejection("event", f"there is no job {call.job_id!r} for event {call.name!r}")
+        if head.status in FINISHED:
+            _log.warning("job %r has finished before event %r was committed", head.id, call.name)
+            return None
+        event = Event(call.name, call.data, now)
+        version = self._connection.new_row_version()
+        write = event_write(head, event, call.key, version, call.retention_s)
+        is_duplicate = call.key is not None and any(await self._connection.get([write.key]))
+        return None if is_duplicate else write
+
+    def _send(self, call: StagedSend, used: Row | None, now: float) -> _Effect:
+        name = Name(call.type, call.key)
+        if used is not None:
+            if UsedId.of(used.value).digest == call.digest:
+                return None
+            return _Rejection("send", f"{name}: the id {call.id!r} was used for another message")
+        message = Stored.of(call.message)
+        message.sent_at = now
+        version = self._connection.new_row_version()
+        return entity_layouts.send_write(
+            name, message, call.id, UsedId(call.digest, None), version, call.retention_s
+        )
+
+    async def _submit_alone(self, staged: _Staged, call: _Submit) -> bool:
+        connection = self._connection
+        is_applied = False
+
+        async def write(_: Head, creation: Write) -> bool:
+            nonlocal is_applied
+            is_applied = await self._commit([staged], [creation])
+            if not is_applied and not any(await connection.get([staged.row.key])):
+                raise _Taken
+            return is_applied
+
+        call.job.writer = write
+        try:
+            await self._create(call.job, call.options)
+        except _Taken:
+            return False
+        except KeyReused as error:
+            return await self._commit([staged], [_Rejection("submit", str(error))])
+        return is_applied or await self._commit([staged], [None])
+
+    async def _commit(self, batch: Sequence[_Staged], effects: Sequence[_Effect]) -> bool:
+        connection = self._connection
+        required = tuple(each.row.key for each in batch)
+        writes = []
+        for staged, effect in zip(batch, effects, strict=True):
+            if isinstance(effect, Write):
+                write = effect._replace(deletes=[*effect.deletes, *staged.own_keys])
+            else:
+                key, *others = staged.own_keys
+                write = Write(key, staged.row.stamp, connection.new_row_version(), None, (), others)
+            writes.append(write._replace(requires=required))
+        applied = await connection.commit_now(writes)
+        for effect, is_applied in zip(effects, applied, strict=True):
+            if is_applied and isinstance(effect, _Rejection):
+                self.rejected[effect.kind] += 1
+                _log.error("a call from a committed transaction is rejected: %s", effect.reason)
+        return all(applied)
+
+
+def _submit_of(call: StagedSubmit) -> _Submit:
+    options = SubmitOptions(
+        timeout_s=call.timeout_s,
+        delay_s=call.delay_s,
+        start_at=call.start_at,
+        if_queued=call.if_queued,
+    )
+    return _Submit(NewJob(Head.of(call.head), JobInput.of(call.given)), options)
+
+
+def _head_of(staged: _Staged, found: Mapping[bytes, Row]) -> Head | None:
+    row = found.get(staged.subject or b"")
+    return None if row is None else Head.of(row.value)

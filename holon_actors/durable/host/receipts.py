@@ -1,0 +1,166 @@
+"""Makes the SQL of a step with `transaction=` take effect exactly once.
+
+Before an attempt, the engine puts an empty row, the *receipt*, with a new stamp. The attempt puts
+its result there, last in its own transaction, and rolls back if the row has another stamp or is
+gone. So only the latest attempt can commit, and the row shows whether one has.
+
+A frozen attempt may hold the row's lock. The engine's writes require the row, and so never wait.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import re
+from collections.abc import Awaitable, Callable, Sequence
+from itertools import count
+from typing import Any, NamedTuple
+
+from holon_actors.durable.codec import values
+from holon_actors.durable.connection import POLL_S, StoreConnection
+from holon_actors.durable.rows import Head, Record, keys
+from holon_actors.errors import ConfigError
+from holon_actors.flows.errors import ResourceError
+from holon_actors.flows.running import current_step
+from holon_actors.flows.transactions import NO_RECEIPT
+from holon_actors.runtime.errors import ExecutionCancelled
+from holon_actors.storage.app_connections import AppConnection
+from holon_actors.storage.shared_table import SharedTable, is_shared
+from holon_actors.storage.store import ABSENT, Row, Write
+from holon_actors.util.backoff import backoff_s
+
+__all__ = ["Committed", "LateCommit", "Receipts"]
+
+# From the receipt to the commit, after which the server ends the session: the lease, within these.
+_IDLE_MIN_S = 5.0
+_IDLE_MAX_S = 3_600.0
+_ENDED = re.compile("idle.?in.?transaction|closed", re.IGNORECASE)  # as the drivers report that
+
+_log = logging.getLogger("holon_actors.durable")
+
+
+class LateCommit(Exception):
+    """The process was frozen before its commit, and the server has rolled the attempt back."""
+
+
+class Committed(NamedTuple):
+    """The serialized result of the attempt that has committed."""
+
+    data: bytes
+
+
+class _OpenReceipt(NamedTuple):
+    """See `OpenReceipt`. It may be sent to a worker process."""
+
+    table: SharedTable
+    key: bytes
+    stamp: int
+    idle_s: float
+
+    async def check(self, where: str, connection: AppConnection) -> None:
+        await self.table.check(where, connection)
+        if not connection.is_in_transaction:
+            raise ConfigError(
+                f"{where}: the connection would commit each statement: let the resource begin a"
+                " transaction"
+            )
+
+    async def write(self, connection: AppConnection, result: Any) -> None:
+        data = values.dump(result)
+        if not await self.table.replace(connection, self.key, self.stamp, data, self.idle_s):
+            raise ExecutionCancelled("a step that another attempt has replaced")
+
+
+class Receipts:
+    """The receipts of one engine's steps."""
+
+    def __init__(self, connection: StoreConnection, engine_id: str, lease_s: float) -> None:
+        self._connection = connection
+        self._owned = keys.owned(engine_id)
+        self._idle_s = min(max(lease_s, _IDLE_MIN_S), _IDLE_MAX_S)
+        self._reported: set[str] = set()
+
+    async def run(
+        self,
+        head: Head,
+        record: Record,
+        attempt: Callable[[], Awaitable[Any]],
+        is_held_back: Callable[[], bool],
+    ) -> Any:
+        """Make an attempt, unless one has committed. Returns `Committed`, or on a store that has
+        no receipts the result itself. Raises `LateCommit`. An attempt that `is_held_back` raises
+        without running.
+        """
+        if not is_shared(self._connection.store):
+            self._report_other_store(record.name)
+            _give_to_step(NO_RECEIPT)
+            return await attempt()
+        table = await self._connection.shared_table(retry_config_errors=True)
+        row = await self._reset(head, record, lambda _: is_held_back())
+        if row.value:
+            return Committed(row.value)
+        _give_to_step(_OpenReceipt(table, row.key, row.stamp, self._idle_s))
+        started = self._connection.local_time()
+
+        def is_of_another_attempt(stamp: int) -> bool:
+            return stamp != row.stamp
+
+        try:
+            await attempt()
+        except Exception as error:  # it may have lost only the response to its commit
+            if data := (await self._reset(head, record, is_of_another_attempt)).value:
+                return Committed(data)
+            is_late = self._connection.local_time() - started >= self._idle_s
+            if is_late and isinstance(error, ResourceError) and _ENDED.search(str(error)):
+                raise LateCommit(str(error)) from error
+            raise
+        if data := (await self._reset(head, record, is_of_another_attempt)).value:
+            return Committed(data)
+        raise ConfigError(
+            f"step {record.name!r} has returned, but its transaction was not committed: the"
+            " resource of transaction= has to commit when it closes"
+        )
+
+    async def close_interrupted(self, head: Head, records: Sequence[Record]) -> None:
+        """Keep the attempts of a job's earlier owner from committing, as after its cleanup."""
+        for record in records if is_shared(self._connection.store) else ():
+            is_open = record.has_receipt and record.may_have_run and not record.has_result
+            if is_open and (await self._reset(head, record, lambda _: False)).value:
+                record.may_have_run = False  # its outcome is known
+
+    async def _reset(self, head: Head, record: Record, is_kept: Callable[[int], bool]) -> Row:
+        """Return a receipt that has a result, or else give it a new stamp, unless its stamp
+        `is_kept`. Raises `ExecutionCancelled` if the engine has lost the job.
+        """
+        connection = self._connection
+        key = keys.receipt(head.id, head.nonce, record.key)
+        ownership = self._owned + keys.text(head.id)
+        for failed in count(1):
+            row, owned = await connection.get([key, ownership], retry_config_errors=True)
+            row = row or Row(key, ABSENT, b"")
+            if row.value or is_kept(row.stamp):
+                return row
+            if owned is None:
+                break
+            required = (ownership,) if row.stamp == ABSENT else (key, ownership)
+            write = Write(key, row.stamp, connection.new_row_version(), b"", requires=required)
+            if await connection.write(write, retry_config_errors=True):
+                return Row(key, write.stamp, b"")
+            await asyncio.sleep(backoff_s(failed, 0.005, POLL_S, "exponential"))
+        raise ExecutionCancelled(record.name)
+
+    def _report_other_store(self, name: str) -> None:
+        # The engine of a test keeps the results of such steps by itself.
+        if self._connection.has_other_engines and name not in self._reported:
+            self._reported.add(name)
+            _log.warning(
+                "flow %r has transaction=, but runs at least once, as the store is not in"
+                " PostgreSQL",
+                name,
+            )
+
+
+def _give_to_step(receipt: object) -> None:
+    step = current_step.get()
+    assert step is not None
+    current_step.set(step._replace(receipt=receipt))

@@ -1,0 +1,51 @@
+"""Has an engine apply the calls that applications commit."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Sequence
+
+from holon_actors.durable.client import StagedCalls
+from holon_actors.durable.connection import BackgroundTasks
+from holon_actors.errors import ConfigError
+from holon_actors.storage.store import Range, Row
+
+__all__ = ["StagedWatcher"]
+
+_log = logging.getLogger("holon_actors.durable")
+
+
+class StagedWatcher:
+    """A `Watcher` of the poller. It works beside the polls, so that many calls delay no claim."""
+
+    timers: Sequence[bytes] = ()
+
+    def __init__(
+        self, calls: StagedCalls, tasks: BackgroundTasks, on_applied: Callable[[], None]
+    ) -> None:
+        self._calls = calls
+        self._tasks = tasks
+        self._on_applied = on_applied
+        self._is_busy = False
+        self._failure = ""
+
+    def ranges(self) -> list[Range]:
+        """Return what the next poll reads for it."""
+        return [] if self._is_busy else [self._calls.next_range()]
+
+    def note_rows(self, rows: Sequence[Sequence[Row]]) -> None:
+        """Take the rows of those ranges."""
+        if any(rows):
+            self._is_busy = True
+            self._tasks.spawn(self._apply(rows[0]))
+
+    async def _apply(self, rows: Sequence[Row]) -> None:
+        try:
+            if await self._calls.apply(rows):
+                self._on_applied()
+        except ConfigError as error:
+            if str(error) != self._failure:
+                _log.error("calls from transactions cannot be applied, retrying: %s", error)
+            self._failure = str(error)
+        finally:
+            self._is_busy = False

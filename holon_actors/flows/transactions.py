@@ -1,0 +1,134 @@
+"""The body of a flow with `transaction=`: it stores its result in the transaction of a resource."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import cached_property, partial
+from typing import Any, Protocol
+from weakref import WeakKeyDictionary
+
+from holon_actors.errors import ConfigError
+from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.resource_set import current_resources
+from holon_actors.flows.resources import Resource, check_sync_needs
+from holon_actors.flows.running import current_step
+from holon_actors.storage.app_connections import AppConnection, adapt, run_now
+
+__all__ = ["NO_RECEIPT", "TransactionBody", "with_transaction"]
+
+NO_RECEIPT = "none"  # as `StepInfo.receipt`: the engine knows that none is written
+
+_CONNECTION = "<transaction>"  # among the needs of the function, which has no such parameter
+
+_log = logging.getLogger("holon_actors.durable")
+_reported: WeakKeyDictionary[Any, set[str]] = WeakKeyDictionary()  # by the resources of an engine
+
+
+class OpenReceipt(Protocol):
+    """Where one attempt of a step may store its result."""
+
+    async def check(self, where: str, connection: AppConnection) -> None:
+        """Raise `ConfigError` if a connection cannot write it."""
+
+    async def write(self, connection: AppConnection, result: Any) -> None:
+        """Store the result, or raise if the attempt must not commit."""
+
+
+@dataclass(frozen=True, eq=False)
+class TransactionBody(FunctionBody):
+    """A function around which a resource holds a transaction."""
+
+    transaction: Resource[Any]
+
+    @cached_property
+    def needs(self) -> dict[str, Resource[Any]]:
+        """The resources of the function, and last the transaction."""
+        return {**FunctionBody(self.function).needs, _CONNECTION: self.transaction}
+
+    def receiver_of_needs(self, label: str) -> Callable[..., Any]:
+        """See `FunctionBody`."""
+        return partial(self._call_async if self.is_async else self._call, label)
+
+    def check_durable(self, name: str) -> None:
+        """See `FunctionBody`."""
+        raise ConfigError(
+            f"flow {name!r} has durable=True and transaction=: a durable function holds no"
+            " transaction, so give the option to one of its steps"
+        )
+
+    def _call(self, label: str, /, *args: Any, **kwargs: Any) -> Any:
+        given = kwargs.pop(_CONNECTION)
+        with _own_receipt(label) as receipt:
+            if receipt is None:
+                return self.function(*args, **kwargs)
+            connection = run_now(self._checked(label, given, receipt))
+            result = self.function(*args, **kwargs)
+            run_now(receipt.write(connection, result))
+            return result
+
+    async def _call_async(self, label: str, /, *args: Any, **kwargs: Any) -> Any:
+        given = kwargs.pop(_CONNECTION)
+        with _own_receipt(label) as receipt:
+            if receipt is None:
+                return await self.function(*args, **kwargs)
+            connection = await self._checked(label, given, receipt)
+            result = await self.function(*args, **kwargs)
+            await receipt.write(connection, result)
+            return result
+
+    async def _checked(self, label: str, given: object, receipt: OpenReceipt) -> AppConnection:
+        where = f"flow {label!r} with transaction={self.transaction.name}"
+        connection = await adapt(where, given, is_async=None if self.is_async else False)
+        await receipt.check(where, connection)
+        return connection
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return with_transaction, (FunctionBody(self.function), self.transaction)
+
+
+def with_transaction(body: object, transaction: object) -> TransactionBody:
+    """Return the body for `flow(transaction=)`. Raises `ConfigError`."""
+    if not isinstance(transaction, Resource) or transaction.scope != "call":
+        shown = transaction if isinstance(transaction, Resource) else type(transaction).__name__
+        raise ConfigError(
+            f'flow(transaction={shown}): expected a function with @resource(scope="call") that'
+            " yields a connection in a transaction"
+        )
+    where = f"flow(transaction={transaction.name})"
+    if not isinstance(body, FunctionBody) or body.is_generator:
+        raise ConfigError(
+            f"{where}: only a function that returns its result has a transaction, and no generator"
+            " or composition: give the option to the function that runs the SQL"
+        )
+    if not body.is_async:
+        check_sync_needs(f"the function of {where}", {_CONNECTION: transaction})
+    return TransactionBody(body.function, transaction)
+
+
+@contextmanager
+def _own_receipt(label: str) -> Iterator[OpenReceipt | None]:
+    """Take the receipt of the running step, so that the flows that it calls find none."""
+    step = current_step.get()
+    if step is None or step.receipt is None:
+        if step is not None:
+            _report_part_of_step(label)
+        yield None
+        return
+    token = current_step.set(step._replace(receipt=None))
+    try:
+        yield None if step.receipt == NO_RECEIPT else step.receipt
+    finally:
+        current_step.reset(token)
+
+
+def _report_part_of_step(label: str) -> None:
+    reported = _reported.setdefault(current_resources(), set())
+    if label not in reported:
+        reported.add(label)
+        _log.warning(
+            "flow %r has transaction=, but runs at least once, as it is only a part of a step",
+            label,
+        )
