@@ -66,6 +66,8 @@ nav:
       - Streaming a job's output: streaming.md
       - Managing many jobs: managing-jobs.md
       - Schedules for customers: customer-schedules.md
+      - FastAPI and SQLAlchemy: sqlalchemy.md
+      - Transactions: transactions.md
       - Testing jobs: testing-jobs.md
       - Finding crash bugs: crash-testing.md
       - Debugging: debugging.md
