@@ -53,6 +53,19 @@ def test_stored_schedules_keep_their_guarantees_under_random_faults():
     explore(random_schedules, seeds=runs(100, quick=6), **options)
 
 
+def test_a_schedule_keeps_its_options_in_a_process_that_has_written_a_declared_one():
+    @dataclass(slots=True)
+    class Stored(schedule_rows.StoredSchedule):
+        """No other test has written a row of this class."""
+
+        note: str = ""
+
+    common = ("tick", "tick", None, 10, "UTC", 0)
+    schedule_rows.ScheduleRow(*common).packed()
+    stored = Stored(*common, key="k", input_hash=b"hash", note="last")
+    assert Stored.of(stored.packed()) == stored
+
+
 @simulated
 async def test_each_time_has_one_job_with_three_engines_until_the_schedule_is_deleted(world):
     clock, tick = await Clock.of(world), world.step("tick")

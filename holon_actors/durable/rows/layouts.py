@@ -55,6 +55,9 @@ class Layout:
     __slots__ = ()
     _values: ClassVar[Any] = None
 
+    def __init_subclass__(cls) -> None:
+        cls._values = None  # that of a base class would leave out the fields of this one
+
     def packed(self, format_number: int = FORMAT) -> bytes:
         """Return the value of the row."""
         cls: Any = type(self)
