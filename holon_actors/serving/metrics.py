@@ -2,16 +2,26 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 
 from holon_actors.actors import ActorSystem
 from holon_actors.actors.metrics import read_system
+from holon_actors.actors.system import is_simulated
 from holon_actors.serving.call import Code
 from holon_actors.serving.statistics import BOUNDS_S, FlowStatistics
 from holon_actors.telemetry.application_metrics import read_default_registry
 from holon_actors.telemetry.metric_values import Distribution, Metric, Readings
 
-__all__ = ["METRICS", "metrics_text", "read_flows", "read_unmatched", "readings_of"]
+__all__ = [
+    "METRICS",
+    "metrics_text",
+    "read_application",
+    "read_flows",
+    "read_unmatched",
+    "readings_of",
+]
 
 CALLS = Metric(
     "holon_flow_calls_total",
@@ -55,8 +65,16 @@ def readings_of(
         found = read_system(system)
         found.drop(*_OF_FLOWS)  # those of all servers on the system, this one included
         readings.take(found)
-    read_default_registry(readings)
+    read_application(readings)
     return readings
+
+
+def read_application(readings: Readings) -> None:
+    """Add the program's own metrics, except in a simulation: they are those of the real process."""
+    with suppress(RuntimeError):  # no event loop is running
+        if is_simulated(asyncio.get_running_loop()):
+            return
+    read_default_registry(readings)
 
 
 def read_flows(statistics: Mapping[str, FlowStatistics], readings: Readings) -> None:

@@ -15,6 +15,7 @@ from holon_actors.serving.metrics import metrics_text
 from holon_actors.telemetry import application_metrics
 from holon_actors.telemetry.application_metrics import texts_of
 from holon_actors.telemetry.metric_values import Readings
+from holon_actors.testing import Simulation
 from holon_actors.viz import metrics_registry
 from tests.deploy.probing import running
 from tests.support import web
@@ -147,3 +148,12 @@ async def test_a_command_shows_the_default_registry(tmp_path, command, total):
             await asyncio.sleep(0.1)
         server.process.terminate()
         await asyncio.to_thread(server.process.wait)
+
+
+def test_a_simulation_leaves_out_the_metrics_of_the_real_process():
+    async def scenario(sim):
+        return metrics_text({})
+
+    with registered(Collector(lambda: 3)):
+        assert "shop_stock" in metrics_text({})
+        assert "shop_stock" not in Simulation(seed=1).run(scenario)

@@ -32,7 +32,7 @@ from holon_actors.distributed.scheduling import Scheduler, SchedulingSettings
 from holon_actors.errors import ConfigError
 from holon_actors.mesh.balancing import StrategyName
 from holon_actors.serving.lifecycle import DRAIN_S, DRAINING, STARTING, Lifecycle, SystemUser
-from holon_actors.telemetry.application_metrics import read_default_registry
+from holon_actors.serving.metrics import read_application
 from holon_actors.telemetry.metric_values import Readings
 
 if TYPE_CHECKING:
@@ -161,7 +161,7 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
         found = read_system(self.system)
         found.drop(*METRICS)
         readings.take(found)
-        read_default_registry(readings)
+        read_application(readings)
         return readings.text()
 
     def _attachable_workers(self) -> dict[str, ActorRef[Any]]:
