@@ -230,4 +230,5 @@ async def test_the_limits_of_a_flow_with_a_handler_for_its_errors_apply(world):
     paced = world.step("paced", global_rate="1/10s", **options)
     await world.start(keyed, paced)
     jobs = [await world.client.submit(each, key="a") for each in (keyed, paced) * 2]
-    assert await asyncio.gather(*jobs) == [0, 0, 1, 1]
+    assert await asyncio.gather(*jobs[::2]) == [0, 1]
+    assert sorted(await asyncio.gather(*jobs[1::2])) == [0, 1]  # these two start together

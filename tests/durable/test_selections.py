@@ -6,6 +6,7 @@ import pytest
 
 from holon_actors import ConfigError, flow, flows
 from holon_actors.durable import JobCancelled, JobNotFound
+from holon_actors.durable.client import selections
 from holon_actors.durable.rows import JobRows, keys
 from holon_actors.storage.store import Write
 from tests.durable.kit import all_rows, simulated
@@ -69,16 +70,17 @@ async def test_a_parent_is_cancelled_and_does_not_see_its_child_fail(world):
 
 
 @simulated
-async def test_jobs_resume_oldest_first_and_once_even_if_they_fail_again(world):
-    step = world.step("step", failures=300, key_concurrency=1)
+async def test_jobs_resume_oldest_first_and_once_even_if_they_fail_again(world, monkeypatch):
+    monkeypatch.setattr(selections, "_RESUMED_BATCH", 10)
+    step = world.step("step", failures=30, key_concurrency=1)
     await world.start(step)
-    jobs = await world.client.submit_many(step, range(150), key="a")
+    jobs = await world.client.submit_many(step, range(15), key="a")
     for _ in range(2):
         await asyncio.gather(*jobs, return_exceptions=True)
-        assert await world.client.resume_all(flow=step, dry_run=True) == 150
-        assert await world.client.resume_all(flow=step) == 150
+        assert await world.client.resume_all(flow=step, dry_run=True) == 15
+        assert await world.client.resume_all(flow=step) == 15
     await asyncio.gather(*jobs)
-    assert [value for _, value in world.ran] == [*range(150)] * 3
+    assert [value for _, value in world.ran] == [*range(15)] * 3
     assert await world.client.resume_all(flow=step) == 0
 
 
