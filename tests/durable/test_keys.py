@@ -25,6 +25,47 @@ async def test_queues_take_turns_and_jobs_without_a_key_are_one_queue(world):
     assert inputs(world) == ["a", None, "b"] * 3 + ["a"] * 6
 
 
+@pytest.mark.parametrize("other", ["b", None])
+@simulated
+async def test_jobs_that_continue_after_a_wait_take_turns_too(world, other):
+    job = flow(flows.sleep(100) | world.step("step", seconds=1), name="job")
+    await world.start(job, max_concurrency=2)
+    await world.client.submit_many(job, ["a"] * 50, key="a")
+    await asyncio.sleep(5)
+    await world.client.execute(job, other, key=other)
+    assert inputs(world).index(other) < 20
+
+
+@simulated
+async def test_a_job_continues_although_the_limits_hold_back_a_more_urgent_one(world):
+    job = flow(flows.sleep(100), name="job", key_concurrency=1, key_rate="1/d")
+    await world.start(job)
+    first = await world.client.submit(job, key="a")
+    await world.until(first, "waiting")
+    urgent = await world.client.submit(job, key="a", priority=1)
+    await first
+    assert await world.status(urgent) == "queued"
+
+
+@pytest.mark.parametrize("places", [None, 1])
+@simulated
+async def test_children_in_the_place_of_their_parent_keep_the_rate(world, places):
+    fetch = world.step("fetch")
+
+    @flow(durable=True, key_concurrency=places, key_rate="1/min")
+    async def crawl(links):
+        await fetch(links)
+        await asyncio.gather(*(flows.child(crawl)(0) for _ in range(links)))
+
+    await world.start(crawl)
+    jobs = await world.client.submit_many(crawl, [3, 0], key="host")
+    await asyncio.sleep(90)
+    assert world.runs["fetch"] == 2
+    (child,) = await world.client.jobs(1, status="queued")
+    assert (await world.client.describe(child.id)).reason == "key_rate"
+    await asyncio.gather(*jobs)
+
+
 @simulated
 async def test_a_queue_runs_in_order_and_a_job_keeps_its_place_through_waits_and_crashes(world):
     job = flow(

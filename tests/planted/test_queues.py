@@ -31,8 +31,8 @@ def test_a_rate_that_is_ignored_is_found(monkeypatch):
 
 def test_a_backlog_in_the_wrong_order_is_found(monkeypatch):
     def newest_first(*arguments):
-        own, backlog, places = ranges(*arguments)
-        return [own, backlog._replace(reverse=True), places]
+        *others, backlog, places = ranges(*arguments)
+        return [*others, backlog._replace(reverse=True), places]
 
     ranges = KeyQueue.ranges
     monkeypatch.setattr(KeyQueue, "ranges", staticmethod(newest_first))

@@ -124,9 +124,8 @@ class KeyedJobs:
         queues = []
         applied = []
         for at, visit in enumerate(visits):
-            queue = KeyQueue(
-                visit.flow, visit.key, snapshot.rows[3 * at : 3 * at + 3], snapshot.now
-            )
+            rows = snapshot.rows[KeyQueue.RANGES * at : KeyQueue.RANGES * (at + 1)]
+            queue = KeyQueue(visit.flow, visit.key, rows, snapshot.now)
             queue.admit(visit.jobs, visit.version, visit.limits)
             writes = queue.writes(visit.seen, connection.new_row_version())
             queues.append(queue)

@@ -110,7 +110,7 @@ class ReadyJobs:
             notice = notice_for(*ready.admitted_by, version)
             if job is None or job.head.nonce != ready.nonce:
                 write = write._replace(puts=[notice], deletes=[ready.place])
-            elif not job.head.has_place and job.head.ready_at is None:
+            elif job.head.needs_place and job.head.ready_at is None:
                 for key, value in ((ready.row_key, None), (ready.place, None), notice):
                     job.put(key, value)
                 write = job.write(version)

@@ -109,13 +109,13 @@ async def why_held(connection: StoreConnection, head: Head) -> str:
         return "suspend"
     if head.held_by is not None:
         return f"its next step waits for a limit: {head.held_by}"
-    if head.key is None or not head.needs_place or head.ready_at is None:
+    if head.key is None or head.is_in_progress or head.ready_at is None:
         return ""
     queue = keys.only(keys.key_queue(head.flow, head.key))
     snapshot = await connection.read([queue, keys.under(keys.places(head.flow, head.key), 1)])
     states, places = snapshot.rows
-    held_by = QueueState.of(states[0].value).held_by if states else None
-    if held_by == "key_concurrency" and places:
+    state = QueueState.of(states[0].value) if states else QueueState()
+    if state.held_by == "key_concurrency" and places and head.needs_place:
         holder = unpack(places[0].value)[0]
         return "" if holder == head.id else f"key_concurrency: job {holder!r} holds a place"
-    return "key_rate" if held_by == "key_rate" else ""
+    return "key_rate" if state.waits_for_rate else ""

@@ -28,7 +28,7 @@ async def measure_queue(connection: StoreConnection, flow: str) -> tuple[int, fl
         held += [] if keys.has_turns(lane) else [keys.under(lane)]
         start = keys.after(lane)
     snapshot = await connection.read(
-        [keys.under(keys.listed("queued", flow), _OLDEST)],
+        [keys.under(keys.listed("queued", flow), _OLDEST), keys.under(keys.backlog(flow), _OLDEST)],
         [keys.under(keys.queue(flow)), *held],
         retry_config_errors=True,
     )
@@ -37,4 +37,5 @@ async def measure_queue(connection: StoreConnection, flow: str) -> tuple[int, fl
     found = await connection.get(wanted_heads, retry_config_errors=True)
     heads = [job.head for job in map(Unreadable().job_of, found) if job is not None]
     times = [head.held_at if head.held_by else head.ready_at for head in heads]
+    times += [unpack(row.value)[2] for row in snapshot.rows[1]]  # also of jobs that are "waiting"
     return sum(snapshot.counts), snapshot.now - min(filter(None, times), default=snapshot.now)

@@ -224,7 +224,7 @@ class JobRunner:
         head = job.head
         connection = self.connection
         flow = self.registry.flow_of(head, self.leases.peers)
-        is_next = self.capacity.may_start_now(head.flow) and not head.needs_place
+        is_next = self.capacity.may_start_now(head.flow) and head.key is None
         if flow is None or not is_next or head.ready_at is None or head.id in self.runs:
             self._spans.open(head, job.given)  # it may be cancelled before it starts
             is_created = await connection.write(

@@ -14,7 +14,7 @@ from holon_actors.durable.codec import dump_error, error_text
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.entity_layouts import Name, Stored, delivery
 from holon_actors.durable.rows.job_span import JobSpan
-from holon_actors.durable.rows.key_queues import DueJob, notice_for
+from holon_actors.durable.rows.key_queues import DueJob, backlog_row, notice_for
 from holon_actors.durable.rows.layouts import Event, Head, Outcome, Record, pack, unpack
 from holon_actors.jobs import FINISHED, JobCancelled, JobStatus, JobTimeout
 from holon_actors.storage.store import ABSENT, Row, Write
@@ -94,14 +94,15 @@ def _waiting_rows(head: Head) -> dict[bytes, bytes]:
         return {}
     ready = keys.queue(head.flow) + version + by_age
     if head.needs_place and head.key is not None:
-        key = keys.backlog(head.flow, head.key) + priority + keys.time(head.due_at or 0.0) + name
-        due = (head.ready_at, version, head.priority, head.due_at, ready)
-        return {key: pack(head.id, head.nonce, *due)}
+        return dict([backlog_row(head, head.key, version, ready)])
     rows = {ready: pack(head.id, head.nonce, head.ready_at)}
     if head.is_in_progress:
         rows[keys.in_progress(head.flow) + version + by_age] = rows[ready]
     if head.stopping:
         rows[keys.STOPPING + name] = pack(head.id, head.flow, version)
+    elif head.key is not None:  # it has a place, and waits only for the turn of its queue
+        del rows[ready]
+        rows.update([backlog_row(head, head.key, version, ready)])
     return rows
 
 
@@ -208,10 +209,11 @@ class JobRows:
         )
         if was_due != is_due:
             for value in was_due.values():  # an admission has moved it without telling the job
-                rows[DueJob(b"", *unpack(value)[:7]).ready_key] = None
-                rows.setdefault(place, None)
+                rows.setdefault(DueJob(b"", *unpack(value)[:7]).ready_key, None)
+                if not head.has_place:
+                    rows[place] = None
         has_left_place = place in before and not head.has_place
-        if has_left_place or (was_due != is_due and not head.has_place):
+        if has_left_place or (was_due != is_due and head.owner is None):
             rows.update([notice_for(head.flow, key, version)])
             self.has_sent_message = True
 

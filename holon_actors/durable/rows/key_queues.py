@@ -4,21 +4,29 @@ A job that is due waits in the queue's *backlog*. It is *admitted* by a write th
 guards: that gives it a *place*, and moves it among the jobs that are ready to run. Engines look at
 a queue only when it has a *turn*, so one that a limit holds back costs nothing. A write that may
 give it a turn leaves a *notice*.
+
+A backlog has three sections, so that a job which a limit holds back hides none that is exempt:
+jobs that continue after a wait, those that start in the place of an ancestor, and all others.
 """
 
 from __future__ import annotations
 
 import math
+from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import Layout, pack, unpack
+from holon_actors.durable.rows.layouts import Head, Layout, pack, unpack
 from holon_actors.flows.rates import Rate
 from holon_actors.storage.store import ABSENT, Range, Row, Write
 
-__all__ = ["DueJob", "KeyLimits", "KeyQueue", "QueueState", "Turn", "notice_for"]
+__all__ = ["DueJob", "KeyLimits", "KeyQueue", "QueueState", "Turn", "backlog_row", "notice_for"]
+
+# What the rows of a section start with. Those of the last one start with a priority.
+_CONTINUING = b"\x01"
+_SHARING = b"\x02"
 
 
 class KeyLimits(NamedTuple):
@@ -38,6 +46,12 @@ class QueueState(Layout):
     held_by: str | None = None  # "key_concurrency" or "key_rate"
     served_at: float = 0.0
     paced_until: float = 0.0  # when its starts so far would be over at an even pace
+
+    @property
+    def waits_for_rate(self) -> bool:
+        """True if it has jobs that only the rate holds back."""
+        is_timed = self.next_row is not None and self.next_row.startswith(keys.TIMED_NOTICES)
+        return self.held_by == "key_rate" or (self.held_by is not None and is_timed)
 
 
 class DueJob(NamedTuple):
@@ -72,8 +86,10 @@ class Turn(NamedTuple):
 class KeyQueue:
     """A queue as one snapshot shows it, and the changes that follow from that."""
 
+    RANGES = 5  # the length of `ranges`
+
     def __init__(self, flow: str, key: str, rows: Sequence[Sequence[Row]], now: float) -> None:
-        own, backlog, places = rows
+        own, *sections, places = rows
         self.flow = flow
         self.key = key
         self.admitted: list[DueJob] = []
@@ -81,16 +97,22 @@ class KeyQueue:
         self._row_version = own[0].stamp if own else ABSENT
         self._before = QueueState.of(own[0].value) if own else QueueState()
         self._state = replace(self._before)
-        self._backlog = [DueJob(row.key, *unpack(row.value)[:7]) for row in backlog]
+        self._continuing, self._sharing, self._new = (
+            deque(DueJob(row.key, *unpack(row.value)[:7]) for row in each) for each in sections
+        )
+        self._placed: list[DueJob] = []  # the admitted jobs that get a place
         self._places = len(places)
         self._now = now
 
     @staticmethod
     def ranges(flow: str, key: str, jobs: int, limits: KeyLimits) -> list[Range]:
         """Return what to read in order to admit so many jobs."""
+        backlog = keys.backlog(flow, key)
         return [
             keys.only(keys.key_queue(flow, key)),
-            keys.under(keys.backlog(flow, key), jobs + 1),
+            keys.under(backlog + _CONTINUING, jobs + 1),
+            keys.under(backlog + _SHARING, jobs + 1),
+            Range(keys.after(backlog + _SHARING), keys.after(backlog), jobs + 1),
             keys.under(keys.places(flow, key), limits.places or 1),
         ]
 
@@ -98,16 +120,34 @@ class KeyQueue:
         """Admit up to so many of the first jobs, if they have a version and one priority."""
         state = self._state
         # Without a row, the guard could hold although the queue has been used in the meantime.
-        for job in self._backlog[:jobs] if self._row_version != ABSENT else ():
-            is_alike = (job.version, job.priority) == (version, self._backlog[0].priority)
-            if not is_alike or self._held_by(limits) is not None:
+        for _ in range(jobs if self._row_version != ABSENT else 0):
+            section = self._next_section(limits)
+            if section is None:
                 break
-            self.admitted.append(job)
-            self._places += 1
+            job = section[0]
+            if (job.version, job.priority) != (version, (self.admitted or section)[0].priority):
+                break
+            self.admitted.append(section.popleft())
             state.served_at = self._now
-            if limits.rate is not None:
+            if section is self._new:
+                self._placed.append(job)
+                self._places += 1
+            if limits.rate is not None and section is not self._continuing:
                 state.paced_until = max(state.paced_until, self._now) + limits.rate.distance_s
         self._plan_next(limits)
+
+    def _sections(self, limits: KeyLimits) -> list[tuple[deque[DueJob], str | None]]:
+        """Return the sections that have jobs, each with the limit that holds it back."""
+        sections = (
+            (self._continuing, KeyLimits()),
+            (self._sharing, KeyLimits(rate=limits.rate)),
+            (self._new, limits),
+        )
+        return [(jobs, self._held_by(applying)) for jobs, applying in sections if jobs]
+
+    def _next_section(self, limits: KeyLimits) -> deque[DueJob] | None:
+        free = (jobs for jobs, held_by in self._sections(limits) if held_by is None)
+        return max(free, key=lambda jobs: jobs[0].priority, default=None)
 
     def _held_by(self, limits: KeyLimits) -> str | None:
         if self._places >= (limits.places or math.inf):
@@ -118,19 +158,19 @@ class KeyQueue:
 
     def _plan_next(self, limits: KeyLimits) -> None:
         state = self._state
-        rest = self._backlog[len(self.admitted) :]
-        state.held_by = self._held_by(limits) if rest else None
+        held_by = [limit for _, limit in self._sections(limits)]
+        state.held_by = held_by[-1] if held_by else None
         state.next_row = None
-        if not rest and state.paced_until > self._now:
-            state.next_row = keys.timed_notice(state.paced_until, self.flow, self.key)
-        elif state.held_by == "key_rate" and limits.rate is not None:
-            due = state.paced_until - limits.rate.burst_s
-            state.next_row = keys.timed_notice(due, self.flow, self.key)
-        elif rest and state.held_by is None:
-            first = rest[0]
+        if (section := self._next_section(limits)) is not None:
+            first = section[0]
             at = max(first.due_at, state.served_at)
             self.turn = Turn(self.flow, first.version, self.key, first.priority, at)
             state.next_row = self.turn.row_key
+        elif "key_rate" in held_by and limits.rate is not None:
+            due = state.paced_until - limits.rate.burst_s
+            state.next_row = keys.timed_notice(due, self.flow, self.key)
+        elif not held_by and state.paced_until > self._now:
+            state.next_row = keys.timed_notice(state.paced_until, self.flow, self.key)
 
     def writes(self, seen: Sequence[Row], row_version: int) -> list[Write]:
         """Return the writes of the changes. They delete the notices and turns that were `seen`
@@ -149,9 +189,8 @@ class KeyQueue:
             puts.append(notice_for(self.flow, self.key, row_version))
         outdated = {self._before.next_row, *(row.key for row in seen)} - {state.next_row}
         deletes = sorted(key for key in outdated if key is not None)
+        puts += [(self.place_of(job), pack(job.id, job.nonce)) for job in self._placed]
         for job in self.admitted:
-            place = self.place_of(job)
-            puts.append((place, pack(job.id, job.nonce)))
             puts.append((job.ready_key, pack(job.id, job.nonce, job.ready_at, self.flow, self.key)))
             deletes.append(job.row_key)
         own = keys.key_queue(self.flow, self.key)
@@ -165,6 +204,18 @@ class KeyQueue:
     def place_of(self, job: DueJob) -> bytes:
         """Return the key of a job's place."""
         return keys.places(self.flow, self.key) + job.nonce
+
+
+def backlog_row(head: Head, key: str, version: bytes, ready_key: bytes) -> tuple[bytes, bytes]:
+    """Return the row of a job that is due, in the backlog of its key."""
+    if head.needs_place:
+        section, position, due_at = b"", head.due_at or 0.0, head.due_at
+    else:
+        section = _CONTINUING if head.is_in_progress else _SHARING
+        position, due_at = head.created_at, head.ready_at
+    rank = keys.priority(head.priority) + keys.time(position) + keys.text(head.id)
+    value = pack(head.id, head.nonce, head.ready_at, version, head.priority, due_at, ready_key)
+    return keys.backlog(head.flow, key) + section + rank, value
 
 
 def notice_for(flow: str, key: str, row_version: int) -> tuple[bytes, bytes]:

@@ -224,7 +224,7 @@ def has_turns(prefix: bytes) -> bool:
 
 
 def backlog(flow: str, key: str | None = None) -> bytes:
-    """Return the prefix of the jobs that are due and have no place, of one key or of all."""
+    """Return the prefix of the jobs that wait for the turn of their queue, of one key or of all."""
     return BACKLOGS + text(flow) + (b"" if key is None else text(key))
 
 

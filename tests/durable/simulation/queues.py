@@ -36,9 +36,12 @@ class QueueReferee(Referee):
         head = Head.of(write.value)
         before = self.heads.get(head.id)
         super()._job_written(write, writer)
+        is_start = head.has_started and not (before and before.has_started)
+        if head.key is not None and is_start:
+            self.starts[head.key].append(self.sim.time())
         if head.key is not None and head.parent is None:
             self._check_queue(head.key)
-            if head.has_started and not (before and before.has_started):
+            if is_start:
                 self._check_order(head)
 
     def _observe(self, writes):
@@ -61,7 +64,6 @@ class QueueReferee(Referee):
         self.require(len(unique) <= 1, f"{unique} are queued together")
 
     def _check_order(self, head):
-        self.starts[head.key].append(self.sim.time())
         earlier = self.follows.get(head.id, ())
         for each in self._of_queue(head.key) if self.places == 1 else ():
             is_before = each.id in earlier and each.priority >= head.priority
