@@ -52,7 +52,9 @@ class DurableJob(Generic[T]):
 
     @property
     def status(self) -> JobStatus:
-        """The job's status, as last seen by this object. `describe` reads the current one."""
+        """The job's status, as last seen by this object, or "unknown" if `engine.job` has just
+        returned it. `describe` reads the current one.
+        """
         return self._job.status
 
     @property

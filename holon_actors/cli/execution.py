@@ -17,6 +17,7 @@ from typing import Any
 import holon_actors
 from holon_actors.cli.errors import FlowFailed, FlowTimedOut
 from holon_actors.flows import Flow, failure_path
+from holon_actors.flows.resources import Resource
 from holon_actors.runtime import (
     Engine,
     ErrorRecovery,
@@ -45,6 +46,7 @@ class RunOptions:
     retries: int = 0
     timeout_s: float | None = None
     trace: bool = False
+    resources: tuple[Resource[Any], ...] = ()
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -66,7 +68,7 @@ def make_engine(plan: RunOptions, **settings: Any) -> Engine:
         settings["max_concurrency"] = plan.max_concurrency
     if any(limit is not None for limit in limits.values()):
         settings["resource_limits"] = ResourceLimits(**_given(limits))
-    return Engine(**settings)
+    return Engine(resources=plan.resources, **settings)
 
 
 async def run_flow(

@@ -7,6 +7,7 @@ from typing import Any
 
 from holon_actors.cli.errors import FlowFailed, FlowTimedOut
 from holon_actors.cli.execution import FinishedRun, RunOptions, make_engine, run_flow
+from holon_actors.cli.input.loading import autouse_resources
 from holon_actors.cli.input.run_input import input_of
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.output.logs import readable_logs
@@ -22,13 +23,17 @@ _MAX_INPUT = parse_size("64MB")
 
 
 def spans_of(
-    flow: Flow[Any, Any], sources: Sequence[str], timeout_s: float | None, as_json: bool
+    target: str,
+    flow: Flow[Any, Any],
+    sources: Sequence[str],
+    timeout_s: float | None,
+    as_json: bool,
 ) -> tuple[Span, ...]:
     """Run a flow on the values of `--input`, and return the spans of its trace. The error of a run
     that fails is a note on stderr.
     """
     value = input_of(flow, sources, _MAX_INPUT, None, as_json=as_json)
-    plan = RunOptions(trace=True, timeout_s=timeout_s)
+    plan = RunOptions(trace=True, timeout_s=timeout_s, resources=autouse_resources(target))
     try:
         with data_only_stdout(), readable_logs():
             return run_interruptible(_run(flow, value, plan)).spans

@@ -41,6 +41,7 @@ from holon_actors.flows.context import Context as FlowContext
 from holon_actors.flows.context import context_variable
 from holon_actors.flows.current_time import store_clock
 from holon_actors.flows.durations import Duration, seconds_of
+from holon_actors.flows.function_calls import running_function
 from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.resources import CLASS_RESOURCES, resource
 from holon_actors.flows.running import (
@@ -51,6 +52,7 @@ from holon_actors.flows.running import (
     earlier_attempts,
 )
 from holon_actors.runtime import Engine, EngineClosed
+from holon_actors.runtime.common_resources import Resources, checked_resources
 from holon_actors.runtime.flow_spans import offer_for_tracing
 from holon_actors.runtime.nesting import current_execution, held_permits, inherited_deadline
 from holon_actors.serving.catalog import Flows
@@ -58,10 +60,13 @@ from holon_actors.storage.addresses import store_at
 from holon_actors.storage.store import Store
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_integer, check_one_of, require
+from holon_actors.util.libraries import has_django
 
 __all__ = ["DurableEngine"]
 
 DRAIN_S = 10.0
+_STEPS = 200
+_STEPS_WITH_DJANGO = 16  # PostgreSQL allows 100 connections by default, for all processes
 _FIRST_WORK_S = 5.0  # for which `start` waits for takeovers and for the replay of paused jobs
 _LEASE_DELETE_S = 2.0
 
@@ -83,7 +88,8 @@ class DurableEngine(ScheduleClient):
         schedules: the `Schedule` objects that this engine creates jobs for. Their flows need not be
             in `flows`.
         system: the `ActorSystem` for the engine's actors; by default the engine starts its own.
-        max_concurrency: the number of steps that run at once.
+        max_concurrency: the number of steps that run at once. By default it is 200, or 16 in a
+            process in which Django is set up, as each step may hold a database connection.
         isolation: where a step runs unless it sets its own isolation, as for `Engine`.
         lease: other engines take over the jobs when this one has been dead, suspended or cut off
             from the store for this time.
@@ -93,6 +99,7 @@ class DurableEngine(ScheduleClient):
             `system` has a `bind`.
         max_active: the number of entities in memory; those that were idle longest are passivated.
         exclusive: it claims only the jobs that require one of its `labels`.
+        resources: those that are opened for all steps and entity handlers, as for `Engine`.
 
     Raises:
         ConfigError: a setting or the store's address is invalid, or a flow is a generator.
@@ -105,7 +112,7 @@ class DurableEngine(ScheduleClient):
         flows: Flows = (),
         schedules: Schedule | Iterable[Schedule] = (),
         system: ActorSystem | None = None,
-        max_concurrency: int = 200,
+        max_concurrency: int | None = None,
         isolation: Isolation = "auto",
         lease: Duration = "10s",
         retention: Duration = "7d",
@@ -114,8 +121,10 @@ class DurableEngine(ScheduleClient):
         entities: Iterable[type[Entity[Any]]] = (),
         max_active: int = 100_000,
         exclusive: bool = False,
+        resources: Resources = (),
     ) -> None:
-        check_integer("DurableEngine(max_concurrency)", max_concurrency, 1)
+        if max_concurrency is not None:
+            check_integer("DurableEngine(max_concurrency)", max_concurrency, 1)
         check_one_of("DurableEngine(isolation)", isolation, ISOLATIONS)
         is_system = system is None or isinstance(system, ActorSystem)
         require("DurableEngine(system)", system, is_system, "ActorSystem(...) or None")
@@ -129,7 +138,8 @@ class DurableEngine(ScheduleClient):
         super().__init__(store_at(store), registry, retention_s)
         self._schedules = declare(schedules, self._registry)
         self._entities = Entities(self, entities, max_active)
-        self.max_concurrency = max_concurrency
+        self._max_concurrency = max_concurrency
+        self._resources = checked_resources("DurableEngine(resources)", resources)
         self._isolation = isolation
         self._given_system = system
         self._given_engine: Engine | None = None  # a server's, so that they share resources
@@ -138,6 +148,15 @@ class DurableEngine(ScheduleClient):
         self._state: Literal["new", "starting", "running", "draining", "closed"] = "new"
         self._closing: asyncio.Task[None] | None = None
         self._parts = AsyncExitStack()
+
+    @property
+    def max_concurrency(self) -> int:
+        """The number of steps that run at once."""
+        return self._max_concurrency or (_STEPS_WITH_DJANGO if has_django() else _STEPS)
+
+    @max_concurrency.setter
+    def max_concurrency(self, steps: int) -> None:
+        self._max_concurrency = steps
 
     @property
     def state(self) -> Literal["new", "starting", "running", "draining", "closed"]:
@@ -243,6 +262,7 @@ class DurableEngine(ScheduleClient):
             isolation=self._isolation,
             name="steps",
             system=self.system,
+            resources=self._resources,
         )
         if self._given_engine is None:
             await engine.start()
@@ -426,7 +446,7 @@ def _clean_context(engine: DurableEngine) -> Context:
     context.run(held_permits.set, ())
     context.run(earlier_attempts.set, 0)
     of_a_call = (current_execution, inherited_deadline, current_caller, current_trace, current_step)
-    for variable in (*of_a_call, active_probe):
+    for variable in (*of_a_call, active_probe, running_function):
         context.run(variable.set, None)
     return context
 

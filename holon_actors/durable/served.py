@@ -447,8 +447,11 @@ def _share(engine: Engine, durable: DurableEngine, *, is_alone: bool) -> None:
     slots to calls, if there are any.
     """
     slots = engine.max_concurrency if is_alone else max(1, engine.max_concurrency // 2)
-    has_enough_slots = durable.max_concurrency <= slots or durable.max_concurrency == _DEFAULT_STEPS
-    if has_enough_slots and durable._isolation in ("auto", engine._isolation):
+    is_default = durable._max_concurrency in (None, _DEFAULT_STEPS)
+    has_enough_slots = is_default or durable.max_concurrency <= slots
+    durable._resources = tuple(dict.fromkeys((*engine._resources, *durable._resources)))
+    has_resources = durable._resources == engine._resources
+    if has_enough_slots and has_resources and durable._isolation in ("auto", engine._isolation):
         durable._given_engine = engine
         durable.max_concurrency = min(durable.max_concurrency, slots)
 

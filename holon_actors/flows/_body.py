@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from concurrent.futures import Future
 
     from holon_actors.flows.flow import Flow
+    from holon_actors.flows.meta import FlowMeta
     from holon_actors.flows.resources import Resource
 
 SyncCall = Callable[[Any], Any]
@@ -47,6 +48,8 @@ class Wiring(Generic[C_co]):
     wait: Callable[[Future[None]], None] | None = None
     # On an engine, the parts of an async body that have a stage in a thread or a process.
     blocking: frozenset[int] = frozenset()
+    # That of the flow, if an engine may act around its function: see `function_calls`.
+    meta: FlowMeta | None = None
 
 
 @dataclass(frozen=True, eq=False)

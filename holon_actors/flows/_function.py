@@ -20,6 +20,12 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows._body import AsyncCall, Body, SyncCall, Wiring
 from holon_actors.flows._naming import find_importable, undecorated
 from holon_actors.flows.errors import FlowOutputError
+from holon_actors.flows.function_calls import (
+    RunningFunction,
+    is_internal,
+    running_function,
+    through_engine,
+)
 from holon_actors.flows.inputs import CallArguments, Parameters, bind_input, read_parameters
 from holon_actors.flows.resources import Resource, check_sync_needs, needs_of
 from holon_actors.interprocess.module_places import portable
@@ -139,8 +145,9 @@ class FunctionBody(Body):
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         label = wiring.label
-        if self._takes_one_positional:
-            return _sync_of_one(self.callable_as(label), label)
+        flow = self._name_for_engines(wiring)
+        if self._takes_one_positional and flow is not None and not self.is_generator:
+            return _sync_of_one(self.callable_as(label), label, RunningFunction(flow))
         invoke = self._invoker(label)
 
         def run(value: Any) -> Any:
@@ -149,11 +156,19 @@ class FunctionBody(Body):
                 raise _never_awaited(label, result)
             return result
 
-        return run
+        if flow is None:
+            return run
+        return through_engine(run, flow, "generate" if self.is_generator else "call")
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
-        label = wiring.label
-        return self._invoker(label)
+        invoke = self._invoker(wiring.label)
+        flow = self._name_for_engines(wiring)
+        if flow is None or wiring.meta is None:
+            return invoke
+        return through_engine(invoke, flow, "call_durable" if wiring.meta.durable else "call_async")
+
+    def _name_for_engines(self, wiring: Wiring[Any]) -> str | None:
+        return None if wiring.meta is None or is_internal(self.function) else wiring.meta.name
 
     @property
     def _takes_one_positional(self) -> bool:
@@ -187,12 +202,16 @@ class FunctionBody(Body):
         return invoke_many
 
 
-def _sync_of_one(function: Callable[..., Any], label: str) -> SyncCall:
+def _sync_of_one(function: Callable[..., Any], label: str, own: RunningFunction) -> SyncCall:
     """Return the callable of a sync function with one parameter. This is by far the most common
-    body, so a call costs only one frame.
+    body, so a call costs only one frame: it does the work of `through_engine` itself.
     """
+    current: Callable[[], Any] = running_function.get
 
     def run(value: Any) -> Any:
+        calls = current()
+        if calls is not None and type(calls) is not RunningFunction:
+            return calls.call(own, run, value)
         several = type(value) is CallArguments
         result = function(*value.args, **value.kwargs) if several else function(value)
         if type(result) is CoroutineType:

@@ -8,6 +8,7 @@ from inspect import isasyncgen, isgenerator
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows._opening import Instance
+from holon_actors.flows.function_calls import RunningFunction, running_function
 from holon_actors.flows.resource_set import (
     ResourceSet,
     current_resources,
@@ -19,21 +20,20 @@ from holon_actors.flows.resources import OVERRIDES, Resource
 if TYPE_CHECKING:
     from holon_actors.flows._function import FunctionBody
 
-__all__ = ["injecting", "with_own_resources"]
+__all__ = ["CallResources", "injecting", "with_own_resources"]
 
 Keywords = dict[str, Any]
 
 
-class _Call:
-    """The resources of one call of a function."""
+class CallResources:
+    """The resources of one call of a function. `own` has the open ones of the scope "call"."""
 
     __slots__ = ("_flow", "_own", "_shared")
 
-    def __init__(self, shared: ResourceSet, flow: str) -> None:
-        shared.was_used = True
+    def __init__(self, shared: ResourceSet, flow: str, own: dict[Resource[Any], Any]) -> None:
         self._shared = shared
         self._flow = flow
-        self._own: dict[Resource[Any], Any] = {}
+        self._own = own
 
     def open(self, needed: dict[str, Resource[Any]], stack: ExitStack) -> Keywords:
         """Return the instances by parameter. `stack` closes those of the scope "call"."""
@@ -104,6 +104,13 @@ class _Injector:
             return args, kwargs, self._needs
         return args, kwargs, {name: r for name, r in self._needs.items() if name not in kwargs}
 
+    def _resources(self, shared: ResourceSet) -> CallResources:
+        """Return those of a new call, which shares what its engine has opened around it."""
+        shared.was_used = True
+        running = running_function.get()
+        opened = running.opened if isinstance(running, RunningFunction) else None
+        return CallResources(shared, self._flow, dict(opened or {}))
+
     def call(self, /, *args: Any, **kwargs: Any) -> Any:
         shared = current_resources()
         if shared is None:
@@ -115,7 +122,7 @@ class _Injector:
                 kwargs[name] = shared.get(each, self._flow)
             return self._function(*args, **kwargs)
         with ExitStack() as stack:
-            return self._function(*args, **kwargs, **_Call(shared, self._flow).open(needed, stack))
+            return self._function(*args, **kwargs, **self._resources(shared).open(needed, stack))
 
     async def call_async(self, /, *args: Any, **kwargs: Any) -> Any:
         shared = current_resources()
@@ -124,7 +131,7 @@ class _Injector:
                 return await self.call_async(*args, **kwargs)
         args, kwargs, needed = self._bind(args, kwargs)
         async with AsyncExitStack() as stack:
-            resources = await _Call(shared, self._flow).open_async(needed, stack)
+            resources = await self._resources(shared).open_async(needed, stack)
             return await self._function(*args, **kwargs, **resources)
 
     def generate(
@@ -135,7 +142,7 @@ class _Injector:
             if shared is None or shared.is_closed:
                 shared = ResourceSet()
                 stack.callback(shared.close)
-            resources = _Call(shared, self._flow).open(needed, stack)
+            resources = self._resources(shared).open(needed, stack)
             return (yield from self._function(*args, **kwargs, **resources))
 
     async def generate_async(
@@ -146,7 +153,7 @@ class _Injector:
             if shared is None or shared.is_closed:
                 shared = ResourceSet()
                 stack.push_async_callback(shared.close_async)
-            resources = await _Call(shared, self._flow).open_async(needed, stack)
+            resources = await self._resources(shared).open_async(needed, stack)
             async with aclosing(self._function(*args, **kwargs, **resources)) as items:
                 async for item in items:
                     yield item

@@ -18,6 +18,7 @@ from weakref import WeakKeyDictionary
 from holon_actors.flows._shared_error import SharedError
 from holon_actors.flows.combinators.group import HoldingExits, original_of
 from holon_actors.flows.context import Context, context_variable
+from holon_actors.flows.function_calls import running_function
 from holon_actors.flows.job_output import current_sink
 from holon_actors.flows.resource_set import current_resources
 from holon_actors.flows.running import (
@@ -144,7 +145,7 @@ def _is_plumbing(variable: ContextVar[Any]) -> bool:
     """Return True for Holon's own variables that say where a run takes place and is traced. The run
     takes them from its first caller.
     """
-    of_one_caller = (current_caller, current_origin, current_sink)
+    of_one_caller = (current_caller, current_origin, current_sink, running_function)
     return variable.name.startswith("holon_") and variable not in of_one_caller
 
 

@@ -75,7 +75,8 @@ class ResourceError(HolonError, RuntimeError):
         self.flow = flow
         self.resource = resource
         self.reason = reason
-        super().__init__(f"flow {flow!r}, resource {resource!r}: {reason}")
+        of_flow = f"flow {flow!r}, " if flow else ""  # else it is one for all flows of an engine
+        super().__init__(f"{of_flow}resource {resource!r}: {reason}")
 
 
 @wire_named("holon_actors.flows.errors.NotAFlow")

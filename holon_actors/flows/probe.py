@@ -38,7 +38,23 @@ class Probe(Protocol):
         ...
 
 
-class Recorder:
+class IdleProbe:
+    """A probe that does nothing."""
+
+    __slots__ = ()
+
+    def enter(self, path: str, flow: Flow[Any, Any], value: Any) -> Any:
+        """See `Probe`."""
+        return value
+
+    def exit(self, path: str, flow: Flow[Any, Any], result: Any) -> None:
+        """See `Probe`."""
+
+    def fail(self, path: str, flow: Flow[Any, Any], error: BaseException) -> None:
+        """See `Probe`."""
+
+
+class Recorder(IdleProbe):
     """Takes over the calls of flows while it is the active probe, as in a durable function.
 
     It observes no nodes: a flow that was compiled for tracing runs unchanged under it.
@@ -57,16 +73,6 @@ class Recorder:
     def submit(self, target: Any, data: Any, options: dict[str, Any]) -> Awaitable[str]:
         """Submit a job, for `flows.submit`."""
         raise NotImplementedError
-
-    def enter(self, path: str, flow: Flow[Any, Any], value: Any) -> Any:
-        """See `Probe`."""
-        return value
-
-    def exit(self, path: str, flow: Flow[Any, Any], result: Any) -> None:
-        """See `Probe`."""
-
-    def fail(self, path: str, flow: Flow[Any, Any], error: BaseException) -> None:
-        """See `Probe`."""
 
 
 active_probe: ContextVar[Probe | None] = ContextVar("holon_flow_probe", default=None)

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows._opening import Instance
 from holon_actors.flows.errors import ResourceError, add_note
+from holon_actors.flows.function_calls import hidden_loop
 from holon_actors.flows.resources import OVERRIDES, Override, Resource
 from holon_actors.flows.running import current_execution
 
@@ -239,7 +240,8 @@ def _running_loop() -> AbstractEventLoop | None:
     try:
         return asyncio.get_running_loop()
     except RuntimeError:
-        return None
+        hidden: AbstractEventLoop | None = hidden_loop.get()
+        return hidden
 
 
 async def _wait_for(future: Future[None]) -> None:

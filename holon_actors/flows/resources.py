@@ -30,7 +30,16 @@ from holon_actors.flows.errors import ResourceError
 from holon_actors.interprocess.module_places import portable
 from holon_actors.typed_values.setting_checks import check_one_of, require
 
-__all__ = ["OVERRIDES", "Override", "Resource", "check_sync_needs", "needs", "needs_of", "resource"]
+__all__ = [
+    "OVERRIDES",
+    "Override",
+    "Resource",
+    "check_fits_every_call",
+    "check_sync_needs",
+    "needs",
+    "needs_of",
+    "resource",
+]
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
@@ -40,14 +49,18 @@ Scope = Literal["engine", "call"]
 class Resource(Generic[T_co]):
     """Something that flows need, and that Holon opens and closes for them. `@resource` creates it.
 
-    `name` is the name of its function, and `scope` is "engine" or "call".
+    `name` is the name of its function. `scope` and `autouse` are those of `resource`.
     """
 
-    def __init__(self, function: Callable[..., Any], scope: Scope = "engine") -> None:
+    def __init__(
+        self, function: Callable[..., Any], scope: Scope = "engine", *, autouse: bool = False
+    ) -> None:
         require("resource(function)", function, callable(function), "a function or a generator")
         check_one_of("resource(scope)", scope, ("engine", "call"))
+        require("resource(autouse)", autouse, isinstance(autouse, bool), "True or False")
         self.name: str = getattr(function, "__name__", type(function).__name__)
         self.scope = scope
+        self.autouse = autouse
         self.function = function
         self.yields = isgeneratorfunction(function) or isasyncgenfunction(function)
         self.is_async = iscoroutinefunction(function) or isasyncgenfunction(function)
@@ -55,6 +68,8 @@ class Resource(Generic[T_co]):
         self._token = new_token()
         self.__doc__ = getattr(function, "__doc__", None)
         _check_parameters(self)
+        if autouse:
+            check_fits_every_call(self)
 
     @contextmanager
     def override(self, value: T) -> Iterator[T]:
@@ -116,6 +131,15 @@ def _check_parameters(checked: Resource[Any]) -> None:
         pass
 
 
+def check_fits_every_call(checked: Resource[Any]) -> None:
+    """Reject an async resource of scope "call" for all flows, as some of them are sync."""
+    if checked.scope == "call" and checked.is_async:
+        raise ConfigError(
+            f'resource {checked.name!r} with scope="call" is async, but has to open around sync'
+            " functions too: declare it with a plain `def`"
+        )
+
+
 def check_sync_needs(where: str, needed: dict[str, Resource[Any]]) -> None:
     """Reject an async resource of scope "call" in a sync function, which could not await it."""
     for each in needed.values():
@@ -165,20 +189,27 @@ class _Decorator(Protocol):
 
 
 @overload
-def resource(*, scope: Scope = "engine") -> _Decorator: ...
+def resource(*, scope: Scope = "engine", autouse: bool = False) -> _Decorator: ...
 @overload
 def resource(
-    function: Callable[..., AsyncIterator[T]], *, scope: Scope = "engine"
+    function: Callable[..., AsyncIterator[T]], *, scope: Scope = "engine", autouse: bool = False
 ) -> Resource[T]: ...
-@overload
-def resource(function: Callable[..., Iterator[T]], *, scope: Scope = "engine") -> Resource[T]: ...
 @overload
 def resource(
-    function: Callable[..., Coroutine[Any, Any, T]], *, scope: Scope = "engine"
+    function: Callable[..., Iterator[T]], *, scope: Scope = "engine", autouse: bool = False
 ) -> Resource[T]: ...
 @overload
-def resource(function: Callable[..., T], *, scope: Scope = "engine") -> Resource[T]: ...
-def resource(function: Any = None, *, scope: Scope = "engine") -> Any:
+def resource(
+    function: Callable[..., Coroutine[Any, Any, T]],
+    *,
+    scope: Scope = "engine",
+    autouse: bool = False,
+) -> Resource[T]: ...
+@overload
+def resource(
+    function: Callable[..., T], *, scope: Scope = "engine", autouse: bool = False
+) -> Resource[T]: ...
+def resource(function: Any = None, *, scope: Scope = "engine", autouse: bool = False) -> Any:
     """Declare a resource. Works as a decorator, with or without options.
 
     Args:
@@ -186,14 +217,16 @@ def resource(function: Any = None, *, scope: Scope = "engine") -> Any:
             closes it. It may be async, and may have parameters with `needs(...)`.
         scope: "engine" for one instance per engine and process, or "call" for one instance per call
             of each function that needs it.
+        autouse: commands open it for all flows, as with `Engine(resources=...)`, if it has a public
+            name in a module from which they load flows. With the scope "call" it must be sync.
 
     Raises:
         ConfigError: the scope is unknown, a parameter has no default, or the resource needs one
             that does not last as long.
     """
     if function is None:
-        return lambda decorated: Resource(decorated, scope)
-    return Resource(function, scope)
+        return lambda decorated: Resource(decorated, scope, autouse=autouse)
+    return Resource(function, scope, autouse=autouse)
 
 
 class _Need:

@@ -11,6 +11,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, NamedTuple
 
 from holon_actors.errors import ConfigError, Unauthenticated
+from holon_actors.flows.function_calls import RunningFunction, running_function
 from holon_actors.typed_values.setting_checks import require
 from holon_actors.util.headers import Cookies, Headers
 from holon_actors.util.wire_names import wire_named
@@ -58,7 +59,7 @@ NO_ORIGIN = Origin({})
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 # The `Execution` whose flow is running in this context. Flows know no engine, and use only
-# `execution.host.resources` and `execution.host.shared_runs`.
+# `execution.flow`, `execution.host.resources` and `execution.host.shared_runs`.
 current_execution: ContextVar[Any] = ContextVar("holon_current_execution", default=None)
 
 current_caller: ContextVar[str | None] = ContextVar("holon_caller", default=None)
@@ -78,6 +79,15 @@ class CallInfo:
     _job_id: str | None = field(default=None, repr=False)
     _job_key: str | None = field(default=None, repr=False)
     _attempt: int = field(default=1, repr=False)
+    _flow: str | None = field(default=None, repr=False)
+
+    @property
+    def flow(self) -> str | None:
+        """The name of the flow whose function an engine is running, or of the entity class whose
+        handler is running. A flow that such a function calls itself does not change it. It is None
+        in a direct call.
+        """
+        return self._flow
 
     @property
     def attempt(self) -> int:
@@ -144,9 +154,19 @@ def current_call() -> CallInfo:
     """Return what is known about the running call. It works in any stage and isolation."""
     step, origin = current_step.get(), current_origin.get()
     caller, earlier = current_caller.get(), earlier_attempts.get()
+    flow = _running_flow()
     if step is None:
-        return CallInfo(caller, origin, origin.job_id, None, earlier + origin.earlier_attempts + 1)
-    return CallInfo(caller, origin, step.job_id or None, step.job_key, earlier + step.attempt)
+        attempt = earlier + origin.earlier_attempts + 1
+        return CallInfo(caller, origin, origin.job_id, None, attempt, flow)
+    return CallInfo(caller, origin, step.job_id or None, step.job_key, earlier + step.attempt, flow)
+
+
+def _running_flow() -> str | None:
+    running = running_function.get()
+    if isinstance(running, RunningFunction):
+        return running.flow
+    execution = current_execution.get()
+    return None if execution is None else execution.flow.meta.name
 
 
 def idempotency_key() -> str:

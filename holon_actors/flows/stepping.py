@@ -53,7 +53,7 @@ def stepped(flow: Flow[Any, Any], runner: NodeRunner) -> Callable[[Any], Any]:
 def _compile(flow: Flow[Any, Any], path: str, runner: NodeRunner) -> Any:
     body = flow.body
     wiring: Wiring[Any] = Wiring(
-        flow.label, [_part(flow, part, path, runner) for part in body.parts]
+        flow.label, [_part(flow, part, path, runner) for part in body.parts], meta=flow.given_meta
     )
     if body.is_async:
         return partial(runner.run_async, path, flow, body.asynchronous(wiring))
@@ -68,7 +68,7 @@ def _part(parent: Flow[Any, Any], part: Part, parent_path: str, runner: NodeRunn
     if parent.is_async and _is_apart(child):
         call = partial(runner.run_apart, _compile(child, path, runner), is_async=child.is_async)
     elif in_async and not child.body.parts:
-        function = lifted(child.body.sync(Wiring(child.label, [])), child)
+        function = lifted(child.compiled, child)
         call = partial(runner.run_async, path, child, function)
     elif in_async:
         call = partial(_run_beside, runner, child, _compile(child, path, runner))

@@ -14,6 +14,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.errors import NotAFlow
 from holon_actors.flows.flow import AnyFlow, Flow, build
+from holon_actors.flows.function_calls import FunctionCalls, as_in_thread, running_function
 from holon_actors.flows.inputs import CallArguments
 from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.probe import Recorder, active_probe
@@ -55,10 +56,12 @@ async def step(fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
     if flow.is_async:
         return await flow(*args, **kwargs)
     if _is_simulated():
-        result = flow(*args, **kwargs)
+        result = as_in_thread(flow, *args, **kwargs)
     else:
         body = flow.body
-        call = body.unawaited(flow.label) if isinstance(body, _PlainBody) else flow
+        is_on_engine = isinstance(running_function.get(), FunctionCalls)  # which makes the call
+        is_plain = isinstance(body, _PlainBody) and not is_on_engine
+        call = body.unawaited(flow.label) if is_plain else flow  # type: ignore[attr-defined]
         result = await asyncio.to_thread(_call, partial(call, *args, **kwargs))
     return await result if isawaitable(result) else result
 
@@ -164,7 +167,7 @@ class _InlineBody(FunctionBody):
         call = FunctionBody(self.function).callable_as(label)
 
         async def run(*args: Any, **kwargs: Any) -> Any:
-            result = call(*args, **kwargs)
+            result = as_in_thread(call, *args, **kwargs)
             return await result if isawaitable(result) else result
 
         return run

@@ -36,18 +36,19 @@ __all__ = [
 
 def compile_plain(flow: Flow[Any, Any]) -> SyncCall | AsyncCall:
     """Return a callable that applies `flow` to one input."""
-    body, label = flow.body, flow.label
-    if body.is_async:
-        return body.asynchronous(Wiring(label, [_async_part(flow, part) for part in body.parts]))
-    return body.sync(Wiring(label, [_sync_part(flow, part) for part in body.parts]))
+    body = flow.body
+    calls = [(_async_part if flow.is_async else _sync_part)(flow, part) for part in body.parts]
+    wiring = Wiring(flow.label, calls, meta=flow.given_meta)
+    return body.asynchronous(wiring) if flow.is_async else body.sync(wiring)
 
 
 def compile_traced(flow: Flow[Any, Any], path: str) -> SyncCall | AsyncCall:
     """Return a callable like that of `compile_plain` which also reports to the active probe. `path`
     is the id of `flow` in the graph.
     """
-    body, label = flow.body, flow.label
-    wiring = Wiring(label, [_traced_part(flow, part, path) for part in body.parts])
+    body = flow.body
+    calls = [_traced_part(flow, part, path) for part in body.parts]
+    wiring = Wiring(flow.label, calls, meta=flow.given_meta)
     return reported(body.asynchronous(wiring) if body.is_async else body.sync(wiring), flow, path)
 
 

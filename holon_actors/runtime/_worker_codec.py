@@ -12,7 +12,16 @@ from typing import Any, NamedTuple
 
 from holon_actors.interprocess.module_places import learn, places_named_in
 
-__all__ = ["CLOSE", "WorkerReply", "WorkerRequest", "is_plain", "pack", "pickled", "unpack"]
+__all__ = [
+    "CLOSE",
+    "FlowWithResources",
+    "WorkerReply",
+    "WorkerRequest",
+    "is_plain",
+    "pack",
+    "pickled",
+    "unpack",
+]
 
 _SCALARS = frozenset({int, float, str, bytes, bool, type(None), complex})
 _WIDTH_MAX = 32  # checking more items costs more than plain pickle saves
@@ -44,6 +53,14 @@ class WorkerRequest(NamedTuple):
     earlier_attempts: int = 0
     is_served: bool = False  # the engine is that of a server; see `_worker_signals`
     job: tuple[int, int, bytes] | None = None  # see `OutputReceiver.direct_to`
+    django: dict[str, Any] | None = None  # with `flow`: see `databases_for_workers`
+
+
+class FlowWithResources(NamedTuple):
+    """What is pickled in place of a flow whose engine has resources for all flows."""
+
+    resources: tuple[Any, ...]
+    flow: Any
 
 
 CLOSE = WorkerRequest(0, None, None, None, None, None, 1, False, None, None, action="close")

@@ -26,7 +26,13 @@ from holon_actors.interprocess.log_records import Levels, LogSender
 from holon_actors.interprocess.pinned_sources import pin_sources
 from holon_actors.interprocess.processes import FrameReader, end_with_parent, flush_output, framed
 from holon_actors.interprocess.task_output import current_output
-from holon_actors.runtime._worker_codec import WorkerReply, WorkerRequest, pack, unpack
+from holon_actors.runtime._worker_codec import (
+    FlowWithResources,
+    WorkerReply,
+    WorkerRequest,
+    pack,
+    unpack,
+)
 from holon_actors.runtime._worker_signals import TermHandler, Terminated
 from holon_actors.util.interrupts import EXITS
 
@@ -85,6 +91,7 @@ class _Worker:
         self._logs = logs
         self._flows: dict[int, Any] = {}
         self._peak_at_start = _peak_bytes()
+        self._has_django = False
         self._runner: Any = None  # for async flows, made for the first one
         self._task: Any = None  # of the last async flow
         self._resources: WorkerResources | None = None  # made for the first request
@@ -136,13 +143,13 @@ class _Worker:
             error = resources.close()
             return WorkerReply("ok") if error is None else _failure("", error)
         try:
-            flow = self._flow(request)
+            common, flow = self._flow(request)
             value = unpack(request.value)
         except Terminated:
             raise
         except BaseException as error:  # noqa: BLE001  # sent to the engine
             return _describe("unloadable", error)
-        if resources.begin_request(request.overrides):
+        if resources.begin_request(request.overrides, common):
             self._term.close_resources_first()
         before = len(resources)
         reply = self._reply_of(flow, value, request)
@@ -175,21 +182,32 @@ class _Worker:
                 reply = WorkerReply("memory", used)
         return reply._replace(spans=pickle.dumps(spans)) if spans else reply
 
-    def _flow(self, request: WorkerRequest) -> Any:
+    def _flow(self, request: WorkerRequest) -> tuple[tuple[Any, ...], Any]:
+        """Return the engine's resources for all flows, and the flow."""
         if request.flow is not None:
             with self._logs.loading():
+                if request.django is not None and not self._has_django:
+                    self._set_up_django(request.django)
                 self._flows[request.flow_key] = pickle.loads(request.flow)  # noqa: S301  # see processes.py
         flow = self._flows[request.flow_key]
         if type(flow) is tuple:  # with what plain pickle has to find; see `_main_script`
             flow, names = flow
             vars(sys.modules["__main__"]).update(names)
-        return flow
+        return flow if type(flow) is FlowWithResources else ((), flow)
+
+    def _set_up_django(self, databases: dict[str, Any]) -> None:
+        from holon_actors.runtime.django_calls import set_up_worker  # noqa: PLC0415  # few need it
+
+        set_up_worker(databases)
+        self._has_django = True
+        self._peak_at_start = _peak_bytes()
 
     def _run(self, flow: Any, value: Any, request: WorkerRequest, spans: list[Any]) -> Any:
         if request.output:
             current_output.set(self._logs.output_of(request.output))
+        assert self._resources is not None
+        calls = self._resources.begin_flow(flow.meta.name)
         if request.action == "prepare":
-            assert self._resources is not None
             return self._resources.open_for(flow)
         if (
             request.context is None
@@ -201,14 +219,11 @@ class _Worker:
             and request.remaining_s is None
             and not request.traced
         ):
-            return self._apply(flow, value)
+            return self._finish(calls.thread_work(flow.apply, value))
         from holon_actors.runtime._worker_extras import surrounded  # noqa: PLC0415  # rarely needed
 
         with surrounded(request, flow, spans, time.monotonic, self._logs.send) as call:
-            return self._finish(call(value))
-
-    def _apply(self, flow: Any, value: Any) -> Any:
-        return self._finish(flow.apply(value))
+            return self._finish(calls.thread_work(call, value))
 
     def _finish(self, result: Any) -> Any:
         if not hasattr(result, "__await__"):

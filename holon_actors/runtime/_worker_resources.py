@@ -9,9 +9,11 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
+from holon_actors.flows.function_calls import FunctionCalls, running_function
 from holon_actors.flows.resource_set import ResourceSet, outside_engines
-from holon_actors.flows.resources import OVERRIDES, Override
+from holon_actors.flows.resources import OVERRIDES, Override, Resource
 from holon_actors.interprocess.module_places import with_places
+from holon_actors.runtime.common_resources import CommonResources
 from holon_actors.util.retry_log import cause_of
 
 if TYPE_CHECKING:
@@ -54,19 +56,32 @@ class WorkerResources:
 
     def __init__(self, drive: Callable[[Any], Any]) -> None:
         self._open = ResourceSet(drive=drive)
+        self._common = CommonResources((), self._open)
         self._overrides: dict[Any, Override | None] = {}
 
     def __len__(self) -> int:
         return len(self._open)
 
-    def begin_request(self, overrides: tuple[Packed, ...]) -> bool:
+    def begin_request(
+        self, overrides: tuple[Packed, ...], common: tuple[Resource[Any], ...]
+    ) -> bool:
         """Set up for a flow that has been loaded. Returns whether any flow here has resources."""
         outside_engines.set(self._open)
+        if common is not self._common.declared:
+            self._common = CommonResources(common, self._open)
         if overrides or self._overrides:
             known = self._overrides
             self._overrides = {each[0]: known.get(each[0]) or _loaded(*each) for each in overrides}
             OVERRIDES[:] = filter(None, self._overrides.values())
-        return "holon_actors.flows._injection" in sys.modules
+        return bool(common) or "holon_actors.flows._injection" in sys.modules
+
+    def begin_flow(self, name: str) -> FunctionCalls:
+        """Open the resources for all flows, in a request's context. Raises `ResourceError`."""
+        if self._common.declared:
+            self._open.open_all(self._common.declared, name)
+        calls = self._common.function_calls()
+        running_function.set(calls)
+        return calls
 
     def open_for(self, stage: Stage) -> None:
         """Open the resources of a stage. Raises `ResourceError`."""

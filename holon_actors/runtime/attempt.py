@@ -10,9 +10,11 @@ from __future__ import annotations
 
 import asyncio
 from contextvars import Context
+from functools import partial
 from types import CoroutineType
 from typing import Any
 
+from holon_actors.flows.function_calls import PLAIN_CALLS, running_function
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.leases import SlotLease
 from holon_actors.runtime.nesting import current_execution
@@ -80,8 +82,20 @@ def _apply(execution: Execution[Any]) -> Any:
     current_execution.set(execution)
     placement = execution.placement
     assert placement is not None
-    if execution.trace is None:
-        return placement.apply(execution.value)
+    calls = execution.host.common_resources.function_calls()
+    if calls is not PLAIN_CALLS or not placement.is_one_function:
+        running_function.set(calls)
+    elif running_function.get() is not None:  # that of the flow which has submitted this one
+        running_function.set(None)
+    apply = placement.apply if execution.trace is None else partial(_apply_traced, execution)
+    if calls is PLAIN_CALLS:
+        return apply(execution.value)
+    return calls.thread_work(apply, execution.value)
+
+
+def _apply_traced(execution: Execution[Any], value: Any) -> Any:
+    assert execution.trace is not None
+    assert execution.placement is not None
     clock = execution.host.calls.clock  # that of uvloop counts whole milliseconds
     recorder = SpanRecorder(execution.trace, clock, execution.timed_from, execution.attempts)
-    return recorder.run(placement, execution.value)
+    return recorder.run(execution.placement, value)

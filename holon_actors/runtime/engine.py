@@ -29,6 +29,7 @@ from holon_actors.flows.meta import ISOLATIONS
 from holon_actors.flows.resource_set import ResourceSet
 from holon_actors.runtime import preparation
 from holon_actors.runtime.call_log import CallLog
+from holon_actors.runtime.common_resources import CommonResources, Resources, checked_resources
 from holon_actors.runtime.engine_actors import EngineSupervisor
 from holon_actors.runtime.engine_state import EngineState
 from holon_actors.runtime.errors import EngineClosed, WrongIsolation, WrongThread, annotate
@@ -92,6 +93,9 @@ class Engine:
         name: the engine's name in errors, logs and the ids of executions.
         system: the `ActorSystem` for the engine's actors; by default the engine starts its own.
         rng: the random source for the jitter of retries.
+        resources: those that are opened for all flows. One with the scope "engine" opens at the
+            start, and in each worker process. One with the scope "call" must be sync, and opens
+            around each function of a flow.
 
     Raises:
         ConfigError: a value is out of range; the message names the setting.
@@ -111,6 +115,7 @@ class Engine:
         name: str = "engine",
         system: ActorSystem | None = None,
         rng: random.Random | None = None,
+        resources: Resources = (),
     ) -> None:
         check_integer("Engine(max_concurrency)", max_concurrency, 1)
         check_integer("Engine(queue_size)", queue_size, 1)
@@ -123,6 +128,7 @@ class Engine:
         _check_optional("error_recovery", error_recovery, ErrorRecovery)
         _check_optional("rate_limit", rate_limit, RateLimit)
         _check_optional("system", system, ActorSystem)
+        self._resources = checked_resources("Engine(resources)", resources)
         self.name = name
         self.max_concurrency = max_concurrency
         self.queue_size = queue_size
@@ -173,7 +179,9 @@ class Engine:
                 annotate(error, f"also: {unclosed}")
 
     async def start(self) -> None:
-        """Start the actors. Raises `EngineClosed` if the engine has already been started."""
+        """Open the engine's resources and start the actors. Raises `ResourceError`, and
+        `EngineClosed` if the engine has already been started.
+        """
         if self._state != "new":
             raise EngineClosed(self.name, self._state)
         self._state = "starting"
@@ -211,7 +219,7 @@ class Engine:
             self._recovery,
             self._rng,
             self._wake,
-            resources,
+            CommonResources(self._resources, resources),
             self._calls,
         )
         self._engine_state = EngineState(
@@ -227,6 +235,8 @@ class Engine:
         )
         self.system = self._given_system or ActorSystem(self.name)
         async with AsyncExitStack() as undo:
+            undo.push_async_callback(resources.close_async)
+            await resources.open_all_async(self._resources, "")
             if self._given_system is None:
                 await undo.enter_async_context(self.system)
             offer_for_tracing(self.system)

@@ -13,7 +13,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from holon_actors.flows import Flow
+from holon_actors.flows.resources import Resource
 from holon_actors.runtime._main_script import dumps_flow
+from holon_actors.runtime._worker_codec import FlowWithResources
 from holon_actors.runtime.errors import UnpicklableFlow
 from holon_actors.runtime.process_hop import Stage
 
@@ -31,11 +33,12 @@ class FlowCode:
 
 
 class FlowCodes:
-    """The pickled flows of one engine."""
+    """The pickled flows of one engine, each with the engine's `resources`."""
 
-    __slots__ = ("_by_flow", "_keys")
+    __slots__ = ("_by_flow", "_keys", "resources")
 
-    def __init__(self) -> None:
+    def __init__(self, resources: tuple[Resource[Any], ...] = ()) -> None:
+        self.resources = resources
         self._by_flow: OrderedDict[Flow[Any, Any] | Stage, FlowCode] = OrderedDict()
         self._keys = 0
 
@@ -46,15 +49,24 @@ class FlowCodes:
             self._by_flow.move_to_end(flow)
             return code
         try:
-            data = dumps_flow(flow)
+            data = dumps_flow(FlowWithResources(self.resources, flow) if self.resources else flow)
         except Exception as error:  # pickling may run user code, which may raise anything
             name = flow.meta.name
-            raise UnpicklableFlow(name, type(flow).__name__, _reason(error)) from error
+            reason = self._reason_of_resource() or _reason(error)
+            raise UnpicklableFlow(name, type(flow).__name__, reason) from error
         self._keys += 1
         code = self._by_flow[flow] = FlowCode(self._keys, data)
         if len(self._by_flow) > _REMEMBERED:
             self._by_flow.popitem(last=False)
         return code
+
+    def _reason_of_resource(self) -> str | None:
+        for each in self.resources:
+            try:
+                dumps_flow(each)
+            except Exception as error:  # noqa: BLE001  # as above
+                return f"the engine's resource {each.name!r} is sent with it: {_reason(error)}"
+        return None
 
 
 class KnownFlows:

@@ -19,6 +19,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows import FlowTimeout
+from holon_actors.flows.function_calls import thread_work
 from holon_actors.flows.stages import StageCancelled
 from holon_actors.runtime.attempt import Outcome
 from holon_actors.runtime.errors import EngineClosed
@@ -83,7 +84,7 @@ class Hops:
             return False, EngineClosed(self._workload.name, "closed")
         scope, context = CancelScope(), copy_context()
         context.run(current_scope.set, scope)
-        work = partial(_run_own_loop, call, scope) if is_async else call
+        work = partial(_run_own_loop, call, scope) if is_async else partial(thread_work, call)
         done = self._threads.run(partial(context.run, _attempt, work, value))
         return await self._until(done, scope.cancel)
 

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.errors import ConfigError
 from holon_actors.flows import ISOLATIONS, Flow
 from holon_actors.flows.clock import SystemClock, ambient_clock, current_clock
+from holon_actors.flows.function_calls import as_in_thread
 from holon_actors.flows.probe import active_probe
 from holon_actors.flows.shape import outcome_chain
 from holon_actors.flows.stages import Limit, summary_of
@@ -36,6 +37,7 @@ __all__ = ["IsolationResolver", "Placement"]
 
 AnyFlow = Flow[Any, Any]
 
+_OF_STEP: Any = object()  # in place of an isolation that was asked for
 _REMEMBERED = 1024  # a program may make any number of flows
 
 _log = logging.getLogger(__name__)
@@ -53,6 +55,7 @@ class Placement:
     opens_first: bool = False  # it is sync and on the loop, and could not wait for them
     in_processes: tuple[tuple[Stage, Limit | None], ...] = ()
     loads: Stage | None = None  # itself, if it has resources and runs in a process
+    is_one_function: bool = False
     is_staged: bool = False  # `apply` makes hops
     blocking_stages: set[str] = field(default_factory=set)  # that were reported
     pace: Pace = field(default_factory=Pace)
@@ -101,11 +104,19 @@ class IsolationResolver:
         try:
             return self._resolved[flow, asked, streams]
         except (KeyError, TypeError):  # a new flow, or an unhashable argument
-            found = self._place(flow, self._isolation_of(flow, asked), streams)
+            found = self._place(flow, asked, streams)
         if len(self._resolved) >= _REMEMBERED:
             self._resolved.clear()
         self._resolved[flow, asked, streams] = found
         return found
+
+    def placement_of_step(self, flow: AnyFlow, asked: str | None) -> Placement:
+        """Return the placement of a job's step. Unless an isolation says otherwise, its sync
+        functions run in threads, also within an async combinator such as `batch`.
+        """
+        if asked is None and flow.is_async and flow.body.parts:
+            asked = _OF_STEP
+        return self.placement_of(flow, asked)
 
     def warn_unstoppable(self, flow: AnyFlow) -> None:
         """Log, once per flow, that a timeout does not end a flow in a thread."""
@@ -124,7 +135,7 @@ class IsolationResolver:
             flow.meta.name,
         )
 
-    def _isolation_of(self, flow: AnyFlow, asked: str | None) -> str:
+    def _chosen(self, flow: AnyFlow, asked: str | None) -> str:
         if not isinstance(flow, Flow):
             raise ConfigError(f"submit({flow!r}): expected a flow; create one with flow(...)")
         if asked is not None:
@@ -136,6 +147,9 @@ class IsolationResolver:
             raise WrongIsolation(
                 flow.meta.name, "inline", "it is async, and an inline flow cannot await"
             )
+        return chosen
+
+    def _isolation_of(self, flow: AnyFlow, chosen: str) -> str:
         if chosen == "auto" or (chosen in ("thread", "process") and not self.has_threads):
             return "loop" if flow.is_async else "thread" if self.has_threads else "inline"
         return chosen
@@ -147,19 +161,26 @@ class IsolationResolver:
             return self._default
         return "auto" if place is None or (inherited == "inline" and flow.is_async) else inherited
 
-    def _place(self, flow: AnyFlow, isolation: str, streams: bool) -> Placement:
-        summary = summary_of(flow)
+    def _place(self, flow: AnyFlow, asked: str | None, streams: bool) -> Placement:
+        chosen = self._chosen(flow, None if asked is _OF_STEP else asked)
+        isolation, summary = self._isolation_of(flow, chosen), summary_of(flow)
         if isolation != "process" and not flow.body.parts and not summary.limits:
             placement = Placement(isolation, flow.apply, resources=summary.resources)
         else:
-            placement = self._place_stages(flow, isolation, streams)
+            sync_in_threads = asked is _OF_STEP and chosen == "auto"
+            placement = self._place_stages(flow, isolation, streams, sync_in_threads)
+        if isolation == "inline" and {chosen, *summary.isolations}.isdisjoint(("inline", "loop")):
+            placement.apply, placement.is_staged = partial(as_in_thread, placement.apply), True
+        placement.is_one_function = not flow.body.parts
         if flow.body.parts and not self.has_threads:
             placement.apply, placement.is_staged = _without_sleep(placement.apply), True
         if placement.resources and not flow.is_async and placement.isolation in ("inline", "loop"):
             placement.isolation, placement.opens_first = "loop", True
         return placement
 
-    def _place_stages(self, flow: AnyFlow, isolation: str, streams: bool) -> Placement:
+    def _place_stages(
+        self, flow: AnyFlow, isolation: str, streams: bool, sync_in_threads: bool
+    ) -> Placement:
         # Imported here, as a program that runs single functions does not need the combinators.
         from holon_actors.runtime import staging  # noqa: PLC0415
 
@@ -180,7 +201,8 @@ class IsolationResolver:
             on_blocking = partial(self._on_blocking, flow.meta.name, placement.blocking_stages)
             new = partial(staging.Compiler, self._hops, self._clock, on_blocking, self.has_threads)
             plain, home = new(), "thread" if isolation == "thread" else "loop"
-            site = staging.Site(flow.label, plain.place_of(flow, home, held), home, held)
+            here = plain.place_of(flow, home, held)
+            site = staging.Site(flow.label, here, home, held, sync_in_threads=sync_in_threads)
             traced = cache(lambda: rooted(new(traced=True).body(flow, site), flow))
             placement.apply = _either(rooted(plain.body(flow, site), flow), traced)
             placement.resources = tuple(dict.fromkeys(plain.resources))

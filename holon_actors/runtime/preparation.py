@@ -9,6 +9,7 @@ import logging
 from contextlib import AsyncExitStack, suppress
 from typing import TYPE_CHECKING, Any
 
+from holon_actors.flows.errors import ResourceError
 from holon_actors.flows.stages import Limit
 from holon_actors.runtime.process_hop import Stage
 
@@ -29,7 +30,7 @@ async def prepare(state: EngineState, name: str, placement: Placement) -> None:
         error = await _prepare_processes(state, stage, limit)
         if error is None:
             continue
-        if stage.resources:
+        if stage.resources or isinstance(error, ResourceError):
             raise error
         _log.warning("flow %r will fail when it is called: %s", name, error)
 

@@ -22,6 +22,7 @@ from holon_actors.flows.combinators.items import MapBody
 from holon_actors.flows.combinators.piping import PipeBody, SegmentBody
 from holon_actors.flows.combinators.timing import TimeoutBody
 from holon_actors.flows.flow import build
+from holon_actors.flows.function_calls import as_in_thread
 from holon_actors.flows.generators import closing_inputs, read_to_end
 from holon_actors.flows.resources import Resource
 from holon_actors.flows.stages import NO_SETTINGS, Limit, summary_of
@@ -78,6 +79,7 @@ class Site:
     home: str
     held: frozenset[Limit]  # whose permits the call has by then
     is_read: bool = False  # a later stage gets its result
+    sync_in_threads: bool = False  # a sync node without an isolation leaves the event loop
 
 
 @dataclass
@@ -176,13 +178,16 @@ class Compiler:
     def _stage(self, flow: AnyFlow, site: Site, *, awaited: bool) -> Call:
         """Return the callable of a node for its parent, which may run elsewhere."""
         summary = summary_of(flow)
-        place = place_of_whole(flow) if self.has_threads else None
+        wanted = place_of_whole(flow)
+        if site.sync_in_threads and (wanted is not None or not flow.is_async):
+            wanted, site = wanted or "thread", replace(site, sync_in_threads=False)
+        place = wanted if self.has_threads else None
         own = frozenset(() if flow.settings.limit is None else (flow.settings.limit,))
         limits = (summary.limits if place == "process" else own) - site.held
         if place == "process":
             call = self._from(self._in_process(flow, site), awaited=awaited)
         else:
-            call = self._placed(flow, place, replace(site, held=site.held | limits), awaited)
+            call = self._placed(flow, wanted, replace(site, held=site.held | limits), awaited)
         if not limits or (site.here == "loop" and not awaited):
             return call  # in a simulation: a sync call is never interrupted, so it runs alone
         limited = self.hops.limited_async if awaited else self.hops.limited
@@ -195,10 +200,13 @@ class Compiler:
         self.stages.append((stage, limit))
         return partial(self.hops.in_process, stage, limit)
 
-    def _placed(self, flow: AnyFlow, place: str | None, site: Site, awaited: bool) -> Call:
+    def _placed(self, flow: AnyFlow, wanted: str | None, site: Site, awaited: bool) -> Call:
+        place = wanted if self.has_threads else None
         home = place or site.home
         target = self.place_of(flow, home, site.held)
         call = self.body(flow, replace(site, here=target, home=home))
+        if not self.has_threads and wanted in ("thread", "process") and not flow.is_async:
+            call = partial(as_in_thread, call)
         has_settings = flow.settings.limit is not None or (place, site.here) == ("thread", "loop")
         if site.is_read and has_settings and not flow.is_async:
             call = _reading(call)  # or its reader would run it, without these settings

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows import Flow, FlowOutputError, Isolation, coerce_input, flow
 from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.function_calls import internal
 from holon_actors.flows.shape import outcome_chain, outcome_of
 from holon_actors.runtime.errors import WrongIsolation
 from holon_actors.runtime.execution import Execution
@@ -199,8 +200,8 @@ def _pump(
             await _pass_on_from_loop(name, made, outlet)
 
     if in_thread and not _is_async_generator(streamed):
-        return flow(in_its_thread, name=name, isolation="thread")
-    return flow(on_the_loop, name=name, isolation="loop")
+        return flow(internal(in_its_thread), name=name, isolation="thread")
+    return flow(internal(on_the_loop), name=name, isolation="loop")
 
 
 async def _pass_on_from_loop(name: str, made: Any, outlet: _Outlet) -> None:

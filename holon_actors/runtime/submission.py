@@ -157,7 +157,7 @@ def submit_valid(
     """
     engine._check_open()
     engine._calls.serve()
-    placement = placement or engine._isolations.placement_of(flow, isolation)
+    placement = placement or engine._isolations.placement_of_step(flow, isolation)
     where, now = placement.isolation, engine.system._dispatcher.clock()
     execution = _new(engine, flow, value, placement, now, None)
     execution.may_retry = False

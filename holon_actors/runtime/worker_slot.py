@@ -44,6 +44,7 @@ from holon_actors.runtime._worker_codec import (
 )
 from holon_actors.runtime._worker_resources import packed_overrides
 from holon_actors.runtime.attempt import Outcome
+from holon_actors.runtime.django_calls import databases_for_workers
 from holon_actors.runtime.errors import (
     CpuTimeExceeded,
     EngineClosed,
@@ -61,6 +62,7 @@ from holon_actors.runtime.flow_codes import FlowCodes
 from holon_actors.runtime.node_timings import NodeTimings
 from holon_actors.runtime.process_hop import ProcessHop, Stage
 from holon_actors.runtime.worker_process import WorkerDied, WorkerProcess
+from holon_actors.util.libraries import has_django
 
 if TYPE_CHECKING:
     from holon_actors.flows.resources import Resource
@@ -104,7 +106,7 @@ class WorkerSlot:
         self._tasks = 0  # that the process has run; counted only under a limit
         self._retiring: asyncio.Task[None] | None = None
         if engine_state.flow_codes is None:
-            engine_state.flow_codes = FlowCodes()
+            engine_state.flow_codes = FlowCodes(engine_state.workload.common_resources.declared)
         self._codes = engine_state.flow_codes
 
     @property
@@ -164,6 +166,9 @@ class WorkerSlot:
     ) -> Outcome:
         if self._loading is not None:
             await _wait_unless_withdrawn(execution, self._loading)
+        if loads is None and not self.is_started and (self._codes.resources or has_django()):
+            flow = execution.flow
+            loads = flow if isinstance(flow, Stage) else Stage(flow, flow.label, flow.meta.name)
         if loads is not None and not execution.withdrawn and not self._has_loaded(loads):
             loading = self._loading = self._loop.create_task(self._load(loads), context=Context())
             self._being_loaded = self._loaded.union(loads.resources)
@@ -250,6 +255,7 @@ class WorkerSlot:
             is_served=self._engine_state.workload.calls.is_served,
             output=worker.direct_output_to(execution.context.get(current_output)),
             job=_direct_job_output(execution, worker),
+            django=None if known else databases_for_workers(),
         )
         execution.stop = partial(worker.terminate, self._engine_state.kill_grace_s)
         try:
@@ -268,10 +274,17 @@ class WorkerSlot:
                 execution.trace._add_from(spans, now - execution.submitted, execution.attempts)
             else:
                 add_spans(spans, now)
-        if reply.resources > self._resources:  # their memory does not count for later flows
+        self._note_resources(worker, request, reply)
+        return await self._outcome(execution, worker, request, reply)
+
+    def _note_resources(
+        self, worker: WorkerProcess, request: WorkerRequest, reply: WorkerReply
+    ) -> None:
+        """The memory of resources and of Django does not count for later flows."""
+        has_set_up = request.action == "prepare" and request.django is not None
+        if has_set_up or reply.resources > self._resources:
             self._rss_at_start = _rss(worker.pid)
         self._resources = reply.resources
-        return await self._outcome(execution, worker, request, reply)
 
     async def close(self) -> None:
         """End the worker process, if there is one."""

@@ -15,10 +15,10 @@ from contextvars import Context
 from typing import Any
 
 from holon_actors.flows.clock import unix_time
-from holon_actors.flows.resource_set import ResourceSet
 from holon_actors.flows.retrying import asked_backoff
 from holon_actors.flows.running import earlier_attempts
 from holon_actors.runtime.call_log import CallLog
+from holon_actors.runtime.common_resources import CommonResources
 from holon_actors.runtime.errors import ExecutionTimeout, FlowExited, WorkerCrashed, annotate
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.leases import SlotLease
@@ -49,14 +49,15 @@ class Workload:
         recovery: ErrorRecovery | None,
         rng: random.Random,
         wake: Callable[[], None],
-        resources: ResourceSet,
+        resources: CommonResources,
         calls: CallLog,
     ) -> None:
         self.name = name
         self.loop = loop
         self.planner = planner
         self.recovery = recovery
-        self.resources = resources
+        self.common_resources = resources
+        self.resources = resources.instances
         self.shared_runs = SharedRuns(self)
         self.on_lease_end: Callable[[], None] | None = None
         self.counters = Counters()

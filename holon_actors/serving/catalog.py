@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
+from functools import lru_cache
+from pathlib import Path
 from typing import Any
 
 from holon_actors.errors import ConfigError
@@ -11,12 +13,13 @@ from holon_actors.flows import Flow, flow
 from holon_actors.flows.flow import goes_by_kind
 from holon_actors.flows.result_type import check_job_result
 from holon_actors.flows.stages import is_durable
+from holon_actors.interprocess.module_places import PLACES
 from holon_actors.runtime.streaming import is_generator
 from holon_actors.serving.errors import FlowNotServed, NameNeeded
 from holon_actors.serving.hinted_classes import allow_hinted_classes
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["Catalog", "Flows", "ServedFlow"]
+__all__ = ["Catalog", "Flows", "ServedFlow", "module_of"]
 
 Flows = Mapping[str, Any] | Iterable[Any] | Callable[..., Any]
 
@@ -92,7 +95,7 @@ class Catalog:
         )
         entry = ServedFlow(name, made, facts.version, facts.tags, is_generator(made))
         if entry.version in self._flows.get(name, ()):
-            raise ConfigError(f"a flow {name!r} with version {entry.version!r} is already served")
+            raise _name_taken(self._flows[name][entry.version], made)
         if is_durable(made):
             check_job_result(made)
         allow_hinted_classes(made)
@@ -129,6 +132,33 @@ class Catalog:
 
     def __len__(self) -> int:
         return sum(map(len, self._flows.values()))
+
+
+def module_of(served: Flow[Any, Any]) -> str | None:
+    """Return the module of a flow's first function, by a name that all its processes agree on."""
+    while served.body.wrapped_function is None and served.body.parts:
+        served = served.body.parts[0].flow
+    module = getattr(served.body.wrapped_function, "__module__", None)
+    return _without_directory(module) if isinstance(module, str) else None
+
+
+@lru_cache(1024)
+def _without_directory(module: str) -> str:
+    """A file outside of packages is named after its directory, which may be that of a release."""
+    place = PLACES.get(module)
+    if place is None or Path(place.path).with_name("__init__.py").is_file():
+        return module
+    return module.rpartition(".")[2]
+
+
+def _name_taken(first: ServedFlow, second: Flow[Any, Any]) -> ConfigError:
+    version = "" if first.version is None else f" with version {first.version!r}"
+    one, other = module_of(first.flow), module_of(second)
+    where = f" from the module {one}, and {other} has another" if one and other else ""
+    return ConfigError(
+        f"a flow {first.name!r}{version} is already served{where}: give one of them a different"
+        " name with @flow(name=...)"
+    )
 
 
 def _has_name(served: Flow[Any, Any]) -> bool:

@@ -18,6 +18,7 @@ from holon_actors.actors.kernel.context_steps import steps_in
 from holon_actors.flows import Flow, coerce_input, flow
 from holon_actors.flows.combinators.group import gather_all
 from holon_actors.flows.combinators.pacing import BatchBody
+from holon_actors.flows.function_calls import internal
 from holon_actors.flows.running import Origin, current_origin
 from holon_actors.flows.schema import ExternalInput
 from holon_actors.flows.secret_input import note_item_flow
@@ -75,7 +76,7 @@ def each(served: Flow[Any, Any], placement: Placement, *, external: bool) -> Flo
     else:
         width = 1 if served.meta.at_most_once else _largest_batch(served)
         run = _each_async(served, apply, external, width)
-    return note_item_flow(flow(run, name=served.meta.name), served)
+    return note_item_flow(flow(internal(run), name=served.meta.name), served)
 
 
 def _largest_batch(served: Flow[Any, Any]) -> int:

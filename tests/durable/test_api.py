@@ -179,3 +179,12 @@ async def test_a_damaged_row_is_one_clear_error_and_hides_no_other_job(world):
     with pytest.raises(ConfigError, match="damaged row"):
         await world.client.describe("damaged")
     assert [each.id for each in await world.client.jobs()] == ["intact"]
+
+
+async def test_the_status_of_a_job_that_was_not_read_yet_is_unknown():
+    async with DurableEngine(":memory:", {"one": lambda: 1}) as engine:
+        await engine.execute("one", id="a")
+        job = engine.job("a")
+        assert job.status == "unknown"
+        await job
+        assert job.status == "done"

@@ -249,3 +249,13 @@ def test_bytes_of_format_1_stay_readable():
     assert error.__cause__.exceptions[0].args == ("k",)
     assert error.__notes__[0] == "row 3"
     assert "line 1, in <module>" in error_traceback(FORMAT_1)
+
+
+def test_an_attribute_may_contain_its_own_exception():
+    inner = ValueError("too long")
+    inner.problems = [inner]
+    outer = ValueError("invalid")
+    outer.by_field = {"name": [inner]}
+    (restored,) = load_error(dump_error(load_error(dump_error(outer)))).by_field["name"]
+    assert restored.args == ("too long",)
+    assert restored.problems[0] is restored

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 import click
 from click.core import ParameterSource
 
+from holon_actors.cli.input.loading import autouse_resources
 from holon_actors.cli.options.brokers import consumer_options, source_of, source_options
 from holon_actors.cli.options.configuration import option
 from holon_actors.cli.options.dashboard import dashboard_of, dashboard_options
@@ -14,6 +15,7 @@ from holon_actors.cli.options.durable import engine_options, settings_of
 from holon_actors.cli.options.params import DURATION
 from holon_actors.cli.servers.served_flows import flow_to_call
 from holon_actors.cli.servers.serving import Announcement, ServingOptions, serve, serving_options
+from holon_actors.flows.resources import Resource
 
 if TYPE_CHECKING:
     from holon_actors.integrations.consuming.settings import FormatName
@@ -98,6 +100,8 @@ def command(
         "format": content,
         "timeout": flow_timeout,
     }
+    if resources := autouse_resources(target):
+        shared["engine"] = _engine_with(resources, concurrency)
     if settings is not None:
         from holon_actors.durable import DurableEngine  # noqa: PLC0415  # only with a store
 
@@ -111,6 +115,12 @@ def command(
         ServingOptions.of(options),
         lambda _consumer: started,
     )
+
+
+def _engine_with(resources: tuple[Resource[Any], ...], slots: int) -> Any:
+    from holon_actors.runtime import Engine  # noqa: PLC0415  # slows `--help`
+
+    return Engine(max_concurrency=slots, queue_size=2 * slots, resources=resources)
 
 
 def _drain_s(default_s: float, flow_timeout: float) -> float:

@@ -10,7 +10,7 @@ from holon_actors.cli.debugging.prompt import DebugPrompt
 from holon_actors.cli.debugging.recorded import RecordedFlow
 from holon_actors.cli.errors import InputMissing
 from holon_actors.cli.formats import Format
-from holon_actors.cli.input.loading import load_one
+from holon_actors.cli.input.loading import autouse_resources, load_one
 from holon_actors.cli.input.run_input import input_of
 from holon_actors.cli.options.params import (
     debug_option,
@@ -23,6 +23,7 @@ from holon_actors.cli.options.params import (
 )
 from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.settings import Settings
+from holon_actors.runtime.common_resources import without_engine
 from holon_actors.viz import Recording
 
 __all__ = ["command"]
@@ -67,7 +68,11 @@ def command(
     if isolation is not None:
         flow = flow.with_meta(isolation=isolation)
     value = input_of(flow, sources, max_input, input_format, as_json=as_json)
-    with readable_logs(), LiveRun(flow, value, timeout) as run:
+    with (
+        readable_logs(),
+        without_engine(autouse_resources(target)),
+        LiveRun(flow, value, timeout) as run,
+    ):
         code = DebugPrompt(run, settings).run()
     ctx.exit(code)
 

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holon_actors.actors import InvalidAddress
+from holon_actors.actors import ActorSystem, InvalidAddress
+from holon_actors.cli.input.loading import autouse_resources
 from holon_actors.cli.options.cluster import naming_key_options
 from holon_actors.cli.options.configuration import strongest
 from holon_actors.cli.options.durable import StoreSettings, engine_options, settings_of
@@ -37,6 +38,7 @@ __all__ = [
     "entity_types",
     "kept_answers",
     "make_node",
+    "make_server_engine",
     "node_options",
     "refusals_of_node",
     "serve_node",
@@ -62,6 +64,12 @@ def command(target: str, **options: Any) -> None:
     """
     settings = settings_of(options)
     serve_node(target, settings, **options)
+
+
+def make_server_engine(target: str, slots: int, system: ActorSystem | None = None) -> Engine:
+    """Return the engine for the servers of a file."""
+    resources = autouse_resources(target)
+    return Engine(max_concurrency=slots, queue_size=slots, system=system, resources=resources)
 
 
 def make_node(
@@ -96,7 +104,7 @@ def make_node(
         bind=bind if "bind" in where else None,
         instance=instance,
         flows=flows,
-        engine=engine or Engine(max_concurrency=max_concurrency, queue_size=max_concurrency),
+        engine=engine or make_server_engine(target, max_concurrency),
         discovery=discovery_of(
             discovery,
             token_file=discovery_token_file,

@@ -11,7 +11,7 @@ from holon_actors.cli.each import check_items, run_each, split_outcomes
 from holon_actors.cli.errors import FlowFailed, FlowTimedOut
 from holon_actors.cli.execution import FinishedRun, RunOptions, make_engine, run_flow
 from holon_actors.cli.formats import Format
-from holon_actors.cli.input.loading import load_one
+from holon_actors.cli.input.loading import autouse_resources, load_one
 from holon_actors.cli.input.run_input import input_of
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options.cluster import JobTarget, check_each, each_options, elsewhere_options
@@ -107,6 +107,7 @@ def command(
     value = input_of(flow, sources, max_input, input_format, as_json=as_json, each=each)
     if each and not keep_going:
         check_items(flow, value)
+    limits["resources"] = autouse_resources(target)
     plan = RunOptions(trace=trace or report is not None, timeout_s=timeout, **limits)
     if caller is not None:
         click.get_current_context().with_resource(as_caller(caller))

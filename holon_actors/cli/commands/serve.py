@@ -16,6 +16,7 @@ from holon_actors.cli.commands.node import (
     entity_types,
     kept_answers,
     make_node,
+    make_server_engine,
     node_options,
     refusals_of_node,
     serve_node,
@@ -129,7 +130,6 @@ def _serve(
 ) -> None:
     from holon_actors.cli.servers.served_process import SupervisedGroup  # noqa: PLC0415
     from holon_actors.cli.servers.server_group import ServerGroup  # noqa: PLC0415  # not for --help
-    from holon_actors.runtime import Engine  # noqa: PLC0415  # as above
 
     settings = options.pop("durable")
     flows, authenticate = flows_and_authenticator(
@@ -145,12 +145,11 @@ def _serve(
 
     @asynccontextmanager
     async def make() -> AsyncIterator[ServerGroup]:
-        most = options["max_concurrency"]
         async with (
             _system_of_entities(None if has_mesh else durable, service, options) as system,
             kept_answers(target, members, options) as store,
         ):
-            engine = Engine(max_concurrency=most, queue_size=most, system=system)
+            engine = make_server_engine(target, options["max_concurrency"], system)
             found = protocols.servers(
                 process,
                 service,

@@ -15,7 +15,7 @@ from holon_actors.cli.execution import RunOptions
 from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.formats import Format
 from holon_actors.cli.input.documents import read_file
-from holon_actors.cli.input.loading import load_for
+from holon_actors.cli.input.loading import autouse_resources, load_for
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options.params import (
     DURATION,
@@ -95,7 +95,7 @@ def command(
         flows = load_for(target, [case.flow for case in cases])
     suite = Suite(
         trials=list(zip(flows, cases, strict=True)),
-        plan=RunOptions(timeout_s=case_timeout, **limits),
+        plan=RunOptions(timeout_s=case_timeout, resources=autouse_resources(target), **limits),
         fail_fast=fail_fast,
         crashes=crashes,
     )

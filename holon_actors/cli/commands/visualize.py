@@ -87,4 +87,4 @@ def _flow(target: str, sources: Words, form: Format, timeout_s: float | None, as
         return visualize(flow, form)
     from holon_actors.cli.traced_run import spans_of  # noqa: PLC0415  # loads the engine
 
-    return visualize(flow, form, trace=spans_of(flow, sources, timeout_s, as_json))
+    return visualize(flow, form, trace=spans_of(target, flow, sources, timeout_s, as_json))

@@ -13,6 +13,7 @@ from click.core import ParameterSource
 
 from holon_actors.actors import ActorSystem
 from holon_actors.cli.commands.node import refusals_of_node
+from holon_actors.cli.input.loading import autouse_resources
 from holon_actors.cli.options.cluster import (
     addresses_of,
     naming_key_options,
@@ -37,8 +38,7 @@ from holon_actors.cli.options.processes import (
 )
 from holon_actors.cli.options.workers import uvloop_option, worker_options
 from holon_actors.cli.servers.served_flows import (
-    flows_of_packages,
-    flows_to_serve,
+    flows_of_worker,
     warn_without_store,
 )
 from holon_actors.cli.servers.serving import Announcement, ServingOptions, serve, serving_options
@@ -75,14 +75,14 @@ _OF_STORE = ("exclusive", "processes", "watchdog_timeout", "reload")
     "packages",
     multiple=True,
     metavar="PACKAGE",
-    help="Also run the flows of this package and all its modules (repeatable).",
+    help="Also run the flows of this package and its modules, except tests (repeatable).",
 )
 @option(
     "--concurrency",
     type=click.IntRange(min=1),
     metavar="N",
     help="Maximum number of concurrent tasks or steps.  [default: number of CPU cores; 200 with "
-    "--store]",
+    "--store, or 16 if Django is set up]",
 )
 @engine_options
 @click.option(
@@ -144,6 +144,7 @@ def command(
     def make() -> CommandWorker:
         worker = CommandWorker(
             handover,
+            autouse_resources(target, packages),
             flows=flows,
             join=addresses_of("--join", join),
             max_concurrency=options["concurrency"],
@@ -252,9 +253,8 @@ def _run_engine(
 def _load(target: str | None, packages: Sequence[str], handover: Handover) -> list[Flow[Any, Any]]:
     """Return the flows, and note their sources for the processes that start later."""
     pin_sources(handover.sources)
-    flows = flows_of_packages(packages)
+    flows = flows_of_worker(target, packages, has_store=False)
     if target is not None:
-        flows = [*flows_to_serve(target), *flows]
         warn_without_store(target)
     handover.sources = imported_sources()
     return flows

@@ -2,20 +2,34 @@
 
 from __future__ import annotations
 
+import re
 import sys
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from inspect import Parameter
 from pathlib import Path
+from pkgutil import iter_modules
 from typing import Any
 
 from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.output.writing import data_only_stdout
 from holon_actors.flows import Flow, load_flow, load_flows
 from holon_actors.flows.loading import _load, load_function
+from holon_actors.flows.resources import Resource
 
-__all__ = ["input_when_none_given", "load_all", "load_for", "load_one", "load_public", "names_flow"]
+__all__ = [
+    "autouse_resources",
+    "input_when_none_given",
+    "load_all",
+    "load_for",
+    "load_one",
+    "load_public",
+    "modules_in",
+    "names_flow",
+    "public_values",
+]
 
+_NOT_IMPORTED = re.compile(r"__main__|tests|test_.*|conftest")
 VARIADIC = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
 
 
@@ -44,6 +58,33 @@ def load_public(target: str) -> dict[str, Any]:
     with _importing(target):
         module = _load(_source_of(target))
     return {name: value for name, value in vars(module).items() if not name.startswith("_")}
+
+
+def public_values(target: str | None, packages: Iterable[str] = ()) -> list[Any]:
+    """Return the values of `load_public` for a file, and for all modules of packages."""
+    public = [] if target is None else [*load_public(target).values()]
+    for package in packages:
+        public += (each for name in modules_in(package) for each in load_public(name).values())
+    return public
+
+
+def modules_in(name: str) -> Iterator[str]:
+    """Yield the name of a module and of all modules in it, except its program and its tests.
+
+    The caller imports each module before it asks for the next name.
+    """
+    yield name
+    for inner in iter_modules(getattr(sys.modules[name], "__path__", ())):
+        if not _NOT_IMPORTED.fullmatch(inner.name):
+            yield from modules_in(f"{name}.{inner.name}")
+
+
+def autouse_resources(
+    target: str | None, packages: Iterable[str] = ()
+) -> tuple[Resource[Any], ...]:
+    """Return the public resources with `autouse` of a file and of packages, also imported ones."""
+    found = (each for each in public_values(target, packages) if type(each) is Resource)
+    return tuple(dict.fromkeys(each for each in found if each.autouse))
 
 
 def names_flow(target: str) -> bool:

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from holon_actors.cli.input.loading import autouse_resources
 from holon_actors.cli.servers.served_flows import (
-    flows_of_packages,
-    flows_or_none,
+    flows_of_worker,
     loaded_entities,
     loaded_schedules,
 )
@@ -16,6 +16,7 @@ from holon_actors.durable import DurableEngine, Entity, Schedule
 from holon_actors.durable.client import check_can_be_job
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
+from holon_actors.flows.resources import Resource
 from holon_actors.flows.stages import is_durable
 
 __all__ = ["DurableFile", "load_durable"]
@@ -23,11 +24,12 @@ __all__ = ["DurableFile", "load_durable"]
 
 @dataclass(frozen=True)
 class DurableFile:
-    """The flows of a file that can run as jobs, its schedules and its entities."""
+    """The flows of a file that can run as jobs, its schedules, entities and resources."""
 
     flows: list[Flow[Any, Any]]
     schedules: list[Schedule]
     entities: list[type[Entity[Any]]]
+    resources: tuple[Resource[Any], ...] = ()  # with `autouse`
 
     @classmethod
     def of(
@@ -36,12 +38,17 @@ class DurableFile:
         """Return what a file has, given its flows. Raises FlowLoadError."""
         jobs = [each for each in dict.fromkeys(flows) if is_durable(each) or _can_be_job(each)]
         schedules = [] if target is None else loaded_schedules(target)
-        return cls(jobs, schedules, loaded_entities(target, packages))
+        entities = loaded_entities(target, packages)
+        return cls(jobs, schedules, entities, autouse_resources(target, packages))
 
     def engine(self, **settings: Any) -> DurableEngine:
         """Return an engine for the file, not yet started. Raises `ConfigError`."""
         return DurableEngine(
-            flows=self.flows, schedules=self.schedules, entities=self.entities, **settings
+            flows=self.flows,
+            schedules=self.schedules,
+            entities=self.entities,
+            resources=self.resources,
+            **settings,
         )
 
 
@@ -49,8 +56,7 @@ def load_durable(target: str | None, packages: Sequence[str] = ()) -> DurableFil
     """Load `FILE[:FLOW]` and packages. Raises FlowLoadError, and `ConfigError` if nothing in them
     can run as a job.
     """
-    flows = [] if target is None else flows_or_none(target, has_store=True)
-    flows += flows_of_packages(packages)
+    flows = flows_of_worker(target, packages, has_store=True)
     file = DurableFile.of(target, flows, packages)
     if not (file.flows or file.schedules or file.entities):
         check_can_be_job(flows[0])  # raises the reason

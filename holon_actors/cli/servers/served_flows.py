@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Iterable, Iterator
-from pkgutil import iter_modules
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import nullcontext, suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from holon_actors.cli.input.loading import (
@@ -12,7 +12,9 @@ from holon_actors.cli.input.loading import (
     load_callable,
     load_one,
     load_public,
+    modules_in,
     names_flow,
+    public_values,
 )
 from holon_actors.cli.output.reporting import printable
 from holon_actors.cli.servers.logs import notice
@@ -29,6 +31,7 @@ __all__ = [
     "flow_to_call",
     "flows_and_authenticator",
     "flows_of_packages",
+    "flows_of_worker",
     "flows_or_none",
     "flows_to_serve",
     "loaded_entities",
@@ -95,9 +98,7 @@ def loaded_entities(target: str | None, packages: Iterable[str] = ()) -> list[ty
     """Return the entity classes that are bound to the public names of a file, or of the modules of
     packages. A base class without a state class is none. Raises FlowLoadError.
     """
-    public = [] if target is None else [*load_public(target).values()]
-    for package in packages:
-        public += (each for name in _modules(package) for each in load_public(name).values())
+    public = public_values(target, packages)
     module = sys.modules.get("holon_actors.durable.entities.entity")  # slow to import
     if module is None:
         return []
@@ -127,6 +128,20 @@ def flow_to_call(target: str) -> Flow[Any, Any]:
     return flows_to_serve(target)[0]
 
 
+def flows_of_worker(
+    target: str | None, packages: Sequence[str], *, has_store: bool
+) -> list[Flow[Any, Any]]:
+    """Return the flows of a file and of packages. The file is loaded first, and beside packages it
+    may only set them up. Raises FlowLoadError.
+    """
+    flows: list[Flow[Any, Any]] = []
+    if target is not None:
+        with suppress(NoFlows) if packages else nullcontext():
+            flows = flows_or_none(target, has_store=True) if has_store else flows_to_serve(target)
+    flows += flows_of_packages(packages)  # the file may be one of their modules
+    return [*{(each.meta.name, each.meta.version, each.body): each for each in flows}.values()]
+
+
 def flows_of_packages(names: Iterable[str]) -> list[Flow[Any, Any]]:
     """Return the flows of packages and of all modules in them, which are imported for it. Raises
     FlowLoadError.
@@ -136,7 +151,7 @@ def flows_of_packages(names: Iterable[str]) -> list[Flow[Any, Any]]:
 
 def _flows_in(package: str) -> list[Flow[Any, Any]]:
     found, empty = list[Flow[Any, Any]](), None
-    for name in _modules(package):
+    for name in modules_in(package):
         try:
             found += flows_to_serve(name)
         except NoFlows as error:
@@ -144,17 +159,6 @@ def _flows_in(package: str) -> list[Flow[Any, Any]]:
     if not found and empty is not None and not loaded_entities(None, [package]):
         raise empty
     return found
-
-
-def _modules(name: str) -> Iterator[str]:
-    """Yield the name of a module and of all modules in it, except `__main__`, which is a program.
-
-    The caller imports each module before it asks for the next name.
-    """
-    yield name
-    for inner in iter_modules(getattr(sys.modules[name], "__path__", ()), f"{name}."):
-        if not inner.name.endswith(".__main__"):
-            yield from _modules(inner.name)
 
 
 def _was_named(flow: Flow[Any, Any]) -> bool:

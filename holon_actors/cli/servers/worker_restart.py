@@ -27,6 +27,7 @@ from holon_actors.cli.servers.hangup import hold_hangups
 from holon_actors.distributed import Worker
 from holon_actors.distributed.kept import KeptResults
 from holon_actors.distributed.packed import Packed
+from holon_actors.flows.resources import Resource
 from holon_actors.interprocess.processes import flush_output
 
 __all__ = ["CommandWorker", "Handover", "Launch"]
@@ -110,10 +111,13 @@ class CommandWorker(Worker):
 
     _can_restart = True
 
-    def __init__(self, handover: Handover, **settings: Any) -> None:
+    def __init__(
+        self, handover: Handover, resources: tuple[Resource[Any], ...] = (), **settings: Any
+    ) -> None:
         super().__init__(bind=handover.bind, **settings)
         self.should_restart = False
         self._handover = handover
+        self._engine._resources = resources
         self._engine._process_settings.sources = handover.sources
         self._kept = self._watched = _WatchedResults()
         while handover.kept:

@@ -75,8 +75,10 @@ class DurableJob(Generic[T]):
 
     @property
     def status(self) -> JobStatus:
-        """The job's status, as last seen by this object. `describe` reads the current one."""
-        return "queued" if self._head is None else self._head.status
+        """The job's status, as last seen by this object, or "unknown" if `engine.job` has just
+        returned it. `describe` reads the current one.
+        """
+        return "unknown" if self._head is None else self._head.status
 
     @property
     def progress(self) -> Progress:

@@ -14,7 +14,7 @@ from holon_actors.durable.replay import compiled
 from holon_actors.durable.rows import Head, JobInput, JobRows, JobSpan, Record, child_nonce, keys
 from holon_actors.flows import Flow, current_context
 from holon_actors.flows.running import current_caller
-from holon_actors.serving.catalog import Catalog
+from holon_actors.serving.catalog import Catalog, module_of
 from holon_actors.serving.errors import KeyReused
 from holon_actors.storage.store import Write
 from holon_actors.trace_context import current_trace
@@ -120,7 +120,7 @@ def new_job(
         digests=encoded.digests,
         created_at=0.0,
     )
-    return _of_this_call(head, encoded.data)
+    return _of_this_call(head, encoded.data, None if flow is None else module_of(flow))
 
 
 def flow_and_name(target: Any, name: str | None) -> tuple[Flow[Any, Any] | None, str]:
@@ -138,7 +138,7 @@ def flow_and_name(target: Any, name: str | None) -> tuple[Flow[Any, Any] | None,
     return flow, name
 
 
-def _of_this_call(head: Head, value: bytes) -> NewJob:
+def _of_this_call(head: Head, value: bytes, module: str | None) -> NewJob:
     context = current_context()
     trace = current_trace.get()
     head.caller = current_caller.get()
@@ -146,6 +146,7 @@ def _of_this_call(head: Head, value: bytes) -> NewJob:
         value,
         values.dump(dict(context), any_class=True) if context else None,
         None if trace is None else trace._parts(),
+        module,
     )
     if trace is not None:
         head.span = [*JobSpan.below(trace, head.nonce)]

@@ -50,6 +50,7 @@ _ERRORS_MAX = 1000
 _DEPTH_MAX = 8
 
 _RECORD = "_holon_stored"  # in a restored exception: the record that it was made from
+_SELF = "is_self"  # in a record that stands for the exception in whose attribute it is
 _OWN_FILES = str(Path(__file__).parents[2]) + os.sep
 _TRACE_NOTE = "Original traceback (most recent call last):\n"
 _NOT_ATTRIBUTES = frozenset({_RECORD, "__notes__", "__suppress_context__", "__weakref__"})
@@ -189,6 +190,8 @@ class _Writer:
             yield item
 
     def _inner(self, error: BaseException) -> Record:
+        if error is self._open[-1]:  # as in the `error_list` of Django's `ValidationError`
+            return {"classes": identity_of(type(error)), "text": "", _SELF: True}
         if not self._may_add(error, len(self._open)):
             raise CodecError("too many exceptions within one another")
         return self.record(error, len(self._open))
@@ -219,15 +222,20 @@ class _Writer:
                     values[name] = value
         found = dict(before.get("unread", {}))
         for name, value in self._within_limits(values.items()):
-            if name not in _NOT_ATTRIBUTES and (data := self._attribute(value)) is not None:
+            if name not in _NOT_ATTRIBUTES and (data := self._attribute(name, value)) is not None:
                 found[self._text(name)] = data
         return {"attributes": found}
 
-    def _attribute(self, value: Any) -> bytes | None:
+    def _attribute(self, name: str, value: Any) -> bytes | None:
         data = self._encoded(value)
         if data is None and isinstance(value, Enum) and isinstance(value, int | str):
             return self._encoded(value.value)  # no hint names its class, but this is equal to it
+        if data is None and name == "params" and type(value) is dict:  # they fill in its message
+            return self._encoded({key: self._or_text(each) for key, each in value.items()})
         return data
+
+    def _or_text(self, value: Any) -> Any:
+        return value if self._encoded(value) else self._text(error_parts.error_text(value))
 
     def _notes(self, error: BaseException, before: Record) -> Record:
         notes = [str(note) for note in getattr(error, "__notes__", ())]
@@ -413,7 +421,7 @@ def _made(cls: Any, record: Record, members: list[Exception]) -> Exception:
     unread = {}
     for name, data in record.get("attributes", {}).items():
         try:
-            value = decode(data, _READ)
+            value = decode(data, _extensions_within(error) if _SELF.encode() in data else _READ)
             if name in slots:
                 slots[name].__set__(error, value)
             else:
@@ -422,6 +430,13 @@ def _made(cls: Any, record: Record, members: list[Exception]) -> Exception:
             unread[name] = data
     vars(error)[_RECORD] = {**record, "unread": unread}
     return error
+
+
+def _extensions_within(error: Exception) -> Extensions:
+    def restored(record: Record) -> Exception:
+        return error if _SELF in record else _restored(record)
+
+    return Extensions(extension(BaseException, "error", dump_error, restored))
 
 
 def _validation_error(cls: Any, record: Record) -> Exception:

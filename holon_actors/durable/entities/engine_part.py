@@ -60,7 +60,7 @@ class Entities:
                 time_slice=runner.time_slice,
                 leases=runner.leases,
                 crashed_code=runner.crashed_code,
-                resources=runner.engine._workload.resources,
+                resources=runner.engine._workload.common_resources,
                 name_of_flow=runner.registry.name_of,
                 create_job=runner.create,
             )

@@ -46,7 +46,7 @@ from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.host import TimeSlice
 from holon_actors.durable.rows import EntityHead, Lease, Name, Reminder, keys, unpack
 from holon_actors.errors import ConfigError
-from holon_actors.flows.resource_set import ResourceSet
+from holon_actors.runtime.common_resources import CommonResources
 from holon_actors.storage.store import ABSENT
 
 __all__ = ["EntityHost", "types_of"]
@@ -115,7 +115,7 @@ class EntityHost:
         time_slice: TimeSlice,
         leases: Leases,
         crashed_code: CrashedCode,
-        resources: ResourceSet,
+        resources: CommonResources,
         name_of_flow: Callable[[object], str | None],
         create_job: Callable[..., Awaitable[bool]],
     ) -> None:
@@ -126,7 +126,8 @@ class EntityHost:
         self.crashed_code = crashed_code
         self.code = message_classes_digest()
         self.create_job = create_job
-        self._resources = resources
+        self.common_resources = resources
+        self._resources = resources.instances
         self.types = types
         self.id = leases.engine_id
         self.connection = connection

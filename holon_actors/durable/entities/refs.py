@@ -29,6 +29,7 @@ from holon_actors.durable.rows.staged_rows import StagedCall, StagedSend
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, active_probe, flow
 from holon_actors.flows.durations import Duration, seconds_of
+from holon_actors.flows.function_calls import internal
 from holon_actors.flows.probe import Recorder
 from holon_actors.flows.running import current_step
 from holon_actors.serving.entity_failures import mark_as_of_entity
@@ -401,6 +402,6 @@ def _step_flow(entity_type: str, verb: str) -> Flow[Any, Any]:
         options = replace(given, id=given.id or step.key, job=step.job_id)
         return await getattr(router, verb)(ref._name, message, options)
 
-    made: Flow[Any, Any] = flow(run, name=f"{entity_type}.{verb}", isolation="loop")
+    made: Flow[Any, Any] = flow(internal(run), name=f"{entity_type}.{verb}", isolation="loop")
     mark_as_message(made)
     return made

@@ -12,12 +12,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import operator
 import weakref
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from contextvars import copy_context
 from dataclasses import dataclass
-from inspect import isawaitable, iscoroutine, iscoroutinefunction
+from functools import partial
+from inspect import isawaitable, iscoroutine, iscoroutinefunction, unwrap
 from math import inf
 from sys import getrefcount
 from typing import Any, Protocol
@@ -33,6 +35,13 @@ from holon_actors.durable.entities.states import STATE_BYTES_MAX, EntityType, Fi
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name
 from holon_actors.flows.current_time import store_clock
+from holon_actors.flows.function_calls import (
+    PLAIN_CALLS,
+    FunctionCalls,
+    RunningFunction,
+    running_function,
+)
+from holon_actors.runtime.common_resources import CommonResources
 
 __all__ = ["Handled", "Outcome", "Turns"]
 
@@ -60,6 +69,7 @@ class TurnHost(Protocol):
 
     owner: EntityEngine
     connection: StoreConnection
+    common_resources: CommonResources
     name_of_flow: Callable[[object], str | None]
     on_turn: Callable[[Name, type], None] | None  # gets the class of each message that is handled
 
@@ -115,6 +125,11 @@ def _differs(kind: EntityType, instance: Entity[Any], unknown: Fields, expected:
         return True
 
 
+async def _awaited_call(method: Callable[[], Any]) -> Any:
+    result = method()
+    return await result if isawaitable(result) else result
+
+
 def _no_marker() -> None:
     return None
 
@@ -138,6 +153,7 @@ class Turns:
         self._host = host
         self._kind = kind
         self._name = name
+        self._function = RunningFunction(kind.name)
         self._durable = durable
         self._loaded: Loaded | None = loaded
         self._unknown = loaded.unknown
@@ -214,8 +230,11 @@ class Turns:
             return
         effects = self._start_turn(None)
         self._mark(effects)
+        # Django and Sentry apply to hooks too, but the resources of calls are for messages.
+        calls = CommonResources((), self._host.common_resources.instances).function_calls()
+        method = partial(getattr(instance, hook), **resources)
         try:
-            if isawaitable(result := getattr(instance, hook)(**resources)):
+            if isawaitable(result := self._call(calls, method)):
                 await result
         finally:
             effects.is_open = False
@@ -269,7 +288,13 @@ class Turns:
             allow_reply(message.__class__)
             ref = sender and bound_ref(sender[0], sender[1], self._host.owner)
             resources = self._kind.needs["receive"] and self._host.open_resources(self._kind)
-            reply = instance.receive(message, ref or None, **resources)
+            calls = self._host.common_resources.function_calls()
+            if calls is PLAIN_CALLS:
+                reply = instance.receive(message, ref or None, **resources)
+            else:
+                reply = self._call(
+                    calls, partial(instance.receive, message, ref or None, **resources)
+                )
             if type(reply) not in _NOT_AWAITABLE and isawaitable(reply):
                 self._mark(effects)
                 return self._finish_later(instance, effects, reply, type(message), has_caller)
@@ -277,10 +302,17 @@ class Turns:
         except BaseException as error:  # noqa: BLE001
             return self._roll_back(instance, effects, error)
 
+    def _call(self, calls: FunctionCalls, method: partial[Any]) -> Any:
+        """Call the handler or a hook as the engine calls the function of a flow."""
+        if iscoroutinefunction(unwrap(method.func, stop=iscoroutinefunction)):
+            return calls.call_async(self._function, _awaited_call, method)
+        return calls.call(self._function, operator.call, method)
+
     def _start_turn(self, instance: Entity[Any] | None) -> Effects:
         host = self._host
         effects = _Effects(self._name, host.connection.rng, host.name_of_flow)
         current_turn.set(effects)
+        running_function.set(self._function)
         current_engine.set(host.owner)
         store_clock.set(host.connection.now)
         if instance is not None:

@@ -8,7 +8,7 @@ from typing import Any
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable.codec import dump_error, load_error, values
+from holon_actors.durable.codec import dump_error, error_text, load_error, values
 from holon_actors.durable.host.job_calls import count_job
 from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.services import JobServices
@@ -51,6 +51,8 @@ def finish_job(
     except CodecError as unstorable:
         pause_job(journal, pause_for(unstorable, "its result", None), now)
         return None
+    if error is not None:  # that of a step has reached the job's code without its frames
+        journal.raised.setdefault(error_text(data), error)
     outcome = rows.finish(
         "done" if error is None else "failed",
         data,

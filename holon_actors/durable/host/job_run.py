@@ -147,6 +147,7 @@ class JobRun:
         if self.is_closing:
             return
         self.journal.note_interruptions(records)
+        self._services.report.check_module(self.head, given.module, self._flow)
         self.head.started_at = self.head.started_at or self._services.connection.now()
         self._services.spans.open(self.head, given)
         context = self.journal.output.added_to(self._services.context)
@@ -271,6 +272,7 @@ class JobRun:
             return
         self._is_gone = True
         self.journal.close()
+        self.journal.raised.clear()
         self.operations.close()
         self.close_code()
         for step in self.operations.steps.values():
@@ -291,6 +293,8 @@ class JobRun:
                 _log.warning("job %r was terminated, or taken over by another engine", self.head.id)
             self.drop()
         elif self._is_closed and self.journal.is_idle:
+            if self._outcome is not None and self.head.status == "failed":
+                self._services.report.job_failed(self.head, self._outcome, self.journal.raised)
             self.drop()
             self._runner.job_unloaded(self.head, self._outcome)
             if self._outcome is not None and self.operations.waits.takes_events:

@@ -286,7 +286,7 @@ class JobRunner:
 
     def job_unloaded(self, head: Head, outcome: Outcome | None) -> None:
         """Note the last write of a job: it has finished or paused, or was released."""
-        self.report.job_unloaded(head, outcome)
+        self.report.job_unloaded(head)
         if head.span is not None and head.stopped_at is not None:
             self._spans.record(head)
         if head.pause_reason == "flow-changed":

@@ -19,6 +19,7 @@ __all__ = [
 ]
 
 RECORDS_MAX = 100_000
+_RAISED_MAX = 8  # the first ones and the last; their tracebacks keep values in memory
 
 
 class Journal:
@@ -41,6 +42,7 @@ class Journal:
         self.written_head: bytes | None = None  # the job's row as of the last write
         self.replay = Replay(())  # that of the job's program, once it has one
         self.is_fenced = False
+        self.raised: dict[str, BaseException] = {}  # errors with their tracebacks, by `error_text`
         self._connection = connection
         self._on_write: Callable[[bool], None] | None = on_write
         self._in_flight: asyncio.Future[bool] | None = None
@@ -179,7 +181,12 @@ class Journal:
     def fail(self, record: Record, error: BaseException | bytes) -> None:
         """Record an error that the code has not received yet."""
         data = error if isinstance(error, bytes) else dump_error(error)
-        self._finish(record, "failed", data, error_text(data))
+        text = error_text(data)
+        if not isinstance(error, bytes):
+            if len(self.raised) >= _RAISED_MAX:
+                self.raised.popitem()
+            self.raised[text] = error
+        self._finish(record, "failed", data, text)
 
     def take_outcome(self, record: Record, outcome: Outcome) -> None:
         """Record the outcome of a child job."""

@@ -4,15 +4,28 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
+from collections.abc import Mapping
+from typing import Any
 
-from holon_actors.durable.codec import load_error
+from holon_actors.durable.codec import error_text, load_error
 from holon_actors.durable.replay import Pause, Step
 from holon_actors.durable.rows import Event, Head, Outcome
 from holon_actors.errors import Rejected
+from holon_actors.flows import Flow
+from holon_actors.runtime.scoped_calls import sentry_scope_of
+from holon_actors.serving.catalog import module_of
+from holon_actors.util.tracebacks import exc_info_of
 
 __all__ = ["Report"]
 
 _log = logging.getLogger("holon_actors.durable")
+
+
+def _may_be_one_module(one: str, other: str) -> bool:
+    """A script has no name of its own, and processes may import a module from different roots."""
+    shorter, longer = sorted((one, other), key=len)
+    is_script = not {one, other}.isdisjoint(("__main__", "__mp_main__"))
+    return is_script or f".{longer}".endswith(f".{shorter}")
 
 
 class Report:
@@ -24,18 +37,29 @@ class Report:
         self.invalid_events: Counter[str] = Counter()  # by flow
         self.missed: Counter[str] = Counter()  # by schedule
         self._mislabelled: set[str] = set()
+        self._modules: set[tuple[str, str]] = set()  # that were checked, with the flow's name
 
-    def job_unloaded(self, head: Head, outcome: Outcome | None) -> None:
+    def job_unloaded(self, head: Head) -> None:
         """Note a job that has finished or paused."""
         if head.status == "paused":
             self.paused[head.flow, head.pause_reason or ""] += 1
             _log.warning("job %r is paused (%s): %s", head.id, head.pause_reason, head.error)
         elif head.stopped_at is not None:
             self.finished[head.flow, head.status] += 1
-            if head.status == "failed" and outcome is not None:
-                is_expected = isinstance(load_error(outcome.data), Rejected)
-                level = logging.INFO if is_expected else logging.WARNING
-                _log.log(level, "job %r of flow %r has failed: %r", head.id, head.flow, head.error)
+
+    def job_failed(self, head: Head, outcome: Outcome, raised: Mapping[str, BaseException]) -> None:
+        """Log the error of a job. Unless it is among those that were `raised` in this process, its
+        traceback is only text, in a note.
+        """
+        error = raised.get(error_text(outcome.data))
+        if error is None:
+            error = load_error(outcome.data)
+        message = "job %r of flow %r has failed: %r", head.id, head.flow, head.error
+        with sentry_scope_of(error, head.flow, head.id):
+            if isinstance(error, Rejected):
+                _log.info(*message)
+            else:
+                _log.error(*message, exc_info=exc_info_of(error))
 
     def skipped_cleanup(self, head: Head, pause: Pause) -> None:
         """Note a job that was cancelled while it was paused, and has paused again."""
@@ -56,6 +80,24 @@ class Report:
                 step.name,
                 missing_labels,
                 head.flow,
+            )
+
+    def check_module(self, head: Head, submitted: str | None, flow: Flow[Any, Any]) -> None:
+        """Warn once if jobs were submitted for another module's flow of this name. They run, as the
+        flow may only have moved.
+        """
+        if submitted is None or (head.flow, submitted) in self._modules:
+            return
+        self._modules.add((head.flow, submitted))
+        own = module_of(flow)
+        if own is not None and not _may_be_one_module(submitted, own):
+            _log.warning(
+                "job %r was submitted for the flow %r of the module %r, but runs that of %r: unless"
+                " the flow has moved, give one of them a different name with @flow(name=...)",
+                head.id,
+                head.flow,
+                submitted,
+                own,
             )
 
     def continued(self, head: Head) -> None:

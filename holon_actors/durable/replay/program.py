@@ -26,6 +26,7 @@ from holon_actors.flows import Flow, active_probe
 from holon_actors.flows.context import context_variable
 from holon_actors.flows.current_time import function_clock
 from holon_actors.flows.errors import add_note
+from holon_actors.flows.function_calls import RunningFunction, running_function
 from holon_actors.flows.inputs import CallArguments
 from holon_actors.flows.probe import Recorder
 from holon_actors.flows.running import StepInfo, current_caller, current_step, earlier_attempts
@@ -111,6 +112,7 @@ class Program(Recorder):
         current_caller.set(head.caller)
         current_trace.set(None if head.span is None else _trace_of(head.span, given))
         current_step.set(StepInfo(head.id, None, head.key))
+        running_function.set(RunningFunction(head.flow))
         function_clock.set(lambda: self._now)
         earlier_attempts.set(0)
         current_place.set(Place(self, head.nonce.hex()))

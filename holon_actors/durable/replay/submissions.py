@@ -14,6 +14,7 @@ from holon_actors.durable.replay.compiling import step_name
 from holon_actors.durable.rows import Record
 from holon_actors.flows import flow
 from holon_actors.flows.decorator import to_flow
+from holon_actors.flows.function_calls import internal
 
 __all__ = ["Submission", "is_submission", "submit_as_step"]
 
@@ -58,7 +59,7 @@ def _step_for(flow_name: str) -> Step:
     name = f"{_NAME_START}{flow_name})"
     return Step(
         name=name,
-        flow=flow(_store, name="flows.submit", isolation="loop"),
+        flow=flow(internal(_store), name="flows.submit", isolation="loop"),
         pacing=(),
         isolation=None,
         limits=(),

@@ -176,6 +176,7 @@ class JobInput(Layout):
     value: bytes
     context: bytes | None = None
     trace: list[str] | None = None  # traceparent, tracestate and baggage
+    module: str | None = None  # of its flow, unless it was submitted by name
 
 
 @dataclass(slots=True, eq=False)

@@ -22,7 +22,7 @@ from holon_actors.durable.testing.waiting_thread import WaitingThread
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.inputs import AS_IT_IS, CallArguments, Parameters, bind_input
 from holon_actors.flows.shape import entry_of
-from holon_actors.runtime import Engine
+from holon_actors.runtime import Engine, WrongIsolation
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.isolation import Placement
 from holon_actors.runtime.submission import submit_valid
@@ -71,6 +71,7 @@ class Attempt:
         self.is_async = self.step.flow.is_async if fake is None else FunctionBody(fake).is_async
         self._committed = committed
         self._fake = fake
+        self._apply_step: Callable[[Any], Any] = self.step.flow.apply
         self._thread = thread
         self._stops_after = stops_after
         self._on_change = on_change
@@ -85,6 +86,10 @@ class Attempt:
         keeps_isolation &= not step.has_transaction
         if not keeps_isolation and self.is_async:
             placement = Placement("loop", self._run_on_loop)
+            with suppress(WrongIsolation):  # a test ignores isolations
+                staged = engine._isolations.placement_of_step(step.flow, None)
+                if staged.isolation == "loop" and not staged.in_processes:
+                    self._apply_step = staged.apply  # its sync functions leave the event loop
         elif not keeps_isolation:
             placement = Placement("thread", self._run_in_thread)
         self.execution = submit_valid(engine, step.flow, self.call.value, step.isolation, placement)
@@ -157,7 +162,7 @@ class Attempt:
 
     def _apply(self, value: Any) -> Any:
         if self._fake is None:
-            return self.step.flow.apply(value)
+            return self._apply_step(value)
         arguments = _arguments(self.step, value)
         return self._fake(*arguments.args, **arguments.kwargs)
 

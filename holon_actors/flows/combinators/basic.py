@@ -15,11 +15,13 @@ from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, Functio
 from holon_actors.flows.decorator import Several, to_flow
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, SyncFunction, build
+from holon_actors.flows.function_calls import internal
 from holon_actors.flows.inputs import single
 from holon_actors.flows.meta import FlowMeta
 from holon_actors.typed_values.setting_checks import require
 
 
+@internal
 def _same(value: Any) -> Any:
     return value
 

@@ -101,6 +101,8 @@ class Referee:
                 logger.removeFilter(self._note_log_record)
 
     def _note_log_record(self, record):
+        if record.funcName == "job_failed":  # an outcome, which the scenarios check
+            return False
         if record.levelno >= logging.ERROR and not _EXPECTED_ERROR.search(record.getMessage()):
             self.require(False, f"an error was logged: {logging.Formatter().format(record)}")
         return True

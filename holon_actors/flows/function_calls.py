@@ -1,0 +1,129 @@
+"""The place where an engine acts around each function of a flow.
+
+An engine puts a `FunctionCalls` into `running_function`, and the callable of each function lets it
+make the call. During the call the variable has a `RunningFunction`, so the flows that a function
+calls in its own code are called plainly, as they are without an engine.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+
+if TYPE_CHECKING:
+    from holon_actors.flows.resources import Resource
+
+__all__ = [
+    "PLAIN_CALLS",
+    "FunctionCalls",
+    "RunningFunction",
+    "as_in_thread",
+    "hidden_loop",
+    "internal",
+    "is_internal",
+    "running_function",
+    "thread_work",
+    "through_engine",
+]
+
+F = TypeVar("F", bound=Callable[..., Any])
+Call = Callable[[Any], Any]
+
+_INTERNAL = "_holon_is_internal"
+
+
+class RunningFunction(NamedTuple):
+    """The function of a flow that an engine has called."""
+
+    flow: str
+    opened: Mapping[Resource[Any], Any] | None = None  # the resources that are open around it
+
+
+running_function: ContextVar[FunctionCalls | RunningFunction | None] = ContextVar(
+    "holon_running_function", default=None
+)
+hidden_loop: ContextVar[Any] = ContextVar("holon_hidden_loop", default=None)  # see `as_in_thread`
+
+
+class FunctionCalls:
+    """Calls functions for an engine. This class only notes which one is running."""
+
+    __slots__ = ()
+
+    def call(self, function: RunningFunction, call: Call, value: Any) -> Any:
+        """Call a sync function."""
+        token = running_function.set(function)
+        try:
+            return call(value)
+        finally:
+            running_function.reset(token)
+
+    async def call_async(self, function: RunningFunction, call: Call, value: Any) -> Any:
+        """Call an async function."""
+        running_function.set(function)
+        try:
+            return await call(value)
+        finally:
+            if running_function.get() is function:  # else the garbage collector is closing it
+                running_function.set(self)
+
+    async def call_durable(self, function: RunningFunction, call: Call, value: Any) -> Any:
+        """Call a durable function without a job."""
+        return await self.call_async(function, call, value)
+
+    def generate(self, function: RunningFunction, call: Call, value: Any) -> Any:
+        """Call a generator function, sync or async."""
+        return call(value)
+
+    def thread_work(self, call: Call, value: Any) -> Any:
+        """Run all that this thread does for one execution or stage."""
+        return call(value)
+
+
+PLAIN_CALLS = FunctionCalls()
+
+
+def through_engine(call: Call, flow: str, method: str) -> Call:
+    """Return the callable of a function as one that this method of `FunctionCalls` calls."""
+    function = RunningFunction(flow)
+    current = running_function.get
+
+    def run(value: Any) -> Any:
+        calls = current()
+        if calls is None or type(calls) is RunningFunction:
+            return call(value)
+        return getattr(calls, method)(function, call, value)
+
+    return run
+
+
+def thread_work(call: Call, value: Any) -> Any:
+    """See `FunctionCalls.thread_work`."""
+    calls = running_function.get()
+    return calls.thread_work(call, value) if isinstance(calls, FunctionCalls) else call(value)
+
+
+def as_in_thread(call: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    """Make a call that sees no running event loop, for a simulation, which has no threads."""
+    from holon_actors.util.asyncio_private import running_loop, set_running_loop  # noqa: PLC0415
+
+    loop = running_loop()
+    token = hidden_loop.set(loop or hidden_loop.get())
+    set_running_loop(None)
+    try:
+        return thread_work(lambda _: call(*args, **kwargs), None)
+    finally:
+        set_running_loop(loop)
+        hidden_loop.reset(token)
+
+
+def internal(function: F) -> F:
+    """Mark a function of Holon's own that runs as a flow. No resource opens around it."""
+    setattr(function, _INTERNAL, True)
+    return function
+
+
+def is_internal(function: Callable[..., Any]) -> bool:
+    """Return whether a function has the mark of `internal`."""
+    return _INTERNAL in getattr(function, "__dict__", ())

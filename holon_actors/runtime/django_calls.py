@@ -1,0 +1,128 @@
+"""Treats Django's database connections around a call as Django does around a request, and sets
+Django up in worker processes. Django is imported only once the application has set it up.
+"""
+
+# ruff: noqa: PLC0415
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import threading
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
+from typing import Any
+
+from holon_actors.util.asyncio_private import running_loop
+from holon_actors.util.libraries import has_django
+
+__all__ = ["as_request", "databases_for_workers", "set_up_worker", "with_own_thread"]
+
+_log = logging.getLogger("holon_actors.resources")
+
+
+class _Thread(threading.local):
+    is_in_request = False
+
+
+_thread = _Thread()  # like the connections, it belongs to a thread and not to an engine
+
+
+@contextmanager
+def as_request() -> Iterator[None]:
+    """Close this thread's connections before and after the block, if they are broken or too old.
+
+    An inner block only replaces one that has had an error, for a retry. The stages of a composition
+    in one thread so share their connections, and one of them can read the cursor of another.
+    """
+    if running_loop() is not None:  # where Django allows neither queries nor closing
+        yield
+    elif _thread.is_in_request:
+        _close_old_connections(only_after_errors=True)
+        yield
+    else:
+        _close_old_connections()
+        _thread.is_in_request = True
+        try:
+            yield
+        finally:
+            _thread.is_in_request = False
+            _close_old_connections()
+
+
+def _close_old_connections(*, only_after_errors: bool = False) -> None:
+    from django.db import connections
+
+    for connection in connections.all(initialized_only=True):
+        if connection.in_atomic_block or (only_after_errors and not connection.errors_occurred):
+            continue
+        if not connection.force_debug_cursor:  # else a test is counting the queries
+            connection.queries_log.clear()
+        with _logging_errors():
+            connection.close_if_unusable_or_obsolete()
+
+
+def _close_connections() -> None:
+    from django.db import connections
+
+    for connection in connections.all(initialized_only=True):
+        with _logging_errors():
+            connection.close()
+
+
+@contextmanager
+def _logging_errors() -> Iterator[None]:
+    """The outcome of a call stands, even if its connection fails to close."""
+    try:
+        yield
+    except Exception as error:  # noqa: BLE001
+        _log.warning("a database connection of Django failed to close: %r", error)
+
+
+@asynccontextmanager
+async def with_own_thread() -> AsyncIterator[None]:
+    """Give `sync_to_async` a thread for this block, and close that thread's connections after it.
+    The thread starts when it is first needed.
+    """
+    from asgiref.sync import AsyncToSync, SyncToAsync, ThreadSensitiveContext
+
+    # Not `async with`, which would keep the thread of the request that has submitted the flow.
+    own = ThreadSensitiveContext()
+    token = SyncToAsync.thread_sensitive_context.set(own)
+    if getattr(AsyncToSync.executors, "current", None) is not None:
+        AsyncToSync.executors.current = None
+    is_interrupted = False
+    try:
+        yield
+    except (asyncio.CancelledError, GeneratorExit):
+        is_interrupted = True  # the thread may be in a long query
+        raise
+    finally:
+        with suppress(ValueError):  # the garbage collector closes a coroutine in any context
+            SyncToAsync.thread_sensitive_context.reset(token)
+        executor = SyncToAsync.context_to_thread_executor.pop(own, None)
+        if executor is not None:
+            closed = executor.submit(_close_connections)
+            executor.shutdown(wait=False)
+            if not is_interrupted:
+                await asyncio.shield(asyncio.wrap_future(closed))
+
+
+def databases_for_workers() -> dict[str, Any] | None:
+    """Return the names of the databases by alias, or None if worker processes need no Django."""
+    if not has_django() or not os.environ.get("DJANGO_SETTINGS_MODULE"):
+        return None
+    from django.db import connections
+
+    return {alias: each["NAME"] for alias, each in connections.settings.items()}
+
+
+def set_up_worker(databases: dict[str, Any]) -> None:
+    """Set Django up with the engine's databases, which in a test are not those of the settings."""
+    import django
+    from django.conf import settings
+
+    for alias in databases.keys() & settings.DATABASES.keys():
+        settings.DATABASES[alias]["NAME"] = databases[alias]
+    django.setup()

@@ -1,0 +1,172 @@
+"""Calls each function within Sentry's scope, Django's handling of connections, and the engine's
+resources of the scope "call", in this order from the outside.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import AsyncGenerator, Callable, Generator, Iterator
+from contextlib import (
+    AbstractContextManager,
+    AsyncExitStack,
+    ExitStack,
+    aclosing,
+    contextmanager,
+    nullcontext,
+    suppress,
+)
+from contextvars import Context, copy_context
+from inspect import isasyncgen
+from traceback import walk_tb
+from typing import Any
+
+from holon_actors.actors.kernel.context_steps import steps_in
+from holon_actors.flows._injection import CallResources
+from holon_actors.flows.function_calls import FunctionCalls, RunningFunction, running_function
+from holon_actors.flows.probe import IdleProbe, active_probe
+from holon_actors.flows.resource_set import ResourceSet
+from holon_actors.flows.resources import Resource
+from holon_actors.flows.running import current_call
+from holon_actors.runtime import django_calls
+from holon_actors.util.libraries import has_django, has_sentry
+
+__all__ = ["ScopedCalls", "sentry_scope_of"]
+
+Call = Callable[[Any], Any]
+
+
+class ScopedCalls(FunctionCalls):
+    """With resources, each call has a copy of the context, for the variables that they set."""
+
+    __slots__ = ("_instances", "_resources")
+
+    def __init__(self, resources: tuple[Resource[Any], ...], instances: ResourceSet) -> None:
+        self._resources = {str(at): each for at, each in enumerate(resources)}
+        self._instances = instances
+        instances.was_used |= bool(resources)
+
+    def call(self, function: RunningFunction, call: Call, value: Any) -> Any:
+        if self._resources:
+            return copy_context().run(self._call, function.flow, call, value)
+        return self._call(function.flow, call, value)
+
+    def _call(self, flow: str, call: Call, value: Any) -> Any:
+        with ExitStack() as stack:
+            scope = _Scope(flow, self._instances, stack)
+            if has_django():
+                stack.enter_context(django_calls.as_request())
+            scope.resources.open(self._resources, stack)
+            return call(value)
+
+    async def call_async(self, function: RunningFunction, call: Call, value: Any) -> Any:
+        running = self._call_async(function.flow, call, value)
+        return await (steps_in(copy_context(), running) if self._resources else running)
+
+    async def _call_async(self, flow: str, call: Call, value: Any) -> Any:
+        async with AsyncExitStack() as stack:
+            scope = _Scope(flow, self._instances, stack)
+            await self._open_async(scope, stack)
+            return await call(value)
+
+    async def _open_async(self, scope: _Scope, stack: AsyncExitStack) -> None:
+        if has_django():
+            await stack.enter_async_context(django_calls.with_own_thread())
+        await scope.resources.open_async(self._resources, stack)
+
+    async def call_durable(self, function: RunningFunction, call: Call, value: Any) -> Any:
+        # Under a probe, a direct call of a flow uses its compiled callable, and so comes here.
+        context = copy_context()
+        context.run(active_probe.set, IdleProbe())
+        return await steps_in(context, call(value))
+
+    def generate(self, function: RunningFunction, call: Call, value: Any) -> Any:
+        items = call(value)  # runs none of its code yet
+        if isasyncgen(items):
+            return _items_in_async(copy_context(), self._items_async(function.flow, items))
+        return _items_in(copy_context(), self._items(function.flow, items))
+
+    def _items(self, flow: str, items: Generator[Any, Any, Any]) -> Generator[Any, Any, Any]:
+        with ExitStack() as stack:  # Django's connections are those of the thread that reads it
+            scope = _Scope(flow, self._instances, stack)
+            scope.resources.open(self._resources, stack)
+            return (yield from items)
+
+    async def _items_async(
+        self, flow: str, items: AsyncGenerator[Any, Any]
+    ) -> AsyncGenerator[Any, Any]:
+        async with AsyncExitStack() as stack, aclosing(items):
+            scope = _Scope(flow, self._instances, stack)
+            await self._open_async(scope, stack)
+            async for item in items:
+                yield item
+
+    def thread_work(self, call: Call, value: Any) -> Any:
+        with django_calls.as_request() if has_django() else nullcontext():
+            return call(value)
+
+
+class _Scope:
+    """One call, until `stack` closes."""
+
+    __slots__ = ("_token", "resources", "sentry")
+
+    def __init__(
+        self, flow: str, instances: ResourceSet, stack: ExitStack | AsyncExitStack
+    ) -> None:
+        opened: dict[Resource[Any], Any] = {}
+        self.resources = CallResources(instances, flow, opened)
+        self._token = running_function.set(RunningFunction(flow, opened))
+        stack.callback(self._leave)
+        stack.callback(opened.clear)  # for tasks that outlive the call
+        self.sentry = stack.enter_context(_new_sentry_scope(flow)) if has_sentry() else None
+
+    def _leave(self) -> None:
+        with suppress(ValueError):  # the garbage collector closes a coroutine in any context
+            running_function.reset(self._token)
+
+
+@contextmanager
+def _new_sentry_scope(flow: str, job_id: str | None = None) -> Iterator[Any]:
+    with sys.modules["sentry_sdk"].isolation_scope() as scope:
+        scope.clear_breadcrumbs()
+        scope.set_tag("holon.flow", flow)
+        if job_id := job_id or current_call().job_id:
+            scope.set_tag("holon.job_id", job_id)
+        yield scope
+
+
+def sentry_scope_of(error: BaseException, flow: str, job_id: str) -> AbstractContextManager[Any]:
+    """Return the scope in which to report a job's error: that of the call which has raised it, or a
+    new one. It is read from the traceback, as an attribute would be stored and sent with the error.
+    """
+    if not has_sentry():
+        return nullcontext()
+    frames = (frame for frame, _ in walk_tb(error.__traceback__) if frame.f_globals is globals())
+    for scope in (frame.f_locals.get("scope") for frame in frames):
+        if isinstance(scope, _Scope) and scope.sentry is not None:
+            use: Any = sys.modules["sentry_sdk.scope"].use_isolation_scope
+            return use(scope.sentry)  # type: ignore[no-any-return]
+    return _new_sentry_scope(flow, job_id)
+
+
+def _items_in(context: Context, items: Generator[Any, Any, Any]) -> Generator[Any, Any, Any]:
+    """Yield the items of a generator whose code runs in `context`, and not in the reader's."""
+    sent = None
+    try:
+        while True:
+            sent = yield context.run(items.send, sent)
+    except StopIteration as stop:
+        return stop.value
+    finally:
+        context.run(items.close)
+
+
+async def _items_in_async(
+    context: Context, items: AsyncGenerator[Any, Any]
+) -> AsyncGenerator[Any, Any]:
+    try:
+        with suppress(StopAsyncIteration):
+            while True:
+                yield await steps_in(context, items.asend(None))
+    finally:
+        await steps_in(context, items.aclose())
