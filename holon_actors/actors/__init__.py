@@ -2,91 +2,98 @@
 and membership of their systems.
 """
 
-from holon_actors.actors.cluster import (
-    Cluster,
-    ClusterError,
-    ClusterUnreachable,
-    InvalidGossip,
-    Member,
-    MemberDown,
-    MemberEvent,
-    MemberJoined,
-    MemberLeft,
-    MemberRecovered,
-    MemberSuspected,
-    SelfDown,
-    UnknownMember,
-)
-from holon_actors.actors.errors import (
-    ActorError,
-    ActorLimitReached,
-    ActorNotFound,
-    ActorStopped,
-    AlreadyReplied,
-    AskDeadlock,
-    AskTimeout,
-    HandlerCancelled,
-    HandlerExited,
-    InvalidAddress,
-    MailboxFull,
-    MessageUnhandled,
-    NameTaken,
-    NodeUnreachable,
-    NotInHandler,
-    RemoteError,
-    RestartsExhausted,
-    SpawnRefused,
-    SystemNotRunning,
-)
-from holon_actors.actors.kernel.actor import Actor
-from holon_actors.actors.kernel.address import Address
-from holon_actors.actors.kernel.events import (
-    ActorEvent,
-    ActorFailed,
-    ActorRestarted,
-    ActorTerminated,
-    BlockingHandler,
-    DeadLetter,
-    Events,
-    EventStream,
-    LateAnswer,
-    LinkBusy,
-    LinkDown,
-    LinkResponsive,
-    LinkUp,
-    MailboxHighWater,
-    Subscription,
-)
-from holon_actors.actors.kernel.groups import GroupJoined, GroupLeft, Groups
-from holon_actors.actors.kernel.mailbox import Bounded, Mailbox, Priority, Unbounded
-from holon_actors.actors.kernel.message import Request, message, register_message
-from holon_actors.actors.kernel.pools import PoolRef
-from holon_actors.actors.kernel.ref import ActorRef
-from holon_actors.actors.kernel.reply import DeferredReply
-from holon_actors.actors.kernel.signals import (
-    ChildFailed,
-    PipeFailed,
-    ReceiveTimeout,
-    Signal,
-    Terminated,
-)
-from holon_actors.actors.kernel.snapshot import ActorSnapshot, SystemStatistics
-from holon_actors.actors.kernel.supervision import (
-    Backoff,
-    Directive,
-    OneForAll,
-    OneForOne,
-    RestForOne,
-    Strategy,
-)
-from holon_actors.actors.kernel.supervisor import Child, Supervisor
-from holon_actors.actors.kernel.timers import Timer
-from holon_actors.actors.process import ProcessDied, ProcessStartError, UnpicklableActor
-from holon_actors.actors.remote.error_codec import register_error
-from holon_actors.actors.remote.peer import Peer
-from holon_actors.actors.remote.settings import LinkSettings
-from holon_actors.actors.remote.spawning import remotable
-from holon_actors.actors.system import ActorSystem, ShutdownReport
+from typing import TYPE_CHECKING
+
+from holon_actors.util.lazy_names import on_first_use
+
+if TYPE_CHECKING:
+    from holon_actors.actors.cluster import (
+        Cluster,
+        ClusterError,
+        ClusterUnreachable,
+        InvalidGossip,
+        Member,
+        MemberDown,
+        MemberEvent,
+        MemberJoined,
+        MemberLeft,
+        MemberRecovered,
+        MemberSuspected,
+        SelfDown,
+        UnknownMember,
+    )
+    from holon_actors.actors.errors import (
+        ActorError,
+        ActorLimitReached,
+        ActorNotFound,
+        ActorStopped,
+        AlreadyReplied,
+        AskDeadlock,
+        AskTimeout,
+        HandlerCancelled,
+        HandlerExited,
+        InvalidAddress,
+        MailboxFull,
+        MessageUnhandled,
+        NameTaken,
+        NodeUnreachable,
+        NotInHandler,
+        RemoteError,
+        RestartsExhausted,
+        SpawnRefused,
+        SystemNotRunning,
+    )
+    from holon_actors.actors.kernel.actor import Actor
+    from holon_actors.actors.kernel.address import Address
+    from holon_actors.actors.kernel.events import (
+        ActorEvent,
+        ActorFailed,
+        ActorRestarted,
+        ActorTerminated,
+        BlockingHandler,
+        DeadLetter,
+        Events,
+        EventStream,
+        LateAnswer,
+        LinkBusy,
+        LinkDown,
+        LinkResponsive,
+        LinkUp,
+        MailboxHighWater,
+        Subscription,
+    )
+    from holon_actors.actors.kernel.groups import GroupJoined, GroupLeft, Groups
+    from holon_actors.actors.kernel.mailbox import Bounded, Mailbox, Priority, Unbounded
+    from holon_actors.actors.kernel.message import Request, message, register_message
+    from holon_actors.actors.kernel.pools import PoolRef
+    from holon_actors.actors.kernel.ref import ActorRef
+    from holon_actors.actors.kernel.reply import DeferredReply
+    from holon_actors.actors.kernel.signals import (
+        ChildFailed,
+        PipeFailed,
+        ReceiveTimeout,
+        Signal,
+        Terminated,
+    )
+    from holon_actors.actors.kernel.snapshot import ActorSnapshot, SystemStatistics
+    from holon_actors.actors.kernel.supervision import (
+        Backoff,
+        Directive,
+        OneForAll,
+        OneForOne,
+        RestForOne,
+        Strategy,
+    )
+    from holon_actors.actors.kernel.supervisor import Child, Supervisor
+    from holon_actors.actors.kernel.timers import Timer
+    from holon_actors.actors.process import ProcessDied, ProcessStartError, UnpicklableActor
+    from holon_actors.actors.remote.error_codec import register_error
+    from holon_actors.actors.remote.peer import Peer
+    from holon_actors.actors.remote.settings import LinkSettings
+    from holon_actors.actors.remote.spawning import remotable
+    from holon_actors.actors.system import ActorSystem, ShutdownReport
+else:
+    __getattr__, __dir__ = on_first_use(__name__)
 
 __all__ = [
     "Actor",

@@ -75,6 +75,7 @@ class Platform(Protocol):
 class RealPlatform:
     """The platform of this process on this machine."""
 
+    is_real = True  # for `is_simulated`
     _KINDS: ClassVar[dict[str, type[Cell]]] = {"loop": Cell, "thread": ThreadCell}
 
     def rng(self, system: ActorSystem) -> random.Random:

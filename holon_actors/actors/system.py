@@ -13,7 +13,7 @@ import random
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
-from holon_actors.actors._platform import Platform, RealPlatform, platform_of
+from holon_actors.actors._platform import Platform, platform_of
 from holon_actors.actors._shutdown import ShutdownReport, begin_shutdown
 from holon_actors.actors.cluster.cluster import Cluster
 from holon_actors.actors.kernel import _spawn, _steps
@@ -34,10 +34,13 @@ from holon_actors.actors.kernel.ref import ActorRef, DeadRef
 from holon_actors.actors.kernel.routing import Routing
 from holon_actors.actors.kernel.snapshot import ActorSnapshot, SystemStatistics, take_snapshot
 from holon_actors.actors.kernel.supervision import OneForOne, Strategy
+from holon_actors.actors.kernel.supervisor import Child  # noqa: F401  # peers may send it
+from holon_actors.actors.process import errors  # noqa: F401  # peers may send them
 from holon_actors.actors.remote.local import PathRef
 from holon_actors.actors.remote.settings import HEARTBEAT_S, LinkSettings, settled
 from holon_actors.actors.remote.spawning import SpawnOrder, spawn_on
 from holon_actors.errors import ConfigError
+from holon_actors.util.loop_clock import is_simulated
 
 if TYPE_CHECKING:
     from holon_transports.security import Curve
@@ -58,11 +61,6 @@ _UIDS_PER_INCARNATION_BITS = 20
 
 class _Guardian(Actor):
     """The parent of the top-level actors, or of the system's own actors. It handles no messages."""
-
-
-def is_simulated(loop: asyncio.AbstractEventLoop) -> bool:
-    """Return whether an event loop is that of a simulation, which has no threads or processes."""
-    return not isinstance(platform_of(loop), RealPlatform)
 
 
 class ActorSystem(SystemBase):

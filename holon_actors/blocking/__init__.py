@@ -9,15 +9,22 @@ A process that is forked later has no copy of the thread. There each call raises
 Create the system or engine in each worker. Only a `DurableEngine` still works there, as a client.
 """
 
-from holon_actors.blocking._loop import BlockedLoop
-from holon_actors.blocking.coordinator import Coordinator, Job
-from holon_actors.blocking.debugger import Debugger
-from holon_actors.blocking.durable import DurableEngine, DurableJob
-from holon_actors.blocking.engine import Engine, Execution
-from holon_actors.blocking.entity_ref import EntityRef
-from holon_actors.blocking.ref import ActorRef, PoolRef
-from holon_actors.blocking.router import Router
-from holon_actors.blocking.system import ActorSystem, Cluster, Events
+from typing import TYPE_CHECKING
+
+from holon_actors.util.lazy_names import on_first_use
+
+if TYPE_CHECKING:
+    from holon_actors.blocking._loop import BlockedLoop
+    from holon_actors.blocking.coordinator import Coordinator, Job
+    from holon_actors.blocking.debugger import Debugger
+    from holon_actors.blocking.durable import DurableEngine, DurableJob
+    from holon_actors.blocking.engine import Engine, Execution
+    from holon_actors.blocking.entity_ref import EntityRef
+    from holon_actors.blocking.ref import ActorRef, PoolRef
+    from holon_actors.blocking.router import Router
+    from holon_actors.blocking.system import ActorSystem, Cluster, Events
+else:
+    __getattr__, __dir__ = on_first_use(__name__)
 
 __all__ = [
     "ActorRef",

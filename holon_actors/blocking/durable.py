@@ -8,13 +8,11 @@ from collections.abc import Callable, Coroutine, Generator, Iterable
 from concurrent.futures import CancelledError
 from functools import partial
 from types import TracebackType
-from typing import Any, Generic, Self, TypeVar, Unpack, overload
+from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, Unpack, overload
 
-from holon_actors import durable
+from holon_actors import blocking, durable
 from holon_actors.actors import SystemNotRunning
 from holon_actors.blocking._loop import Loop, client_loop
-from holon_actors.blocking.entity_ref import EntityRef
-from holon_actors.blocking.system import ActorSystem
 from holon_actors.blocking.transactions import call_with
 from holon_actors.durable import DRAIN_S
 from holon_actors.durable.client import (
@@ -30,6 +28,10 @@ from holon_actors.jobs import JobStatus, Progress
 from holon_actors.serving.catalog import Flows
 from holon_actors.storage.store import Store
 from holon_actors.typed_values.setting_checks import require
+
+if TYPE_CHECKING:
+    from holon_actors.blocking.entity_ref import EntityRef
+    from holon_actors.blocking.system import ActorSystem
 
 __all__ = ["DurableEngine", "DurableJob"]
 
@@ -112,7 +114,7 @@ class DurableEngine:
         *settings: Any,
         **options: Any,
     ) -> None:
-        is_system = system is None or isinstance(system, ActorSystem)
+        is_system = system is None or isinstance(system, blocking.ActorSystem)
         require("DurableEngine(system)", system, is_system, "blocking.ActorSystem(...) or None")
         inner = None if system is None else system._system
         self._engine = durable.DurableEngine(store, flows, schedules, inner, *settings, **options)
@@ -212,7 +214,7 @@ class DurableEngine:
 
     def ref(self, entity: type[durable.Entity[Any]] | str, key: str) -> EntityRef:
         """Return the reference to an entity, by its class or the name of that, and its key."""
-        ref = EntityRef.of(self._engine.ref(entity, key))
+        ref = blocking.EntityRef.of(self._engine.ref(entity, key))
         vars(ref)["_find_loop"] = lambda: self._loop
         return ref
 

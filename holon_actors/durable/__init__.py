@@ -3,33 +3,51 @@
 The names in `__all__` are public. Those imported with `as` are for `holon_actors.blocking`.
 """
 
-from holon_transports.errors import CodecError
+from typing import TYPE_CHECKING
 
-from holon_actors.actors import ActorNotFound, AskDeadlock, AskTimeout, MailboxFull, NodeUnreachable
-from holon_actors.durable.client import (
-    DurableJob,
-    DurableJobDetails,
-    InvalidEvent,
-    Output,
-    ScheduleInfo,
-    StepInfo,
-    UnreadEvent,
-)
-from holon_actors.durable.codec import ValueTooLarge
-from holon_actors.durable.connection import shared_system as shared_system
-from holon_actors.durable.engine import DRAIN_S as DRAIN_S
-from holon_actors.durable.engine import DurableEngine
-from holon_actors.durable.entities import ASK_TIMEOUT_S as ASK_TIMEOUT_S
-from holon_actors.durable.entities import Entity, EntityRef, JobUpdate
-from holon_actors.durable.entities import client_system as client_system
-from holon_actors.durable.entities import refs_in as refs_in
-from holon_actors.durable.entities import start_send_of_task as start_send_of_task
-from holon_actors.durable.errors import JobPaused, PoisonMessage, StateUnreadable, StoreUnavailable
-from holon_actors.durable.schedules import Schedule
-from holon_actors.errors import ConfigError, OutcomeUnknown
-from holon_actors.flows.errors import FlowTimeout
-from holon_actors.jobs import JobCancelled, JobInfo, JobNotFound, JobTimeout
-from holon_actors.serving.errors import KeyReused
+from holon_actors.util.lazy_names import on_first_use
+
+if TYPE_CHECKING:
+    from holon_transports.errors import CodecError
+
+    from holon_actors.actors import (
+        ActorNotFound,
+        AskDeadlock,
+        AskTimeout,
+        MailboxFull,
+        NodeUnreachable,
+    )
+    from holon_actors.durable.client import (
+        DurableJob,
+        DurableJobDetails,
+        InvalidEvent,
+        Output,
+        ScheduleInfo,
+        StepInfo,
+        UnreadEvent,
+    )
+    from holon_actors.durable.codec import ValueTooLarge
+    from holon_actors.durable.connection import shared_system as shared_system
+    from holon_actors.durable.engine import DRAIN_S as DRAIN_S
+    from holon_actors.durable.engine import DurableEngine
+    from holon_actors.durable.entities import ASK_TIMEOUT_S as ASK_TIMEOUT_S
+    from holon_actors.durable.entities import Entity, EntityRef, JobUpdate
+    from holon_actors.durable.entities import client_system as client_system
+    from holon_actors.durable.entities import refs_in as refs_in
+    from holon_actors.durable.entities import start_send_of_task as start_send_of_task
+    from holon_actors.durable.errors import (
+        JobPaused,
+        PoisonMessage,
+        StateUnreadable,
+        StoreUnavailable,
+    )
+    from holon_actors.durable.schedules import Schedule
+    from holon_actors.errors import ConfigError, OutcomeUnknown
+    from holon_actors.flows.errors import FlowTimeout
+    from holon_actors.jobs import JobCancelled, JobInfo, JobNotFound, JobTimeout
+    from holon_actors.serving.errors import KeyReused
+else:
+    __getattr__, __dir__ = on_first_use(__name__)
 
 __all__ = [
     "ActorNotFound",

@@ -1,4 +1,7 @@
-"""`DurableEngine`: checks the settings, and starts and stops the parts that run jobs."""
+"""`DurableEngine`: checks the settings, and starts and stops the parts that run jobs.
+
+Those parts are imported where they start, so that a client does not load them.
+"""
 
 from __future__ import annotations
 
@@ -10,31 +13,15 @@ from contextlib import AsyncExitStack, suppress
 from contextvars import Context, copy_context
 from functools import partial
 from types import TracebackType
-from typing import Any, Literal, Self
+from typing import TYPE_CHECKING, Any, Literal, Self
 
-from holon_actors.actors import ActorSystem
-from holon_actors.durable.admin import record_secret_flows
+from holon_actors import actors
 from holon_actors.durable.client import Driver, JobStore, open_driver
-from holon_actors.durable.connection import DurableSupervisor, current_engine, shared_system
-from holon_actors.durable.entities import (
-    Entities,
-    Entity,
-    EntityRef,
-    allow_classes_of,
-    bound_ref,
-    load_with_refs,
-)
-from holon_actors.durable.host import JobRunner, StagedWatcher, prepare_steps
-from holon_actors.durable.metrics import EngineMetrics
+from holon_actors.durable.connection import current_engine, shared_system
+from holon_actors.durable.entities import Entities, Entity, EntityRef, bound_ref, load_with_refs
 from holon_actors.durable.replay import Registry
 from holon_actors.durable.rows import Head, Outcome
-from holon_actors.durable.schedules import (
-    Schedule,
-    ScheduleClient,
-    Scheduler,
-    StoredScheduler,
-    declare,
-)
+from holon_actors.durable.schedules import Schedule, ScheduleClient, declare
 from holon_actors.errors import ConfigError
 from holon_actors.flows import ISOLATIONS, Isolation, active_probe
 from holon_actors.flows.context import Context as FlowContext
@@ -51,9 +38,8 @@ from holon_actors.flows.running import (
     current_step,
     earlier_attempts,
 )
-from holon_actors.runtime import Engine, EngineClosed
+from holon_actors.runtime import EngineClosed
 from holon_actors.runtime.common_resources import Resources, checked_resources
-from holon_actors.runtime.flow_spans import offer_for_tracing
 from holon_actors.runtime.nesting import current_execution, held_permits, inherited_deadline
 from holon_actors.serving.catalog import Flows
 from holon_actors.storage.addresses import store_at
@@ -61,6 +47,12 @@ from holon_actors.storage.store import Store
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_integer, check_one_of, require
 from holon_actors.util.libraries import has_django
+
+if TYPE_CHECKING:
+    from holon_actors.actors import ActorSystem
+    from holon_actors.durable.host import JobRunner
+    from holon_actors.durable.schedules import Scheduler
+    from holon_actors.runtime import Engine
 
 __all__ = ["DurableEngine"]
 
@@ -126,7 +118,7 @@ class DurableEngine(ScheduleClient):
         if max_concurrency is not None:
             check_integer("DurableEngine(max_concurrency)", max_concurrency, 1)
         check_one_of("DurableEngine(isolation)", isolation, ISOLATIONS)
-        is_system = system is None or isinstance(system, ActorSystem)
+        is_system = system is None or isinstance(system, actors.ActorSystem)
         require("DurableEngine(system)", system, is_system, "ActorSystem(...) or None")
         self._lease_s = seconds_of("DurableEngine(lease)", lease)
         retention_s = seconds_of("DurableEngine(retention)", retention)
@@ -190,6 +182,8 @@ class DurableEngine(ScheduleClient):
         """Return the reference to an entity, by its class or the name of that, and a key of 1 to
         512 characters. Every key exists, and is activated by its first message.
         """
+        from holon_actors.durable.entities import allow_classes_of
+
         is_class = isinstance(entity, type) and issubclass(entity, Entity)
         require("ref(entity)", entity, is_class or isinstance(entity, str), "an Entity class")
         if isinstance(entity, str):
@@ -249,6 +243,12 @@ class DurableEngine(ScheduleClient):
             await connection.read([])
 
     async def _start_runner(self) -> None:
+        from holon_actors.durable.admin import record_secret_flows
+        from holon_actors.durable.host import JobRunner, StagedWatcher
+        from holon_actors.durable.metrics import EngineMetrics
+        from holon_actors.runtime import Engine
+        from holon_actors.runtime.flow_spans import offer_for_tracing
+
         if self._is_redirected:
             return
         await self._open()  # so that a store that cannot be used starts nothing
@@ -300,11 +300,13 @@ class DurableEngine(ScheduleClient):
         await self._start_periodic_tasks(runner, jobs, context)
 
     def _new_system(self) -> ActorSystem:
-        return ActorSystem("durable")
+        return actors.ActorSystem("durable")
 
     async def _start_periodic_tasks(
         self, runner: JobRunner, jobs: JobStore, context: Context
     ) -> None:
+        from holon_actors.durable.connection import DurableSupervisor
+
         jobs.runner = runner
         first_work = runner.tasks.spawn(_first_work(runner))
         await asyncio.wait([first_work], timeout=min(_FIRST_WORK_S, self._lease_s / 4))
@@ -321,6 +323,8 @@ class DurableEngine(ScheduleClient):
 
     def _make_scheduler(self, runner: JobRunner, jobs: JobStore) -> Scheduler:
         """Return the scheduler. It and waiting callers are notified of each job's last write."""
+        from holon_actors.durable.schedules import Scheduler, StoredScheduler
+
         scheduler = Scheduler(
             self._schedules,
             connection=jobs.connection,
@@ -350,6 +354,8 @@ class DurableEngine(ScheduleClient):
         return scheduler
 
     async def _find_steps(self, engine: Engine) -> None:
+        from holon_actors.durable.host import prepare_steps
+
         registry = self._registry
         registry.find_fallbacks()
         if self._prepares:
@@ -403,7 +409,7 @@ class DurableEngine(ScheduleClient):
     async def _stop_parts(self) -> None:
         try:
             await self._parts.aclose()
-            await self._entities.router.close()
+            await self._entities.close()
         finally:
             self._jobs.outcomes.close_if_idle()
             self._store.close()

@@ -5,7 +5,7 @@ them.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from inspect import Parameter, Signature
+from inspect import Parameter, Signature, isasyncgenfunction, isgeneratorfunction
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows._function import FunctionBody
@@ -92,3 +92,17 @@ def _outline(flow: Flow[Any, Any]) -> str:
         return flow.label
     shown = ", ".join(_outline(part.flow) for part in parts[:8])
     return f"{flow.label}({shown}{', ...' if len(parts) > 8 else ''})"
+
+
+def is_generator(flow: Flow[Any, Any]) -> bool:
+    """Return whether the flow ends in a generator function, so that it has items and no result."""
+    body = outcome_of(flow).body
+    return is_async_generator(flow) or (
+        isinstance(body, FunctionBody) and isgeneratorfunction(body.function)
+    )
+
+
+def is_async_generator(flow: Flow[Any, Any]) -> bool:
+    """Return whether the flow ends in an async generator function."""
+    body = outcome_of(flow).body
+    return isinstance(body, FunctionBody) and isasyncgenfunction(body.function)

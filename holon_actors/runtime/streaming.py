@@ -16,9 +16,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows import Flow, FlowOutputError, Isolation, coerce_input, flow
-from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.function_calls import internal
-from holon_actors.flows.shape import outcome_chain, outcome_of
+from holon_actors.flows.shape import is_async_generator, outcome_chain
 from holon_actors.runtime.errors import WrongIsolation
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.nesting import current_execution
@@ -29,7 +28,7 @@ if TYPE_CHECKING:
     from holon_actors.runtime.engine import Engine
     from holon_actors.runtime.isolation import Placement
 
-__all__ = ["is_generator", "stream", "submit_stream"]
+__all__ = ["stream", "submit_stream"]
 
 _AHEAD = 16  # items that a flow may be ahead of its reader
 
@@ -199,7 +198,7 @@ def _pump(
         else:
             await _pass_on_from_loop(name, made, outlet)
 
-    if in_thread and not _is_async_generator(streamed):
+    if in_thread and not is_async_generator(streamed):
         return flow(internal(in_its_thread), name=name, isolation="thread")
     return flow(internal(on_the_loop), name=name, isolation="loop")
 
@@ -231,19 +230,6 @@ async def stream(
     finally:
         items.close()
         execution.cancel()
-
-
-def is_generator(flow: Flow[Any, Any]) -> bool:
-    """Return whether the flow ends in a generator function, so that it has items and no result."""
-    body = outcome_of(flow).body
-    return _is_async_generator(flow) or (
-        isinstance(body, FunctionBody) and inspect.isgeneratorfunction(body.function)
-    )
-
-
-def _is_async_generator(streamed: Flow[Any, Any]) -> bool:
-    body = outcome_of(streamed).body
-    return isinstance(body, FunctionBody) and inspect.isasyncgenfunction(body.function)
 
 
 def _items_of(name: str, made: Any) -> AbstractContextManager[Iterable[Any]]:

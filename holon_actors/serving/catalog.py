@@ -12,9 +12,9 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, flow
 from holon_actors.flows.flow import goes_by_kind
 from holon_actors.flows.result_type import check_job_result
+from holon_actors.flows.shape import is_generator
 from holon_actors.flows.stages import is_durable
 from holon_actors.interprocess.module_places import PLACES
-from holon_actors.runtime.streaming import is_generator
 from holon_actors.serving.errors import FlowNotServed, NameNeeded
 from holon_actors.serving.hinted_classes import allow_hinted_classes
 from holon_actors.util.wire_names import wire_named

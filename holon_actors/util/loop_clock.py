@@ -1,4 +1,4 @@
-"""The time of an event loop, precise enough to measure a short call."""
+"""The time of an event loop: whether it is simulated, and a clock for short calls."""
 
 from __future__ import annotations
 
@@ -6,7 +6,13 @@ import asyncio
 import time
 from collections.abc import Callable
 
-__all__ = ["precise_clock"]
+__all__ = ["is_simulated", "precise_clock"]
+
+
+def is_simulated(loop: asyncio.AbstractEventLoop) -> bool:
+    """Return whether an event loop is that of a simulation, which has no threads or processes."""
+    platform = getattr(loop, "holon_platform", None)
+    return platform is not None and not getattr(platform, "is_real", False)
 
 
 def precise_clock(loop: asyncio.AbstractEventLoop) -> Callable[[], float]:

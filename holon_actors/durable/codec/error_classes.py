@@ -17,6 +17,7 @@ from holon_transports.codec.registry import REGISTRY, hinted_classes
 from holon_transports.codec.stored import REGISTRY_LOCK, same_named, stored_name, subclasses
 
 from holon_actors.typed_values.hints import hints_of, resolved_hints
+from holon_actors.util.lazy_names import load_own_classes
 from holon_actors.util.wire_names import former_names
 
 __all__ = ["STAND_IN", "allow_attribute_types", "find_class", "identity_of"]
@@ -53,6 +54,9 @@ def find_class(identity: list[Any]) -> type | None:
     if isinstance(bound, type) and issubclass(bound, BaseException):
         return bound
     found = _with_name(name)
+    if not found:
+        load_own_classes(name)
+        found = _with_name(name)
     if not found:
         alike = [cls for cls in _loaded() if cls.__qualname__ == qualified]
         if is_own:

@@ -1,5 +1,7 @@
 """One event loop's connection to a store, and the background work that uses it."""
 
+from typing import TYPE_CHECKING
+
 from holon_actors.durable.connection import idling
 from holon_actors.durable.connection.background_tasks import BackgroundTasks
 from holon_actors.durable.connection.current import current_engine, shared_system
@@ -11,7 +13,6 @@ from holon_actors.durable.connection.idling import (
     renewed_lease,
     wake_times,
 )
-from holon_actors.durable.connection.periodic_tasks import DurableSupervisor, PeriodicTask
 from holon_actors.durable.connection.shared_reads import SharedReads
 from holon_actors.durable.connection.store_connection import (
     POLL_S,
@@ -19,6 +20,12 @@ from holon_actors.durable.connection.store_connection import (
     StoreConnection,
     connect,
 )
+from holon_actors.util.lazy_names import on_first_use
+
+if TYPE_CHECKING:
+    from holon_actors.durable.connection.periodic_tasks import DurableSupervisor, PeriodicTask
+else:
+    __getattr__, __dir__ = on_first_use(__name__)
 
 __all__ = [
     "POLL_S",

@@ -11,7 +11,6 @@ from contextvars import Context, copy_context
 from functools import partial
 from typing import TypeVar
 
-from holon_actors.actors.system import is_simulated
 from holon_actors.durable.connection.idling import Cancellable
 from holon_actors.durable.connection.store_clock import StoreClock
 from holon_actors.durable.connection.write_queue import BATCH_WRITES, QueuedWrite, WriteQueue
@@ -21,7 +20,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.storage.shared_table import SharedTable, is_shared
 from holon_actors.storage.store import Range, Row, Snapshot, Store, StoreFailure, Write
 from holon_actors.util.backoff import backoff_s
-from holon_actors.util.loop_clock import precise_clock
+from holon_actors.util.loop_clock import is_simulated, precise_clock
 
 __all__ = ["POLL_S", "StoreConnection", "connect"]
 

@@ -1,21 +1,26 @@
-"""The part of a `DurableEngine` that hosts entities and calls them."""
+"""The part of a `DurableEngine` that hosts entities and calls them.
+
+The host and the router are imported on first use, as a client of jobs needs neither.
+"""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
 
-from holon_actors.actors import ActorSystem
 from holon_actors.durable.client import JobStore
 from holon_actors.durable.entities.entity import Entity
-from holon_actors.durable.entities.host import EntityHost, types_of
 from holon_actors.durable.entities.refs import EntityEngine
-from holon_actors.durable.entities.router import Router
 from holon_actors.durable.entities.sends import RecentSends
-from holon_actors.durable.host import JobRunner
 from holon_actors.typed_values.setting_checks import check_integer
+
+if TYPE_CHECKING:
+    from holon_actors.actors import ActorSystem
+    from holon_actors.durable.entities.host import EntityHost
+    from holon_actors.durable.entities.router import Router
+    from holon_actors.durable.host import JobRunner
 
 __all__ = ["Entities"]
 
@@ -26,7 +31,11 @@ class Entities:
     def __init__(
         self, engine: EntityEngine, classes: Iterable[type[Entity[Any]]], max_active: int
     ) -> None:
-        self.types = types_of(classes)
+        self.types = {}
+        if classes != ():
+            from holon_actors.durable.entities.host import types_of  # noqa: PLC0415
+
+            self.types = types_of(classes)
         self.host: EntityHost | None = None
         self.host_router: Router | None = None  # on the event loop of the running engine
         self._engine = engine
@@ -43,6 +52,8 @@ class Entities:
     def _router_of(self, jobs: JobStore) -> Router:
         found = self._routers.get(jobs)
         if found is None:
+            from holon_actors.durable.entities.router import Router  # noqa: PLC0415
+
             found = self._routers[jobs] = Router(
                 self._engine, jobs.connection, self._sends, self.types
             )
@@ -51,6 +62,8 @@ class Entities:
     async def start(self, runner: JobRunner, jobs: JobStore, system: ActorSystem) -> None:
         """Host the entities, if there are any. Call this before the lease is written."""
         if self.types:
+            from holon_actors.durable.entities.host import EntityHost  # noqa: PLC0415
+
             self.host = EntityHost(
                 self._engine,
                 self.types,
@@ -80,6 +93,11 @@ class Entities:
             await runner.drain(timeout_s)
             took_s = runner.connection.local_time() - started
             await self.host.drain(None if timeout_s is None else timeout_s - took_s)
+
+    async def close(self) -> None:
+        """Close the router of the running event loop, if it has one."""
+        if (router := self._routers.get(self._engine._jobs)) is not None:
+            await router.close()
 
     def abort(self) -> None:
         """Stop hosting at once."""

@@ -9,9 +9,9 @@ from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from functools import cache
 from math import inf
-from typing import Any, Literal, Protocol, TypeVar, get_args, get_origin, overload
+from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeVar, get_args, get_origin, overload
 
-from holon_actors.actors import ActorSystem, Request, register_message
+from holon_actors.actors import Request, register_message
 from holon_actors.durable.client import Driver, JobStore, check_id
 from holon_actors.durable.codec import values
 from holon_actors.durable.connection import StoreConnection, current_engine
@@ -34,6 +34,9 @@ from holon_actors.flows.probe import Recorder
 from holon_actors.flows.running import current_step
 from holon_actors.serving.entity_failures import mark_as_of_entity
 from holon_actors.typed_values.setting_checks import check_integer
+
+if TYPE_CHECKING:
+    from holon_actors.actors import ActorSystem
 
 __all__ = [
     "ASK_TIMEOUT_S",

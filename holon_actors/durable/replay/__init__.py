@@ -1,18 +1,25 @@
 """Runs the code of a job against its records. No I/O, and no clock."""
 
-from holon_actors.durable.replay.calls import LATE_ATTEMPT, Call, Limit, Permit, Step
-from holon_actors.durable.replay.compiling import (
-    compiled,
-    mark_as_message,
-    step_name,
-    step_names_in,
-)
-from holon_actors.durable.replay.handlers import is_supported as can_find_cleanup
-from holon_actors.durable.replay.job_loop import is_running_job_code
-from holon_actors.durable.replay.matching import Pause, Replay, Start
-from holon_actors.durable.replay.program import Finished, Program, ReadResult, pause_for
-from holon_actors.durable.replay.registry import Registry, flows_named_in
-from holon_actors.durable.replay.submissions import Submission, is_submission
+from typing import TYPE_CHECKING
+
+from holon_actors.util.lazy_names import on_first_use
+
+if TYPE_CHECKING:
+    from holon_actors.durable.replay.calls import LATE_ATTEMPT, Call, Limit, Permit, Step
+    from holon_actors.durable.replay.compiling import (
+        compiled,
+        mark_as_message,
+        step_name,
+        step_names_in,
+    )
+    from holon_actors.durable.replay.handlers import is_supported as can_find_cleanup
+    from holon_actors.durable.replay.job_loop import is_running_job_code
+    from holon_actors.durable.replay.matching import Pause, Replay, Start
+    from holon_actors.durable.replay.program import Finished, Program, ReadResult, pause_for
+    from holon_actors.durable.replay.registry import Registry, flows_named_in
+    from holon_actors.durable.replay.submissions import Submission, is_submission
+else:
+    __getattr__, __dir__ = on_first_use(__name__)
 
 __all__ = [
     "LATE_ATTEMPT",

@@ -1,9 +1,16 @@
 """Schedules: one job for each time of a cron expression or an interval."""
 
+from typing import TYPE_CHECKING
+
 from holon_actors.durable.schedules.schedule import Schedule
 from holon_actors.durable.schedules.schedule_client import ScheduleClient
-from holon_actors.durable.schedules.scheduler import Scheduler, declare
-from holon_actors.durable.schedules.stored_scheduler import StoredScheduler
+from holon_actors.util.lazy_names import on_first_use
+
+if TYPE_CHECKING:
+    from holon_actors.durable.schedules.scheduler import Scheduler, declare
+    from holon_actors.durable.schedules.stored_scheduler import StoredScheduler
+else:
+    __getattr__, __dir__ = on_first_use(__name__)
 
 __all__ = [
     "Schedule",

@@ -13,12 +13,10 @@ from collections.abc import Callable, Iterable, Sequence
 from contextvars import Context
 from dataclasses import astuple, replace
 from functools import partial
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holon_actors.durable.claiming import Capacity, Leases
 from holon_actors.durable.client import NewJob, new_job
-from holon_actors.durable.connection import POLL_S, Idle, PeriodicTask, StoreConnection
-from holon_actors.durable.host import Report
+from holon_actors.durable.connection import POLL_S, Idle, StoreConnection
 from holon_actors.durable.replay import Registry
 from holon_actors.durable.rows import (
     SCHEDULING,
@@ -44,6 +42,11 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, FlowInputError
 from holon_actors.storage.store import ABSENT, Row, Write
 from holon_actors.typed_values.setting_checks import require
+
+if TYPE_CHECKING:
+    from holon_actors.durable.claiming import Capacity, Leases
+    from holon_actors.durable.connection import PeriodicTask
+    from holon_actors.durable.host import Report
 
 __all__ = ["Scheduler", "declare"]
 
@@ -117,6 +120,8 @@ class Scheduler:
         report: Report,
         on_created: Callable[[], None],
     ) -> None:
+        from holon_actors.durable.connection import PeriodicTask  # noqa: PLC0415  # loads actors
+
         self._each: list[_Declared] = []
         for number, (schedule, flow) in enumerate(flows.items()):
             each = _Declared(schedule, flow, connection, context, capacity, report, on_created)

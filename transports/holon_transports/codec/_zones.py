@@ -10,7 +10,6 @@ import datetime as dt
 import re
 import zoneinfo
 from functools import lru_cache
-from importlib import resources
 from pathlib import Path
 from typing import Any
 
@@ -71,6 +70,8 @@ def _named(key: str) -> zoneinfo.ZoneInfo:
 @lru_cache(1)
 def _packaged() -> frozenset[str]:
     """Return the zones of the tzdata package, for systems without a time zone database."""
+    from importlib import resources  # noqa: PLC0415  # slow to import, and rarely needed
+
     try:
         return frozenset((resources.files("tzdata") / "zones").read_text("ascii").split())
     except (ModuleNotFoundError, OSError):

@@ -17,6 +17,7 @@ from typing import Any, Literal
 
 import msgpack
 
+from holon_actors.util.lazy_names import load_own_classes
 from holon_actors.util.wire_names import stable_name
 from holon_transports.codec._definitions import Definition, Maker
 from holon_transports.codec._frames import Unframer
@@ -352,6 +353,10 @@ def _shape_of(cls: type, name: str) -> Shape:
 @lru_cache(1024)
 def _record_named(name: str, exactly: bool, generation: int) -> Record:
     """Return the class that a stored name means here. Raises `CodecError`."""
+    with REGISTRY_LOCK:
+        is_known = REGISTRY.find(name) is not None
+    if not is_known:
+        load_own_classes(name)
     with REGISTRY_LOCK:
         cls = REGISTRY.find(name)
         if cls is None and not exactly:
