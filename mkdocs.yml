@@ -41,6 +41,7 @@ nav:
       - Flows: flows.md
       - Engine: engine.md
       - Resources: resources.md
+      - Code around every call: every-call.md
       - Durable flows: durable.md
       - Actors: actors.md
       - Entities: entities.md

@@ -18,7 +18,6 @@ __all__ = [
     "PLAIN_CALLS",
     "FunctionCalls",
     "RunningFunction",
-    "as_in_thread",
     "hidden_loop",
     "internal",
     "is_internal",
@@ -43,7 +42,8 @@ class RunningFunction(NamedTuple):
 running_function: ContextVar[FunctionCalls | RunningFunction | None] = ContextVar(
     "holon_running_function", default=None
 )
-hidden_loop: ContextVar[Any] = ContextVar("holon_hidden_loop", default=None)  # see `as_in_thread`
+# The simulation's event loop, while `steps.as_in_thread` hides it.
+hidden_loop: ContextVar[Any] = ContextVar("holon_hidden_loop", default=None)
 
 
 class FunctionCalls:
@@ -102,20 +102,6 @@ def thread_work(call: Call, value: Any) -> Any:
     """See `FunctionCalls.thread_work`."""
     calls = running_function.get()
     return calls.thread_work(call, value) if isinstance(calls, FunctionCalls) else call(value)
-
-
-def as_in_thread(call: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-    """Make a call that sees no running event loop, for a simulation, which has no threads."""
-    from holon_actors.util.asyncio_private import running_loop, set_running_loop  # noqa: PLC0415
-
-    loop = running_loop()
-    token = hidden_loop.set(loop or hidden_loop.get())
-    set_running_loop(None)
-    try:
-        return thread_work(lambda _: call(*args, **kwargs), None)
-    finally:
-        set_running_loop(loop)
-        hidden_loop.reset(token)
 
 
 def internal(function: F) -> F:

@@ -14,14 +14,19 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.errors import NotAFlow
 from holon_actors.flows.flow import AnyFlow, Flow, build
-from holon_actors.flows.function_calls import FunctionCalls, as_in_thread, running_function
+from holon_actors.flows.function_calls import (
+    FunctionCalls,
+    hidden_loop,
+    running_function,
+    thread_work,
+)
 from holon_actors.flows.inputs import CallArguments
 from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.probe import Recorder, active_probe
 from holon_actors.flows.running import current_execution
-from holon_actors.util.asyncio_private import running_loop
+from holon_actors.util.asyncio_private import running_loop, set_running_loop
 
-__all__ = ["step", "step_flow"]
+__all__ = ["as_in_thread", "step", "step_flow"]
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -122,6 +127,18 @@ def _name_of(fn: object) -> str:
         )
     is_method = not isinstance(getattr(fn, "__self__", None), ModuleType | None)
     return getattr(fn, "__qualname__", name).rpartition("<locals>.")[2] if is_method else name
+
+
+def as_in_thread(call: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    """Make a call that sees no running event loop, for a simulation, which has no threads."""
+    loop = running_loop()
+    token = hidden_loop.set(loop or hidden_loop.get())
+    set_running_loop(None)
+    try:
+        return thread_work(lambda _: call(*args, **kwargs), None)
+    finally:
+        set_running_loop(loop)
+        hidden_loop.reset(token)
 
 
 def _is_simulated() -> bool:

@@ -22,10 +22,10 @@ from holon_actors.flows.combinators.items import MapBody
 from holon_actors.flows.combinators.piping import PipeBody, SegmentBody
 from holon_actors.flows.combinators.timing import TimeoutBody
 from holon_actors.flows.flow import build
-from holon_actors.flows.function_calls import as_in_thread
 from holon_actors.flows.generators import closing_inputs, read_to_end
 from holon_actors.flows.resources import Resource
 from holon_actors.flows.stages import NO_SETTINGS, Limit, summary_of
+from holon_actors.flows.steps import as_in_thread
 from holon_actors.flows.wiring import (
     Part,
     Wiring,

@@ -220,19 +220,29 @@ class _Writer:
                 value = slot.__get__(error)
                 if value is not None or slot.__objclass__.__module__ != "builtins":
                     values[name] = value
+        if _is_django_validation_error(error) and "message" in values:
+            values |= self._django_message(error)
         found = dict(before.get("unread", {}))
         for name, value in self._within_limits(values.items()):
-            if name not in _NOT_ATTRIBUTES and (data := self._attribute(name, value)) is not None:
+            if name not in _NOT_ATTRIBUTES and (data := self._attribute(value)) is not None:
                 found[self._text(name)] = data
         return {"attributes": found}
 
-    def _attribute(self, name: str, value: Any) -> bytes | None:
+    def _attribute(self, value: Any) -> bytes | None:
         data = self._encoded(value)
         if data is None and isinstance(value, Enum) and isinstance(value, int | str):
             return self._encoded(value.value)  # no hint names its class, but this is equal to it
-        if data is None and name == "params" and type(value) is dict:  # they fill in its message
-            return self._encoded({key: self._or_text(each) for key, each in value.items()})
         return data
+
+    def _django_message(self, error: Any) -> dict[str, Any]:
+        """Return `message` filled in, as it may be a lazy string whose plural depends on `params`.
+        Those may have model instances. Django applies `%` again whenever it reads the message.
+        """
+        (text,) = error.messages
+        if not error.params or not isinstance(error.params, dict):
+            return {"message": self._text(text), "params": None}
+        params = {key: self._or_text(each) for key, each in error.params.items()}
+        return {"message": text.replace("%", "%%"), "params": params}
 
     def _or_text(self, value: Any) -> Any:
         return value if self._encoded(value) else self._text(error_parts.error_text(value))
@@ -309,6 +319,11 @@ def _slots_of(cls: type) -> dict[str, Any]:
 def _is_validation_error(cls: type) -> bool:
     base = getattr(sys.modules.get("pydantic_core"), "ValidationError", None)
     return base is not None and issubclass(cls, base)
+
+
+def _is_django_validation_error(error: BaseException) -> bool:
+    base = getattr(sys.modules.get("django.core.exceptions"), "ValidationError", None)
+    return base is not None and isinstance(error, base)
 
 
 # --- reading ---
