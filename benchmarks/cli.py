@@ -39,7 +39,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
     sound, reports = True, []
     for work in _chosen(options.only, uvloop=options.uvloop):
         outcomes = run_work(
-            work, repeat=repeat, quick=options.quick, measure=measure, absent=absent
+            work,
+            repeat=repeat,
+            quick=options.quick,
+            measure=measure,
+            absent=absent,
+            systems=options.systems,
         )
         verdicts = judge(work, outcomes)
         print("\n".join(table_lines(work, outcomes, verdicts)), flush=True)
@@ -65,7 +70,7 @@ def _chosen(only: list[str] | None, *, uvloop: bool) -> list[Work]:
 def _with_uvloop(work: Work) -> Work:
     """Add Holon on uvloop as one more entrant, where it otherwise runs on asyncio's loop."""
     ours = work.entrants[0]
-    if ours.worker in ("holon_command", "holon_simulation", "served_flows"):
+    if ours.worker in ("holon_command", "holon_simulation", "job_queue", "served_flows"):
         return work
     other = replace(ours, system="holon on uvloop", options=(*ours.options, "uvloop"), tuned=True)
     return replace(work, entrants=(ours, other, *work.entrants[1:]))

@@ -3,6 +3,8 @@
 from dataclasses import dataclass, field
 from statistics import median
 
+SKIPPED = "skipped"  # in place of what is absent: the system was not selected
+
 
 @dataclass(kw_only=True)
 class Outcome:

@@ -1,6 +1,6 @@
 """The report: one work as lines for a person, all of them as data for a file. Pure."""
 
-from benchmarks.outcome import Outcome
+from benchmarks.outcome import SKIPPED, Outcome
 from benchmarks.units import Unit
 from benchmarks.verdict import Verdict
 from benchmarks.work import OURS, Absolute, Entrant, Work
@@ -71,7 +71,7 @@ def _peer_row(
 
 def _shown(unit: Unit, outcome: Outcome) -> str:
     if outcome.absent is not None:
-        return "unavailable"
+        return SKIPPED if outcome.absent == SKIPPED else "unavailable"
     return "failed" if outcome.value is None else unit.show(outcome.value)
 
 

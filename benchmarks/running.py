@@ -6,7 +6,7 @@ while slows all of them alike and the ratio of medians stays honest.
 
 from collections.abc import Callable
 
-from benchmarks.outcome import Outcome
+from benchmarks.outcome import SKIPPED, Outcome
 from benchmarks.process import MeasurementFailed
 from benchmarks.work import Entrant, Work
 
@@ -18,13 +18,22 @@ Absent = Callable[[str, tuple[str, ...]], str | None]
 
 
 def run_work(
-    work: Work, *, repeat: int, quick: bool, measure: Measure, absent: Absent
+    work: Work,
+    *,
+    repeat: int,
+    quick: bool,
+    measure: Measure,
+    absent: Absent,
+    systems: list[str] | None = None,
 ) -> dict[str, Outcome]:
-    """Measure every entrant `repeat` times; outcomes by system, in the order of the table."""
+    """Measure every entrant, or only `systems`, `repeat` times; outcomes in the table's order."""
     outcomes = {
         entrant.system: Outcome(absent=absent(entrant.worker, entrant.options))
         for entrant in work.entrants
     }
+    for entrant in work.entrants:
+        if systems is not None and not entrant.is_among(systems):
+            outcomes[entrant.system].absent = SKIPPED
     for _ in range(repeat):
         for entrant in work.entrants:
             outcome = outcomes[entrant.system]

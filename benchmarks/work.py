@@ -3,6 +3,7 @@
 Plain values only. The table itself is in `table.py`; judging a result is in `verdict.py`.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from benchmarks.units import Unit
@@ -25,6 +26,10 @@ class Entrant:
     def is_holon(self) -> bool:
         """Whether this is Holon in any form, so that a ratio to it compares Holon with itself."""
         return self.system.startswith(OURS)
+
+    def is_among(self, names: Sequence[str]) -> bool:
+        """Whether its name starts with one of these, in upper or lower case."""
+        return any(self.system.lower().startswith(name.lower()) for name in names)
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -72,6 +72,15 @@ def tree_cpu_s(process: psutil.Process) -> float:
     return total
 
 
+def cpu_s_below(process: psutil.Process) -> dict[int, float]:
+    """The CPU time so far of each process below one, by its id."""
+    found = {}
+    for member in _members(process)[1:]:
+        with suppress(OSError, psutil.NoSuchProcess):  # it has just ended
+            found[member.pid] = _cpu_s(member)
+    return found
+
+
 def _wait_for_port(child: subprocess.Popen[bytes], process: psutil.Process) -> int:
     """A port counts when it is seen twice: Granian opens and closes one before its real one."""
     deadline = time.monotonic() + START_TIMEOUT_S

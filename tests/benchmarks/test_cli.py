@@ -46,3 +46,13 @@ def test_a_missed_target_fails_only_under_check(monkeypatch: pytest.MonkeyPatch)
     only_work(monkeypatch, tiny(Absolute(bound=1e15)))
     assert cli.main(["--repeat", "1", "--quick"]) == 0
     assert cli.main(["--repeat", "1", "--quick", "--check"]) == 1
+
+
+def test_a_system_that_is_not_selected_is_skipped(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    only_work(monkeypatch, tiny(Relative(factor=1e6, peers=("again",))))
+    assert cli.main(["--quick", "--systems", "Holon", "--check"]) == 0
+    row = capsys.readouterr().out.splitlines()[-1]
+    assert "skipped" in row
+    assert row.endswith("not judged")

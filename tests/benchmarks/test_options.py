@@ -29,3 +29,14 @@ def test_a_file_that_cannot_be_written_is_rejected_before_measuring(
     with pytest.raises(SystemExit):
         options_parser().parse_args(["--json", str(tmp_path / "missing" / "out.json")])
     assert "is not a file in an existing directory" in capsys.readouterr().err
+
+
+def test_a_pattern_selects_the_benchmarks_that_match_it() -> None:
+    options = options_parser().parse_args(["--only", "tell,queue-drain-?"])
+    assert options.only == ["tell", "queue-drain-1", "queue-drain-2"]
+
+
+def test_an_unknown_system_is_named(capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit):
+        options_parser().parse_args(["--systems", "PgQueuer,pigeon"])
+    assert "no system named pigeon" in capsys.readouterr().err

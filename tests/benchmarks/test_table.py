@@ -21,9 +21,8 @@ def test_holon_comes_first_in_every_work(work: Work) -> None:
 
 
 @pytest.mark.parametrize("work", WORKS, ids=lambda work: work.name)
-def test_every_work_has_a_target_and_every_target_names_entrants(work: Work) -> None:
+def test_every_target_names_entrants(work: Work) -> None:
     systems = {entrant.system for entrant in work.entrants}
-    assert work.targets
     for target in work.targets:
         if isinstance(target, Relative):
             peers = set(target.peers)
@@ -61,6 +60,7 @@ def test_titles_and_names_fit_the_columns_of_the_report() -> None:
 def test_the_readme_explains_every_benchmark_and_has_its_targets(work: Work) -> None:
     item = rf"^- `{work.name}`: .+\n(?:  .+\n)*?  Target: (.+)$"
     (stated,) = re.findall(item, README.read_text(), re.MULTILINE)
+    assert bool(work.targets) == (stated != "none.")
     for target in work.targets:
         if isinstance(target, Relative):
             assert f" {target.factor:g}x " in f" {stated}"

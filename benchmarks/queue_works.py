@@ -1,0 +1,124 @@
+"""The part of the table that compares the durable engine with job queues."""
+
+from benchmarks.units import MILLISECONDS, PERCENT, THOUSANDS_PER_S, Unit
+from benchmarks.work import OURS, Entrant, Relative, Work
+
+PGQUEUER = "PgQueuer"
+PROCRASTINATE = "Procrastinate"
+DBOS = "DBOS"
+CELERY = "Celery"
+HUEY = "Huey"
+NO_KEYS = "holon without keys"
+SILENT = "holon without NOTIFY"
+
+OTHERS = (PROCRASTINATE, DBOS, CELERY)
+ALL = (OURS, PGQUEUER, *OTHERS)
+BACKLOGS = {OURS: 8_000, PGQUEUER: 8_000, **dict.fromkeys(OTHERS, 1_000)}
+SQLITE_BACKLOGS = {OURS: 5_000, HUEY: 2_000}
+
+
+def _entrant(system: str, size: int, store: str, *options: str) -> Entrant:
+    app = system.split()[0].lower()
+    store = "valkey" if system == CELERY else store
+    return Entrant(system=system, worker="job_queue", size=size, options=(app, store, *options))
+
+
+def _work(name: str, title: str, unit: Unit, sizes: dict[str, int], *targets: Relative) -> Work:
+    store = "sqlite" if HUEY in sizes else "postgres"
+    return Work(
+        name=f"queue-{name}",
+        title=f"Queue: {title}",
+        unit=unit,
+        entrants=tuple(_entrant(system, size, store) for system, size in sizes.items()),
+        targets=targets,
+    )
+
+
+def _times(factor: float, *peers: str) -> Relative:
+    return Relative(factor=factor, peers=peers)
+
+
+QUEUE_WORKS = (
+    _work("start", "submit to start", MILLISECONDS, dict.fromkeys(ALL, 30), _times(0.6, PGQUEUER)),
+    _work(
+        "result", "submit to result", MILLISECONDS, {OURS: 20, PGQUEUER: 10, DBOS: 3, CELERY: 20}
+    ),
+    _work(
+        "submit",
+        "sync submits",
+        THOUSANDS_PER_S,
+        dict.fromkeys(ALL, 800),
+        _times(1, PGQUEUER),
+        _times(1, *OTHERS),
+    ),
+    _work(
+        "submit-many",
+        "submits in batches",
+        THOUSANDS_PER_S,
+        {OURS: 10_000, PGQUEUER: 10_000, PROCRASTINATE: 3_000, DBOS: 1_000},
+        _times(0.5, PGQUEUER),
+        _times(1, PROCRASTINATE, DBOS),
+    ),
+    _work(
+        "transaction",
+        "submits in a transaction",
+        THOUSANDS_PER_S,
+        {OURS: 2_000, PROCRASTINATE: 2_000},
+        _times(1, PROCRASTINATE),
+    ),
+    _work(
+        "drain-1",
+        "drain, one worker",
+        THOUSANDS_PER_S,
+        BACKLOGS,
+        _times(0.6, PGQUEUER),
+        _times(1, *OTHERS),
+    ),
+    _work(
+        "drain-2",
+        "drain, two workers",
+        THOUSANDS_PER_S,
+        BACKLOGS,
+        _times(0.7, PGQUEUER),
+        _times(1, *OTHERS),
+    ),
+    Work(
+        name="queue-keys",
+        title="Queue: drain with 1,000 keys",
+        unit=THOUSANDS_PER_S,
+        entrants=(_entrant(OURS, 5_000, "postgres", "keys"), _entrant(NO_KEYS, 5_000, "postgres")),
+        targets=(_times(0.7, NO_KEYS),),
+    ),
+    _work("idle", "idle CPU, 300 flows", PERCENT, dict.fromkeys(ALL, 4_000), _times(1, PGQUEUER)),
+    _work(
+        "new-process",
+        "a new process submits",
+        MILLISECONDS,
+        dict.fromkeys(ALL, 3),
+        _times(0.8, PGQUEUER),
+    ),
+    Work(
+        name="queue-notify",
+        title="Queue: commits of 16 writers",
+        unit=THOUSANDS_PER_S,
+        entrants=(_entrant(OURS, 4_000, "postgres"), _entrant(SILENT, 4_000, "postgres", "silent")),
+        targets=(_times(0.9, SILENT),),
+    ),
+    _work(
+        "start-sqlite",
+        "submit to start, SQLite",
+        MILLISECONDS,
+        {OURS: 30, HUEY: 30},
+        _times(8, HUEY),
+    ),
+    _work("result-sqlite", "submit to result, SQLite", MILLISECONDS, {OURS: 20, HUEY: 10}),
+    _work("submit-sqlite", "sync submits, SQLite", THOUSANDS_PER_S, {OURS: 1_500, HUEY: 1_500}),
+    _work(
+        "drain-1-sqlite",
+        "drain, one worker, SQLite",
+        THOUSANDS_PER_S,
+        SQLITE_BACKLOGS,
+        _times(1.5, HUEY),
+    ),
+    _work("drain-2-sqlite", "drain, two workers, SQLite", THOUSANDS_PER_S, SQLITE_BACKLOGS),
+)
