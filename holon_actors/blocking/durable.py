@@ -156,6 +156,11 @@ class DurableEngine:
         )
 
     @property
+    def max_concurrency(self) -> int:
+        """The number of steps that run at once."""
+        return self._engine.max_concurrency
+
+    @property
     def state(self) -> str:
         """The engine's lifecycle state. It runs jobs while the state is "running"."""
         return self._engine.state
