@@ -34,81 +34,97 @@ validation:
   unrecognized_links: warn
   anchors: warn
 
+extra:
+  # Pages that have moved, as `old.md: how-to/new.md`. The old address leads to the new one.
+  redirects:
+
+# A page without a label is listed under its title.
 nav:
   - Home: index.md
-  - Learn:
-      - Tutorial: tutorial.md
-      - Flows: flows.md
-      - Engine: engine.md
-      - Resources: resources.md
-      - Code around every call: every-call.md
-      - Durable flows: durable.md
-      - Actors: actors.md
-      - Entities: entities.md
-      - Migration: migration.md
-  - Build:
-      - HTTP and gRPC: serving.md
-      - Building an API: api.md
-      - Headers and cookies: responses.md
-      - Kafka: kafka.md
-      - Redis: redis.md
-      - Coordinators and workers: cluster.md
-      - Dask and Ray: dask-and-ray.md
-      - Values between processes: values.md
-      - Service mesh: mesh.md
-      - Nodes and membership: nodes.md
-      - Raft: raft.md
-      - Retries: retries.md
-      - Undoing an order: compensation.md
-      - Limiting each tenant: tenants.md
-      - Running jobs in order: ordering.md
-      - Retrying after a 429: retry-after.md
-      - Showing a job's progress: progress.md
-      - Streaming a job's output: streaming.md
-      - Managing many jobs: managing-jobs.md
-      - Schedules for customers: customer-schedules.md
-      - FastAPI and SQLAlchemy: sqlalchemy.md
-      - Transactions: transactions.md
-      - Testing jobs: testing-jobs.md
-      - Finding crash bugs: crash-testing.md
-      - Debugging: debugging.md
-      - Simulation: simulation.md
-  - Operate:
-      - Deployment: deploy.md
-      - Upgrading: upgrading.md
-      - Security: security.md
-      - Observability: observability.md
-      - Logging: logging.md
-      - Tracing: tracing.md
-      - Dashboard: dashboard.md
-      - Operating the store: store.md
-      - Operating Raft: raft-operation.md
-  - Look up:
-      - Command line: command-line.md
-      - Performance: performance.md
-  - API reference:
-      - Overview: reference/index.md
-      - Flows: reference/flows.md
-      - Actors: reference/actors.md
-      - Engine: reference/runtime.md
-      - Serving: reference/serving.md
-      - HTTP: reference/http.md
-      - gRPC: reference/grpc.md
-      - Kafka: reference/kafka.md
-      - Redis: reference/redis.md
-      - Service mesh: reference/mesh.md
-      - Jobs: reference/jobs.md
-      - Coordinators and workers: reference/distributed.md
-      - Durable flows and entities: reference/durable.md
-      - Raft: reference/consensus.md
-      - State machines: reference/machines.md
-      - Testing and simulation: reference/testing.md
-      - Blocking API: reference/blocking.md
-      - Debugger, dashboard and metrics: reference/viz.md
-      - Storage: reference/storage.md
-      - Base errors: reference/errors.md
-      - Transports: reference/transports.md
-      - Thespian compatibility: reference/thespian.md
+  - Tutorials:
+      - tutorial.md
+  - How-to:
+      - APIs:
+          - every-call.md
+      - Jobs:
+          - sqlalchemy.md
+          - compensation.md
+          - tenants.md
+          - ordering.md
+          - retry-after.md
+          - progress.md
+          - streaming.md
+          - managing-jobs.md
+          - customer-schedules.md
+      - Scale: []
+      - Test:
+          - testing-jobs.md
+          - crash-testing.md
+      - Operate: []
+  - Concepts: []
+  - Reference:
+      - Flows:
+          - Flows: flows.md
+          - Engine: engine.md
+          - Resources: resources.md
+          - Retries: retries.md
+          - Values between processes: values.md
+          - Debugging: debugging.md
+          - Simulation: simulation.md
+      - Jobs and entities:
+          - Durable flows: durable.md
+          - Entities: entities.md
+          - Transactions: transactions.md
+          - Operating the store: store.md
+      - Serving:
+          - HTTP and gRPC: serving.md
+          - Building an API: api.md
+          - Headers and cookies: responses.md
+          - Kafka: kafka.md
+          - Redis: redis.md
+      - Actors and clusters:
+          - Actors: actors.md
+          - Nodes and membership: nodes.md
+          - Coordinators and workers: cluster.md
+          - Dask and Ray: dask-and-ray.md
+          - Service mesh: mesh.md
+          - Raft: raft.md
+          - Operating Raft: raft-operation.md
+      - Operation:
+          - Deployment: deploy.md
+          - Security: security.md
+          - Observability: observability.md
+          - Logging: logging.md
+          - Tracing: tracing.md
+          - Dashboard: dashboard.md
+          - Performance: performance.md
+          - Upgrading: upgrading.md
+          - Migration: migration.md
+      - Command line:
+          - Overview: command-line.md
+      - Python API:
+          - Overview: reference/index.md
+          - Flows: reference/flows.md
+          - Actors: reference/actors.md
+          - Engine: reference/runtime.md
+          - Serving: reference/serving.md
+          - HTTP: reference/http.md
+          - gRPC: reference/grpc.md
+          - Kafka: reference/kafka.md
+          - Redis: reference/redis.md
+          - Service mesh: reference/mesh.md
+          - Jobs: reference/jobs.md
+          - Coordinators and workers: reference/distributed.md
+          - Durable flows and entities: reference/durable.md
+          - Raft: reference/consensus.md
+          - State machines: reference/machines.md
+          - Testing and simulation: reference/testing.md
+          - Blocking API: reference/blocking.md
+          - Debugger, dashboard and metrics: reference/viz.md
+          - Storage: reference/storage.md
+          - Base errors: reference/errors.md
+          - Transports: reference/transports.md
+          - Thespian compatibility: reference/thespian.md
   - Contribute:
       - Contributing: repository/CONTRIBUTING.md
       - Architecture: repository/ARCHITECTURE.md

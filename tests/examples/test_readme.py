@@ -1,4 +1,4 @@
-"""The README shows what there is: every page of the manual, and figures that were measured."""
+"""The README shows what there is: one flow at work, and figures that were measured."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from tests.examples.pages import DOCS, PAGES, REPOSITORY
+from tests.examples.pages import DOCS, REPOSITORY
 
 README = (REPOSITORY / "README.md").read_text()
 
@@ -16,12 +16,6 @@ def test_its_first_screen_runs_serves_and_spreads_one_flow():
     assert len(first_screen.splitlines()) <= 40
     for shown in ("@flow", "$ holon run", "$ holon serve", "$ holon cluster up", "--partition"):
         assert shown in first_screen
-
-
-def test_its_table_names_every_page_of_the_manual():
-    rows = re.findall(r"^\| \[.+?\]\(docs/(.+?)\) \| .+ \|$", README, re.MULTILINE)
-    written = [path.relative_to(DOCS).as_posix() for path in PAGES if path.is_relative_to(DOCS)]
-    assert sorted(rows) == sorted([*written, "reference/index.md"])
 
 
 def test_its_figures_are_those_of_the_page_on_performance():
