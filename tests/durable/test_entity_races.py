@@ -4,6 +4,7 @@ import asyncio
 import enum
 import gc
 from dataclasses import replace
+from unittest.mock import create_autospec
 
 import pytest
 
@@ -455,3 +456,9 @@ async def test_a_reference_in_the_result_of_a_job_can_be_asked(world):
     await world.start(open_account, entities=[Account])
     result = await world.client.execute(open_account, "ada")
     assert await result["account"].ask(Deposit(3)) == 3
+
+
+async def test_a_send_to_the_mock_of_a_reference_can_be_awaited():
+    ref = create_autospec(EntityRef, instance=True)
+    await ref.send(Deposit(1))
+    ref.send.assert_awaited_once_with(Deposit(1))

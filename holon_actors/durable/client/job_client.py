@@ -23,6 +23,7 @@ from holon_actors.durable.client.keywords import (
     JobOptions,
     ManyInputs,
     ManyJobOptions,
+    SubmitFilters,
     at_input,
     filter_of,
     many_inputs,
@@ -222,10 +223,19 @@ class JobClient:
         self, flow_or_name: Any, data: Any = None, **options: Unpack[JobOptions]
     ) -> Any: ...
     async def execute(
-        self, flow_or_name: Any, data: Any = None, **options: Unpack[JobOptions]
+        self,
+        flow_or_name: Any,
+        data: Any = None,
+        *,
+        id: str | None = None,  # noqa: A002
+        timeout: Duration | None = None,
+        priority: PriorityLevel = 0,
+        delay: Duration | datetime = 0,
+        **options: Any,
     ) -> Any:
         """Submit a job and return its result, or raise its error. See `submit`."""
         reject_connection(options)
+        options.update(id=id, timeout=timeout, priority=priority, delay=delay)
         return await (await self.submit(flow_or_name, data, **options))
 
     @overload
@@ -348,7 +358,13 @@ class JobClient:
         return DurableJob(self, id)
 
     async def jobs(
-        self, most: int = 1_000, *, before: JobInfo | None = None, **filters: Unpack[JobFilters]
+        self,
+        most: int = 1_000,
+        *,
+        status: str | None = None,
+        flow: Any = None,
+        before: JobInfo | None = None,
+        **filters: Unpack[SubmitFilters],
     ) -> list[JobInfo]:
         """Return the newest jobs that match all filters, newest first. For the next page, pass the
         last job of a page as `before`.
@@ -357,7 +373,7 @@ class JobClient:
         datetimes with a time zone: a job was submitted at `since` or later, and before `until`.
         """
         check_integer("jobs(most)", most, 1)
-        selected = filter_of("jobs", filters, self._registry)
+        selected = filter_of("jobs", {"status": status, "flow": flow, **filters}, self._registry)
         position = None if before is None else position_of(before.accepted_at, before.id)
         return [info_of(head) for head in await self._jobs.listed.newest(most, selected, position)]
 

@@ -31,6 +31,7 @@ __all__ = [
     "JobOptions",
     "ManyInputs",
     "ManyJobOptions",
+    "SubmitFilters",
     "at_input",
     "filter_of",
     "many_inputs",
@@ -63,15 +64,20 @@ class ManyJobOptions(_SharedOptions, total=False):
     tags: Callable[[Any], Tags | None] | Tags | None
 
 
-class JobFilters(TypedDict, total=False):
-    """The filters of `jobs`, `count`, `cancel_all`, `resume_all` and `delete_all`."""
+class SubmitFilters(TypedDict, total=False):
+    """The filters for the options and the time of a job's submit."""
 
-    status: str | None
-    flow: Any
     key: str | None
     tag: str | None
     since: datetime | None
     until: datetime | None
+
+
+class JobFilters(SubmitFilters, total=False):
+    """The filters of `jobs`, `count`, `cancel_all`, `resume_all` and `delete_all`."""
+
+    status: str | None
+    flow: Any
 
 
 class ManyInputs(NamedTuple):

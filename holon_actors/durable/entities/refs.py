@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Coroutine, Iterator, Sequence
+import inspect
+import sys
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Sequence
 from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
@@ -127,6 +129,19 @@ class EntityEngine(Protocol):
     async def _stage(self, method: str, connection: Any, calls: Sequence[StagedCall]) -> None: ...
 
 
+_Function = TypeVar("_Function", bound=Callable[..., Any])
+
+
+def _marked_as_async(function: _Function) -> _Function:
+    """Let mocks and adapters see that a plain function returns a coroutine."""
+    if sys.version_info >= (3, 12):
+        inspect.markcoroutinefunction(function)
+    else:  # the flag does not change how 3.11 runs the code
+        code = function.__code__
+        function.__code__ = code.replace(co_flags=code.co_flags | inspect.CO_COROUTINE)
+    return function
+
+
 @dataclass(frozen=True)
 class EntityRef:
     """A reference to an entity: the name of its class, and its key.
@@ -222,6 +237,7 @@ class EntityRef:
         return _routed(engine or self._engine, "ask", name, message, options)
 
     # Not `async def`, so that the caller's task learns of a send that `gather` runs in another one.
+    @_marked_as_async
     def send(
         self,
         message: object,
