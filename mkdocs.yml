@@ -37,6 +37,9 @@ validation:
 extra:
   # Pages that have moved, as `old.md: how-to/new.md`. The old address leads to the new one.
   redirects:
+    ordering.md: how-to/ordering.md
+    tenants.md: how-to/tenants.md
+    compensation.md: how-to/compensation.md
 
 # A page without a label is listed under its title.
 nav:
@@ -47,19 +50,19 @@ nav:
       - APIs:
           - every-call.md
       - Jobs:
-          - sqlalchemy.md
-          - compensation.md
-          - tenants.md
-          - ordering.md
-          - retry-after.md
-          - progress.md
-          - streaming.md
-          - managing-jobs.md
-          - customer-schedules.md
+          - how-to/sqlalchemy.md
+          - how-to/compensation.md
+          - how-to/tenants.md
+          - how-to/ordering.md
+          - how-to/retry-after.md
+          - how-to/progress.md
+          - how-to/streaming.md
+          - how-to/managing-jobs.md
+          - how-to/customer-schedules.md
       - Scale: []
       - Test:
-          - testing-jobs.md
-          - crash-testing.md
+          - how-to/testing-jobs.md
+          - how-to/crash-testing.md
       - Operate: []
   - Concepts: []
   - Reference:

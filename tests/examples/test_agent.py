@@ -178,7 +178,8 @@ async def test_the_script_of_the_manual_shows_the_last_attempt_as_text():
             raise ConnectionError
         flows.emit("tea.")
 
-    (script,) = [b.text for b in blocks() if (b.page, b.language) == ("docs/streaming.md", "js")]
+    name = "docs/how-to/streaming.md"
+    (script,) = [b.text for b in blocks() if (b.page, b.language) == (name, "js")]
     answer = flow(flows.retry(ask_model, 2, delay=0), name="answer", durable=True)
     engine = DurableEngine(":memory:")
     async with (
