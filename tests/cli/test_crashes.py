@@ -95,3 +95,10 @@ def test_randomness_outside_a_step_fails_with_the_reason(tested):
 
 def test_a_missing_event_fails_even_if_an_error_is_expected(tested):
     assert tested("stuck", "--crashes", error=True)["reason"].endswith("'never'")
+
+
+def test_a_job_that_fails_as_expected_logs_nothing(holon, write, flows_file, caplog):
+    cases = write("cases.json", '[{"name": "a", "input": "a", "error": "KeyError"}]')
+    ended = holon("test", f"{flows_file}:fail", "--test-cases", cases, "--crashes")
+    assert ended.code == 0, ended.out
+    assert "has failed" not in ended.err + caplog.text

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import logging
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from itertools import count
 from typing import Any
@@ -13,12 +16,26 @@ from holon_actors.cli.cases.outcomes import Outcome
 from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.errors import FlowTimedOut, InputRejected, ResultNotJson
 from holon_actors.cli.input.loading import input_when_none_given
-from holon_actors.cli.output.logs import only_errors
 from holon_actors.flows import Flow
 from holon_actors.runtime import Engine
 from holon_actors.typed_values.to_json import plain
 
 __all__ = ["try_as_job"]
+
+
+@contextmanager
+def _without_expected_logs() -> Iterator[None]:
+    """Drop what each run would log: takeovers, and the failure of its job, which is judged."""
+
+    def is_unexpected(record: logging.LogRecord) -> bool:
+        return record.levelno >= logging.ERROR and record.funcName != "job_failed"
+
+    logger = logging.getLogger("holon_actors.durable")
+    logger.addFilter(is_unexpected)  # one for each case, as they run side by side
+    try:
+        yield
+    finally:
+        logger.removeFilter(is_unexpected)
 
 
 async def try_as_job(
@@ -31,7 +48,7 @@ async def try_as_job(
     """
     notes: list[str] = []
     made = 0
-    with only_errors("holon_actors.durable"):  # each run would log failed jobs and takeovers
+    with _without_expected_logs():
         for commits in count() if crashes else (0,):
             trial = JobTrial(steps, flow, commits or None)
             end = await _end_of(trial, flow, case)
