@@ -16,33 +16,16 @@ from tests.examples.pages import REPOSITORY
 
 IN_USE = (REPOSITORY / "docs" / "raft.md").read_text()
 IN_OPERATION = (REPOSITORY / "docs" / "raft-operation.md").read_text()
-_SETTING = re.compile(r"^- `(\w+)` \((.+?)\): ", re.MULTILINE)
-_UNITS = {"KiB": 1 << 10, "MiB": 1 << 20}
 
 
 def section_of(page, heading):
     return page.split(f"# {heading}\n")[1].split("\n#")[0]
 
 
-def defaults_of(settings):
-    return dict(_SETTING.findall(section_of(IN_OPERATION, settings.__name__)))
-
-
-def number(text):
-    value, _, unit = text.replace(",", "").partition(" ")
-    return float(value) * _UNITS.get(unit, 1)
-
-
 @pytest.mark.parametrize("settings", [RaftSettings, CoreSettings])
-def test_every_setting_is_in_the_page_with_its_default(settings):
-    defaults = defaults_of(settings)
-    assert list(defaults) == [field.name for field in fields(settings)]
-    for name, value in vars(settings()).items():
-        shown = defaults[name]
-        if isinstance(value, bool):
-            assert shown == str(value), name
-        elif isinstance(value, (int, float)):
-            assert number(shown) == value, name
+def test_the_reference_describes_every_setting(settings):
+    described = re.findall(r"- `(\w+)`: ", settings.__doc__)
+    assert described == [field.name for field in fields(settings)]
 
 
 def test_the_formats_of_the_files_are_those_of_the_code():

@@ -15,37 +15,48 @@ HEARTBEAT_S = 1.0
 @wire_named("holon_actors.actors.remote.settings.LinkSettings")
 @dataclass(frozen=True, kw_only=True)
 class LinkSettings:
-    """The settings of a node's links. Times are in seconds."""
+    """The settings of a node's links, for `ActorSystem(links=...)`. Times are in seconds.
 
-    # A peer that is silent for `silence_beats` heartbeats is lost. Larger: fewer false alarms on a
-    # busy machine, but a real loss is noticed later.
+    - `heartbeat_s`: the heartbeat interval, in seconds. A higher value causes fewer false alarms on
+      an overloaded machine, but detects a real failure later. Each heartbeat consists of four
+      pings.
+    - `silence_beats`: heartbeat intervals of silence after which a peer is lost. Must be below 2.
+    - `busy_s`: how long a peer may be busy before it is lost. With 0, every silent peer is lost. A
+      higher value detects a deadlocked peer later.
+    - `connect_s`: the time that a new peer has to respond. None means two heartbeats, but at least
+      a second.
+    - `buffer_messages`: the maximum number of unacknowledged messages per link. A higher value
+      takes more memory when a peer is slow.
+    - `buffer_bytes`: the same limit in bytes. One message may be larger.
+    - `window_packets`: the maximum number of packets in flight. Both ends must use the same value.
+      The receiver keeps packets that arrive early.
+    - `window_bytes`: the same limit in bytes. One packet is always allowed.
+    - `packet_bytes`: the size at which a packet is closed to further messages. A higher value means
+      fewer packets, but longer delays behind one. A packet of more than 16 times this size is sent
+      in parts of that size, 4 MiB at most.
+    - `packet_buffers`: the maximum number of large buffers in one packet.
+    - `names_max`: the number of addresses, per direction, that are abbreviated to integers on the
+      wire.
+    - `served_asks_max`: the maximum number of pending asks from one peer. Further asks are
+      rejected.
+    - `served_watches_max`: the maximum number of watches from one peer.
+    - `links_max`: the maximum number of peers.
+    - `openings_max`: the maximum number of links that are being opened at one time.
+    """
+
     heartbeat_s: float = HEARTBEAT_S
-    # Must be below 2, so that a loss is noticed within two heartbeats. Each heartbeat consists of
-    # four pings.
     silence_beats: float = 1.6
-    # A silent peer whose connection is intact is busy, not lost, for at most this long: it holds
-    # the GIL, or blocks its event loop. Larger: a deadlocked peer is noticed later. 0: never busy.
     busy_s: float = 300.0
-    # How long a peer may take to answer a HELLO before it counts as unreachable. None: two
-    # heartbeats, but at least a second.
     connect_s: float | None = None
-    # Unacknowledged messages and bytes per link. Larger: more memory when a peer is slow.
     buffer_messages: int = 100_000
     buffer_bytes: int = 64 * 1024 * 1024
-    # Packets and bytes in flight; one packet is always allowed. Both ends must use the same
-    # `window_packets`, as the receiver keeps packets that arrive early.
     window_packets: int = 256
     window_bytes: int = 16 * 1024 * 1024
-    # A packet is closed when its envelopes reach this size, or when it has this many buffers.
-    # Larger: fewer packets, but longer delays for messages behind a packet.
     packet_bytes: int = 65_536
     packet_buffers: int = 64
-    # Addresses that are sent as numbers, per direction and session.
     names_max: int = 16_384
-    # Asks and watches of one peer that are open here. More are refused.
     served_asks_max: int = 100_000
     served_watches_max: int = 1_000_000
-    # Links to peers, and incoming HELLOs whose handshake is not complete.
     links_max: int = 4_096
     openings_max: int = 256
 

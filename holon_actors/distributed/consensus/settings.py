@@ -14,34 +14,44 @@ __all__ = ["CoreSettings", "RaftSettings"]
 @wire_named("holon_actors.distributed.consensus.settings.RaftSettings")
 @dataclass(frozen=True, kw_only=True)
 class RaftSettings:
-    """The settings of a member. Use the same values on all members. Raises `ConfigError` for
-    invalid values.
+    """The settings of a member, for `RaftGroup(settings=...)`. Use the same values on all members.
+    Raises `ConfigError` for invalid values.
+
+    - `tick_s`: the length of a tick in seconds. A longer tick reduces idle traffic but slows down
+      failover, which takes 10 to 20 ticks. It must be longer than a round trip and an fsync.
+    - `core`: the settings of the consensus algorithm.
+    - `snapshot_entries`: the number of new log entries that triggers a snapshot. A higher value
+      means fewer pauses, but a slower start and more disk usage.
+    - `snapshot_bytes`: the same threshold in bytes, with the same trade-off.
+    - `sessions_max`: the number of clients for which the group can detect duplicate commands. A
+      higher value takes more memory and makes snapshots larger. The least recently used is evicted
+      first.
+    - `batch_bytes`: the maximum size of a batch of commands. Larger batches lower the cost per
+      command but increase latency. It must not exceed `proposal_bytes_max`. Commands from one turn
+      of the event loop form a batch, which is one log entry.
+    - `batches_max`: the number of batches that a client may have in flight. With more, commands
+      wait less for each other, but batches are smaller.
+    - `attempt_s`: how long a client waits for one member before it tries another. A higher value
+      gives slow members more time, but the client takes longer to give up on a dead one.
+    - `pause_s`: a client's backoff after it has tried all members and found no leader. A higher
+      value reduces traffic while there is no leader, but the client finds the new leader later.
+    - `apply_slice`: the number of commands that a member applies without yielding to the event
+      loop. A higher value increases throughput, but other work in the process waits longer.
+    - `events_max`: the number of unread events that a `watch()` buffers. A higher value tolerates
+      slower readers and takes more memory. The oldest are dropped first, and reported as
+      `EventsLost`.
     """
 
-    # The length of a tick of `core`. With 10 ticks to an election, a lost leader is replaced after
-    # 0.5 to 1 s. Longer: less idle traffic, but a longer time without a leader. Must be longer than
-    # a round trip and a disk sync.
     tick_s: float = 0.05
     core: CoreSettings = field(default_factory=CoreSettings)
-    # A snapshot is taken when the log has grown by this many entries or bytes. Larger: fewer
-    # pauses, but a longer start and more disk space.
     snapshot_entries: int = 100_000
     snapshot_bytes: int = 256 << 20
-    # Clients whose last results are kept, so that repeated commands are not applied twice. The
-    # least recently used is dropped first. More: more memory, larger snapshots.
     sessions_max: int = 10_000
-    # Commands that a client sends in one turn of the event loop share an entry of the log, up to
-    # this size. Larger: cheaper commands, later results. At most core.proposal_bytes_max.
     batch_bytes: int = 1 << 20
-    # Batches of one client in flight. More: less waiting, but smaller batches.
     batches_max: int = 4
-    # The time that a client waits for one member before it tries another one, and the pause after
-    # it has tried all members and found no leader.
     attempt_s: float = 2.0
     pause_s: float = 0.05
-    # Commands that are applied in one go. Larger: other work of the event loop waits longer.
     apply_slice: int = 1_000
-    # Unread events that a watch keeps. The oldest are dropped first, and reported as EventsLost.
     events_max: int = 1_000
 
     def __post_init__(self) -> None:
