@@ -46,6 +46,7 @@ nav:
   - Home: index.md
   - Tutorials:
       - tutorial.md
+      - actors-tutorial.md
   - How-to:
       - APIs:
           - every-call.md
@@ -59,12 +60,20 @@ nav:
           - how-to/streaming.md
           - how-to/managing-jobs.md
           - how-to/customer-schedules.md
-      - Scale: []
+      - Scale:
+          - how-to/spread-a-map.md
+          - how-to/add-a-machine.md
+          - how-to/replicate-coordinators.md
       - Test:
           - how-to/testing-jobs.md
           - how-to/crash-testing.md
-      - Operate: []
-  - Concepts: []
+      - Operate:
+          - how-to/change-raft-members.md
+          - how-to/upgrade-raft.md
+          - how-to/recover-raft.md
+  - Concepts:
+      - concepts/actors.md
+      - concepts/clusters.md
   - Reference:
       - Flows:
           - Flows: flows.md

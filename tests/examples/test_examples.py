@@ -20,7 +20,7 @@ from holon_actors.flows import load_flow
 REPOSITORY = Path(__file__).parents[2]
 
 BANK = "python examples/bank_raft.py"
-COMMANDS = [BANK]  # of the manual
+
 
 EXAMPLES = REPOSITORY / "examples"
 

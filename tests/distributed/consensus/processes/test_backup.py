@@ -1,4 +1,4 @@
-"""What docs/raft-operation.md says of backups, step by step."""
+"""What docs/how-to/recover-raft.md says of backups, step by step."""
 
 from __future__ import annotations
 
