@@ -248,7 +248,8 @@ def test_no_literal_is_unpacked_to_keep_several_items_on_a_line() -> None:
     found = [
         f"{path.relative_to(ROOT)}:{node.lineno}"
         for path in (*SOURCES, *TRANSPORTS)
-        for node in ast.walk(ast.parse(path.read_text()))
+        if re.search(r"\*[(\[{]", source := path.read_text())  # parsing all files is slow
+        for node in ast.walk(ast.parse(source))
         if _is_unpacked_literal(node)
     ]
     assert found == []
