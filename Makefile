@@ -73,7 +73,7 @@ docs: $(VENV)/.installed-dev ## build the manual as a site, in build/site
 snippets: $(VENV)/.installed-dev ## run what the manual shows
 	$(BIN)/python -m pytest -q tests/examples
 
-reference: $(VENV)/.installed-dev ## regenerate the API reference from the docstrings
+reference: $(VENV)/.installed-dev ## regenerate the reference from the docstrings and the help of the commands
 	$(BIN)/python -m tests.examples.reference
 	$(BIN)/python -m tests.examples.metrics_table
 

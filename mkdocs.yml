@@ -114,6 +114,7 @@ nav:
           - Migration: migration.md
       - Command line:
           - Overview: command-line.md
+          - Commands: reference/commands.md
       - Python API:
           - Overview: reference/index.md
           - Flows: reference/flows.md

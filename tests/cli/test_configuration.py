@@ -159,7 +159,7 @@ def test_each_variable_belongs_to_an_option_and_is_in_the_manual() -> None:
     serving = (node, serve, worker, coordinator, consume)
     flags = {flag for one in serving for each in one.command.params for flag in each.opts}
     assert VARIABLES.keys() <= flags
-    manual = (DOCS / "command-line.md").read_text()
+    manual = (DOCS / "reference" / "commands.md").read_text()
     assert [variable for variable in VARIABLES.values() if f"`{variable}`" not in manual] == []
 
 

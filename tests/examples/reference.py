@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from holon_actors.flows import Flow
+from tests.examples import command_reference
 
 __all__ = ["DIRECTORY", "PACKAGES", "written"]
 
@@ -112,6 +113,7 @@ _ENTRY = re.compile(r" {4}(\S.*?): (.*)")
 def written() -> dict[str, str]:
     """Return the text of each page, by its file name."""
     pages = {"index": _index(), **{page: _page(page) for page in PAGES}}
+    pages["commands"] = command_reference.page(_wrapped)
     texts = {name: "\n\n".join(part.strip("\n") for part in page) for name, page in pages.items()}
     return {
         f"{name}.md": re.sub(r"\n{3,}", "\n\n", f"{text}\n\n{GENERATED}\n")

@@ -86,7 +86,10 @@ def test_links_lead_somewhere(path):
 
 @pytest.mark.parametrize("path", ALL_PAGES, ids=page_name)
 def test_lines_have_at_most_120_columns(path):
-    assert [line for line in path.read_text().splitlines() if len(line) > 120] == []
+    lines = path.read_text().splitlines()
+    if path == reference.DIRECTORY / "commands.md":  # a row has the whole help of an option
+        lines = [line for line in lines if not line.startswith("|")]
+    assert [line for line in lines if len(line) > 120] == []
 
 
 @pytest.mark.parametrize(("term", "pages"), TERMS.items())

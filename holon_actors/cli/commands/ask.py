@@ -13,7 +13,7 @@ from holon_actors.cli.output.writing import render, terminal_width
 __all__ = ["command"]
 
 
-@click.command(name="ask")
+@click.command(name="ask", epilog="JSON of `ask`: the reply itself.")
 @words_argument("[ENDPOINT] PATH MESSAGE")
 @message_options
 @access_options

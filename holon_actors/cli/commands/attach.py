@@ -24,8 +24,45 @@ __all__ = ["command"]
 COMPLETION_S = 1.0
 COMPLETIONS_MAX = 1_000
 
+_EPILOG = """
+`pause PATH` pauses an actor, `mailbox PATH` shows its unread messages, `step PATH` lets it handle
+one, and `resume PATH` resumes it. A paused actor resumes automatically after 10 minutes without a
+command for it. Change that time with `pause --for DURATION`. `mailbox --count N` shows only the
+first N messages.
 
-@click.command(name="attach", context_settings={"ignore_unknown_options": True})
+`events` shows recent failures and dead letters, `links` the links to other nodes, and `members` the
+cluster with each node's version. `settings` and `statistics` show those of the system. You do not
+need to quote JSON on stdin.
+
+A system that you can attach to has one extra actor, `/system/admin`, and one idle thread. There is
+no extra cost per message. The system keeps the last 500 failures, restarts, dead letters and link
+changes as text.
+
+JSON of `attach`: when the prompt opens, `system`, `endpoint`, `pid`, `version`.
+
+JSON of `attach pause`, `attach mailbox`: `path`, `paused`, `total`, `current`, and `messages` with
+`verb`, `sender`, `text`, `content`.
+
+JSON of `attach step`: `message`, `outcome`, `left`.
+
+JSON of `attach resume`: `resumed`, with the path.
+
+JSON of `attach events`: a list of events with `number`, `age_s`, `kind`, `path`, `text`.
+
+JSON of `attach links`: a list of links with `peer`, `endpoint`, `incarnation`, `state`, `silent_s`,
+`unacknowledged_messages`, `unacknowledged_bytes`, `packets_on_their_way`, `channel_full`, `asks`,
+`watches`.
+
+JSON of `attach members`: a list of nodes with `name`, `address`, `state`, `incarnation`, `version`.
+
+JSON of `attach settings`: `bind`, `secured`, `insecure`, `heartbeat_s`, `ask_timeout_s`,
+`slow_handler_s`, `max_actors`.
+
+JSON of `attach statistics`: `actors`, `spawned`, `dead_letters`, `late_answers`, `failures`.
+"""
+
+
+@click.command(name="attach", context_settings={"ignore_unknown_options": True}, epilog=_EPILOG)
 @click.argument("words", nargs=-1, metavar="[ENDPOINT] [COMMAND ...]", type=click.UNPROCESSED)
 @node_options
 @click.pass_context

@@ -18,8 +18,13 @@ from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 
+_EPILOG = """
+JSON of `bench`: a list of measurements with `name`, `per_second`, `limit_name`, `limit_per_second`,
+`ratio`.
+"""
 
-@click.command(name="bench")
+
+@click.command(name="bench", epilog=_EPILOG)
 @click.option(
     "--quick",
     is_flag=True,

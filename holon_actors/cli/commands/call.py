@@ -22,8 +22,18 @@ from holon_actors.typed_values.json_values import exact_json, is_exact, without_
 
 __all__ = ["command"]
 
+_EPILOG = """
+This command does not load your code, so the node matches each NAME=VALUE to a parameter, and an
+unknown name fails the call. A bare number, `true` or `false` is never a string. Write `year=2024`
+or `'"2024"'` for a `str`. A single value that is valid base64, such as `tag=`, is a string. Write
+`tag='""'` for an empty parameter. The rows of a CSV or JSON Lines file are passed as one list, with
+empty cells as empty strings. A flow with several parameters unpacks that list.
 
-@click.command(name="call")
+JSON of `call`: the result itself.
+"""
+
+
+@click.command(name="call", epilog=_EPILOG)
 @click.argument("service")
 @input_option()
 @click.option(

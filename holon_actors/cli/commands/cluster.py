@@ -23,6 +23,19 @@ __all__ = ["command"]
 
 F = TypeVar("F", bound=Callable[..., Any])
 
+_EPILOG = """
+Every COMMAND accepts --json and --debug. See its --help.
+
+`restart` uses the directory and environment of `up`. The old workers take as long as their tasks
+need, and `status` shows them as draining.
+
+JSON of `cluster up`: `name`, `address`, `workers`. `cluster restart` adds `started` and `draining`.
+
+JSON of `cluster status`: `name`, `address`, and `processes` with `process`, `pid`, `state`.
+
+JSON of `cluster down`: `ended`, `killed`.
+"""
+
 
 def _common_options(function: F) -> F:
     name = click.option(
@@ -46,11 +59,7 @@ def _timeout_option(default: str, text: str) -> Callable[[F], F]:
     )
 
 
-@click.group(
-    name="cluster",
-    cls=CommandGroup,
-    epilog="Every COMMAND accepts --json and --debug. See its --help.",
-)
+@click.group(name="cluster", cls=CommandGroup, epilog=_EPILOG)
 def command() -> None:
     """Manage a local cluster that runs in the background.
 

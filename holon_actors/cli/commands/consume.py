@@ -23,7 +23,9 @@ if TYPE_CHECKING:
 __all__ = ["command"]
 
 
-@click.command(name="consume")
+@click.command(
+    name="consume", epilog="JSON of `consume`: once it has started, `flow`, `source`, `group`."
+)
 @click.argument("target", metavar="FILE[:FLOW]")
 @source_options
 @click.option("--output", metavar="WHERE", help="Topic or stream to write the results to.")

@@ -27,7 +27,7 @@ __all__ = ["command"]
 _YOUNG_OBJECTS = 50_000
 
 
-@click.command(name="coordinator")
+@click.command(name="coordinator", epilog="JSON of `coordinator`: once it has started, `address`.")
 @option(
     "--bind",
     required=True,

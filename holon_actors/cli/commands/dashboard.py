@@ -23,8 +23,15 @@ __all__ = ["command"]
 
 PORT = 3400
 
+_EPILOG = """
+It never creates the store. A store from `HOLON_STORE` or a configuration file is shown beside the
+local system, if exactly one is running.
 
-@click.command(name="dashboard")
+JSON of `dashboard`: once it has started, `address`, `system`.
+"""
+
+
+@click.command(name="dashboard", epilog=_EPILOG)
 @words_argument("[ENDPOINT]")
 @click.option(
     "--port",

@@ -28,8 +28,16 @@ from holon_actors.viz import Recording
 
 __all__ = ["command"]
 
+_EPILOG = """
+--timeout limits the time that the flow runs without pausing. The exit codes are those of `holon
+run`. Without a terminal, the first command that fails ends the session with its code.
 
-@click.command(name="debug")
+JSON of `debug`: one line per response. A step prints `status`, plus `node`, `path`, `value`,
+`reason` and `stack` when paused, `result` when finished, or `error`.
+"""
+
+
+@click.command(name="debug", epilog=_EPILOG)
 @flow_argument
 @input_option()
 @click.option(

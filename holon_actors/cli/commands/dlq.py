@@ -31,8 +31,20 @@ Letter = dict[str, Any]  # as in the JSON output
 VERBS = ("list", "show", "replay", "drop")
 _DONE = {"replay": "replayed", "drop": "dropped"}
 
+_EPILOG = """
+With --store, `replay` removes a dead letter and puts its message behind those that wait for the
+entity, in one write. A job is submitted again, and becomes a dead letter again if its ID is still
+taken. No host has to be running. The `kind` of a dead letter is `message`, `reminder`, `ask` or
+`job`. A replayed ask arrives as a stored message, so its reply is discarded.
 
-@click.command(name="dlq")
+With --json, `list` prints each dead letter in full.
+
+JSON of `dlq --store`: a list of dead letters with `id`, `time`, `type`, `key`, `kind`, `error`,
+`attempts`, `sender`, `job`, `flow`, `value`, `stack`.
+"""
+
+
+@click.command(name="dlq", epilog=_EPILOG)
 @click.argument("words", nargs=-1, metavar=f"{'|'.join(VERBS)} [ID]...")
 @partial(source_options, required=False)
 @store_option

@@ -18,7 +18,10 @@ __all__ = ["command"]
 MARKS = {"ok": "ok", "absent": "-", "broken": "BROKEN"}
 
 
-@click.command(name="doctor")
+@click.command(
+    name="doctor",
+    epilog="JSON of `doctor`: `ok`, and `checks` with `name`, `status`, `detail`, `required`.",
+)
 @json_option
 @debug_option
 @click.pass_context

@@ -22,7 +22,7 @@ from holon_actors.typed_values.to_json import dump_json
 __all__ = ["command"]
 
 
-@click.command(name="dump")
+@click.command(name="dump", epilog="JSON of `dump`: `file`, `nodes`, `missing`.")
 @words_argument("[ENDPOINT] FILE")
 @click.option("--alone", is_flag=True, help="Dump only this node, not the other cluster members.")
 @access_options

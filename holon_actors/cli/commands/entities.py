@@ -39,8 +39,52 @@ _OPTIONS = {
 _LISTED = 100
 _ASK_S = 30.0  # longer than a failover
 
+_EPILOG = """
+The store must exist. Only `ask` needs a running host, and only `check` needs your code. Every key
+of a type exists, so `show` succeeds for a key without a stored state. Put `--` before a key that
+begins with a dash. `show` lists the first 20 waiting messages.
 
-@click.command(name="entities")
+Run `check` before you deploy. It exits with 1 if a state, a reminder or a waiting message is
+unreadable, or if FILE lacks a stored type. Reminders or messages of one class with the same error
+count as one problem, which has their number and the first of them. It does not read dead letters.
+
+`drop` without an ID or --reminder takes the message or reminder that has failed and holds up the
+others, or else the first waiting message. A periodic reminder then continues with its next
+interval. `drop` is safe while hosts run: a message is either handled or dropped, and a turn that is
+still running is not committed. If an ID or a name is unknown, as after the message was handled, it
+drops nothing and exits with 3. `holon dlq` replays or deletes what you have dropped. A replayed
+reminder arrives once, as a message.
+
+To repeat an ask of your program with the same --id, pass --file. Otherwise it counts as another
+message.
+
+Active entities are actors, so `holon ps` and `holon tree` show them on their host, below
+`/user/entities-ENGINE`.
+
+JSON of `entities`: a list of types with `type`, `count`, `waiting`, and `hosts` with `engine`,
+`address`, `version`, `status`.
+
+JSON of `entities list`: a list of entities with `type`, `key`, `version`, `owner`, `events`,
+`wake_at`, `error`.
+
+JSON of `entities show`: `type`, `key`, `version`, `state`, `owner` (a host), `events`, `waiting`,
+`reminders` with `name`, `due`, `every`, `message`; `messages` with `id`, `sent_at`, `sender`,
+`message`; `failure` with `kind`, `attempts`, `retry_at`, `error`.
+
+JSON of `entities history`: a list of events with `number`, `type`, `value`.
+
+JSON of `entities ask`: the reply itself.
+
+JSON of `entities drop`: `dropped`, a list with `kind`, `id` (for a reminder its name), `message`,
+`dead_letter`, `next_due`.
+
+JSON of `entities check`: the numbers `checked` (entities), `reminders` and `messages`, and
+`problems` with `type`, `key`, `reason`, `field`, `detail`, `count`, `message_type`, `id`. `reason`
+is `unreadable` (a state), `unreadable-reminder`, `unreadable-message` or `type-missing`.
+"""
+
+
+@click.command(name="entities", epilog=_EPILOG)
 @click.argument("words", nargs=-1, metavar="[VERB ARGUMENTS]")
 @store_option
 @click.option(

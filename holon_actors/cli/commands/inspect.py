@@ -17,8 +17,16 @@ from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 
+_EPILOG = """
+JSON of `inspect`: `target`, and `flows` with `name`, `flow_name`, `description`, `tags`, `version`,
+`signature`, `is_async`, `pure`, `idempotent`, `isolation`, `max_concurrency`, `global_concurrency`,
+`global_rate`, `key_concurrency`, `key_rate`, `durable`, `resources`, `requires`, `input_schema`,
+`output_schema`, `graph`. A file with schedules adds `schedules` with `name`, `flow`, `expression`,
+`tz`. A file with entities adds `entities` with `name`, `version`, `state`.
+"""
 
-@click.command(name="inspect")
+
+@click.command(name="inspect", epilog=_EPILOG)
 @flow_argument
 @json_option
 @debug_option

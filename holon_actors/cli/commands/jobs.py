@@ -99,8 +99,82 @@ _OPTIONS = {
     ("source", "input_format", "max_input"): ("send",),
 }
 
+_EPILOG = """
+No verb creates a store: a missing one is exit code 2. Only `check` needs your code. It replays each
+job as if FILE were the only code, runs only pure steps, and writes nothing. In Python, that is
+`await check_jobs(store, flows)` from `holon_actors.durable.inspection`. `show` masks an input that
+was submitted by name to a flow that takes secrets, once an engine with that flow has started. On a
+narrow terminal, the list of a store leaves out some columns.
 
-@click.command(name="jobs")
+`send` exits with 1 if the job has finished, and `check` if it lists a job. `resume` exits with 2 if
+it is impossible or needs --force, and `delete` if the job is unfinished. After `suspend`, started
+jobs continue, and submits are accepted.
+
+With filters, `cancel` skips finished jobs, and does not wait for cleanup. `delete` skips unfinished
+jobs and their children, and says how many. `resume` lists the jobs that need --force, resumes the
+others, and then exits with 1. There is no confirmation, and no time limit without --timeout. If a
+command is interrupted, repeat it. With a coordinator, only the list has filters: --status and
+--flow.
+
+On a terminal, `result` and `holon submit --wait` show the progress on stderr. A number from 0 to 1
+is a bar, and so is `{"done": 3, "total": 12, "message": "a.txt"}`, where the message is optional.
+Any other value is shown as text.
+
+`holon jobs stream ID` prints each value of `flows.emit` as a line of JSON, from the first one,
+until the job has finished or paused. With --json, a line also has the value's `id` for --after, its
+`step` and its `attempt`. Otherwise a note on stderr says when a step starts again, and if the job
+is not done at the end. The exit code is 0 whatever becomes of the job: use `result` for that.
+Ctrl-C and a closed pipe stop the command without a message.
+
+JSON of `jobs`: a list of jobs with `id`, `flow`, `status`, `done`, `total`, `priority`, `durable`,
+`accepted_at`, `finished_at`, `retries`, `error`, `key`, `tags`. With a store also `progress`, and
+whether the flow is `suspended`.
+
+JSON of `jobs show`: `info`, as in the list; `trace` and `log`, as below; `traceback`, which is
+empty unless a task failed; `logged`, the number of all log lines so far.
+
+JSON of `jobs result`: the result itself.
+
+JSON of `jobs logs`: a list of lines with `at`, `level`, `logger`, `text`, `worker`. The traceback
+of a failed task is the last one. With --follow, one object per line.
+
+JSON of `jobs trace`: `queued_s`, `running_s`, `transfer_s`, `retries`, and `workers` with `worker`,
+`tasks`, `running_s`.
+
+JSON of `jobs cancel`: `cancelled`. With a store also `status`, which is not yet "cancelled" while
+the job cleans up.
+
+JSON of `jobs show --store`: `info`, `traceback`, `reason`, `step`, `version`, `engine`, `parent`,
+`caller`, `invalid_events`, `input`, `progress`, `suspended`, `result` if it is done, and `steps`
+with `name`, `kind`, `status`, `attempts`, `started_at`, `finished_at`, `error`, `due_at`, `child`.
+
+JSON of `jobs send`: `id`, and the event's name as `sent`.
+
+JSON of `jobs resume`: the IDs as `resumed`, and `refused` with `id`, `message`. With filters or
+--dry-run, it adds `count` and `dry_run`. `jobs cancel` then prints only these two.
+
+JSON of `jobs delete`: `count`, `dry_run`, and the number of matching jobs that it has `skipped`.
+
+JSON of `jobs count`: `count`.
+
+JSON of `jobs stream`: one object per line, with `id`, `value`, `step`, `attempt`.
+
+JSON of `jobs suspend`, `jobs unsuspend`: the flow as `suspended` or `unsuspended`, and `changed`.
+
+JSON of `jobs suspended`: a list of names.
+
+JSON of `jobs check`: `checked`, and `problems` with `id`, `flow`, `version`, `status`, `reason`,
+`step`, `detail`.
+
+JSON of `jobs export`: the ID as `exported`, `status`, `path`.
+
+JSON of `jobs schedules`: a list of schedules with `name`, `flow`, `expression`, `tz`, `last_at`,
+`last_job`, `next_at`, `missed`, `active`, `stored`, `key`, `tags`. `schedules list` prints the
+same.
+"""
+
+
+@click.command(name="jobs", epilog=_EPILOG)
 @click.argument("words", nargs=-1, metavar="[VERB ARGUMENTS]")
 @partial(on_option, required=False)
 @store_option

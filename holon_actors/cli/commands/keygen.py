@@ -15,7 +15,9 @@ from holon_actors.typed_values.to_json import dump_json
 __all__ = ["command"]
 
 
-@click.command(name="keygen")
+@click.command(
+    name="keygen", epilog="JSON of `keygen`: `name`, `public_key`, `public_path`, `secret_path`."
+)
 @click.argument("folder", metavar="DIR")
 @click.option("--name", help="Name of the system that will use the keys.  [default: the host name]")
 @json_option

@@ -33,8 +33,21 @@ TOP = "/user"
 LIMIT = 10_000
 VERSION_S = 2.0  # the longest wait for a version: a frozen system must not hold up the list
 
+_EPILOG = """
+A trailing slash marks an actor with children.
 
-@click.command(name="ls")
+Each local system has a socket in `$XDG_RUNTIME_DIR/holon`, or in `holon-<uid>` in the temporary
+directory. `holon ls --systems` lists the systems, and removes the files that killed processes left
+there. It shows the Holon version of each system that responds within 2 seconds.
+
+JSON of `ls`, `tree`, `ps`, `top`: a list of actors with `path`, `kind`, `state`, `mailbox_depth`,
+`processed`, `restarts`, `current_message`, `current_age`, `oldest_age`, `children`.
+
+JSON of `ls --systems`: a list of systems with `name`, `pid`, `endpoint`, `socket`, `version`.
+"""
+
+
+@click.command(name="ls", epilog=_EPILOG)
 @words_argument("[ENDPOINT] [PATH]")
 @click.option(
     "--systems", is_flag=True, help="List the systems running on this machine instead of actors."

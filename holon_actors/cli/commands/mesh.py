@@ -23,8 +23,13 @@ from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 
+_EPILOG = """
+JSON of `mesh`: `node`, `instance`, `ready`, `flows`, and `services` with `name`, `versions`,
+`calls`, `failed`, `in_flight`, `p50`, `p99`, `endpoints`.
+"""
 
-@click.command(name="mesh")
+
+@click.command(name="mesh", epilog=_EPILOG)
 @click.option(
     "--on", "endpoint", required=True, metavar="ADDRESS", help="Address of any node in the mesh."
 )

@@ -45,7 +45,7 @@ __all__ = [
 ]
 
 
-@click.command(name="node")
+@click.command(name="node", epilog="JSON of `node`: as for `holon serve`.")
 @click.argument("target", metavar="FILE[:FLOW]")
 @click.option(
     "--port",

@@ -22,8 +22,33 @@ __all__ = ["command"]
 SORTS = ("path", "depth", "age", "busy", "processed", "restarts")
 STACKS_MAX = 50
 
+_EPILOG = """
+For a waiting async handler, the stack is the chain of awaits, with the actor whose reply it waits
+for. For a handler on a thread, it is the stack of that thread.
 
-@click.command(name="ps")
+If a handler blocks the event loop, a local system still serves its socket from a separate thread.
+If the loop is unresponsive for half a second, `ps`, `tree` and `dump` show what that thread can
+see, with the blocking actor first. Commands such as `tell` and `stop` are rejected, and are not
+carried out later unless they had already started. Such a node does not respond to other machines at
+all, so run the command on its machine.
+
+Code that holds the GIL stops that thread too. Use `py-spy dump --pid PID`. From another machine, a
+command fails after its timeout, and reports that the process runs, but is busy.
+
+For an actor in its own process, `holon ps PATH` shows the stack of that process, even if C code is
+blocking it, by sending SIGUSR2 to Python's `faulthandler` there. For a waiting async handler, it
+shows only that the handler is waiting. If the process does not respond within a second, the command
+reports its process ID.
+
+JSON of `ps`: as for `holon ls`.
+
+JSON of `ps PATH`: a list with that actor and those below it. That actor also has `address`,
+`class_name`, `mailbox`, `dispatcher`, `supervision`, `stashed`, `timers`, `watchers`, `watching`,
+`groups`, `last_failure`, `stack`, `pid`.
+"""
+
+
+@click.command(name="ps", epilog=_EPILOG)
 @words_argument("[ENDPOINT] [PATH]")
 @sort_option(SORTS, default="path")
 @click.option(

@@ -40,13 +40,35 @@ Words = tuple[str, ...]
 # For changes that wait until a member has caught up.
 _patient_access_options = partial(access_options, timeout_s=30.0)
 
+_EPILOG = """
+Every COMMAND accepts --json and --debug. All except force-new-group also accept --timeout and the
+security options. See its --help.
 
-@click.group(
-    name="raft",
-    cls=CommandGroup,
-    epilog="Every COMMAND accepts --json and --debug. All except force-new-group also accept"
-    " --timeout and the security options. See its --help.",
-)
+On the leader, `members` shows each member's match index, which is the last entry that it has, and
+its state: `replicate` is normal, `probe` means that the leader looks for where the logs diverge or
+whether the member is reachable, and `snapshot` that the member is far behind and receives one.
+
+If a Raft group rejects a change in its current state, the exit code is 1. If it will never accept
+the change, such as adding a member twice or removing the last voter, the code is 2.
+
+JSON of `raft status`: `group`, `group_id`, `node`, `role`, `term`, `leader`, `commit_index`,
+`applied_index`, `last_index`, `durable_index`, `first_index`, `snapshot_index`, `now`, `sessions`,
+`waiting`, `refused`, `members`, `joint`, `stopped`.
+
+JSON of `raft members`: a list of members with `name`, `address`, `voter`, `state`, `match`,
+`leads`.
+
+JSON of `raft log`: a list of entries with `index`, `term`, `kind`, `size`, `text`.
+
+JSON of `raft add`, `remove`, `promote`, `transfer`: `group`, `done`.
+
+JSON of `raft snapshot`: `index`.
+
+JSON of `raft force-new-group`: a list of groups with `group`, `last_index`, `without`.
+"""
+
+
+@click.group(name="raft", cls=CommandGroup, epilog=_EPILOG)
 def command() -> None:
     """Inspect Raft groups and change their membership.
 

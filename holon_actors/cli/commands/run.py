@@ -48,8 +48,55 @@ _OF_THIS_PROCESS = frozenset(
     {"cpu", "isolation", "max_concurrency", "memory", "report", "retries", "trace", "trace_file"}
 )
 
+_EPILOG = r"""
+If the input has a key that matches no field of a dataclass or model, `holon run` ignores the key
+and prints a warning to stderr. It keeps the undeclared keys of a `TypedDict` and passes them to the
+flow without validation. For those, it warns only if the key looks like a misspelled field. With
+--json the warning is `{"unknown_keys": [{"path": "$.quantitty", "meant": "quantity"}]}`.
 
-@click.command(name="run")
+Bytes in a result are printed as base64. In an --output file, the first character of such a string
+is escaped, as in `"\u0061Gk="`. `holon` reads that back as the same bytes, and other programs read
+it as the string `aGk=`.
+
+In NAME=VALUE, NAME can also be a field of the flow's only parameter. A number, true or false is
+passed as a string if the parameter accepts only strings. An ambiguous value, such as 2024 when a
+file has that name, causes a note on stderr.
+
+In CSV, `holon` detects the delimiter (comma, semicolon, tab or `|`), or reads it from a first line
+such as `sep=;`. Cells are strings, and the flow's types convert them to numbers and dates: `07`
+stays `07` for a `str`, and `1,5` is rejected for a `float`. If the delimiter is not a comma, a
+number such as `1.234` causes a note on stderr. A blank cell that its type rejects becomes `None` if
+the type allows that, and otherwise takes the default.
+
+In YAML, values on which YAML versions disagree, such as `no` and `012`, stay strings, with a note
+on stderr.
+
+In TOML, if the object has a single key with a list, such as `[[orders]]`, and the flow rejects the
+object, the flow receives the list.
+
+A flow with several parameters receives the list from a CSV or JSON Lines file as its first
+argument.
+
+With --each, the input is a JSON list, JSON Lines or the rows of a CSV file. The flow runs on the
+items concurrently, and the result is a list in the order of the items. --timeout limits the whole
+run, and --retries applies to each item. You cannot combine --each with --partition, --reduce,
+--trace or --report. Standard input is a JSON list or JSON Lines, unless you pass --input-format.
+The columns of a CSV file are the parameters of the flow, or the fields of its only parameter. A
+flow with one parameter of a simple type receives the column of that name. Columns that no parameter
+takes are ignored, with a warning.
+
+--each validates all items before it runs any, and stops at the first that fails. --keep-going lists
+the failed and the invalid items, numbered from 0. Its JSON error has the type ItemsFailed, `total`,
+and `failed` with `index`, `input`, `type`, `message`. On a cluster, a task that kills its workers
+or has a result that cannot be serialized still fails the whole job.
+
+You cannot combine --on with the options for isolation, resource limits, retries and traces.
+
+JSON of `run`: the result itself. With --trace, the node timings go to stderr as `trace`.
+"""
+
+
+@click.command(name="run", epilog=_EPILOG)
 @flow_argument
 @input_option(
     "Input for the flow: a file, - for stdin, NAME=VALUE for a parameter (repeatable), JSON or "

@@ -36,8 +36,16 @@ _OPTIONS = {
     "put": (*_OF_SCHEDULE, "deadline", "sources", "input_format", "max_input"),
 }
 
+_EPILOG = """
+`put` needs --cron or --every, and creates a missing store.
 
-@click.command(name="schedules")
+JSON of `schedules put`: `name`, `next_at`. `schedules delete`: `name`, `deleted`.
+
+JSON of `schedules list`: as for `holon jobs schedules`.
+"""
+
+
+@click.command(name="schedules", epilog=_EPILOG)
 @click.argument("words", nargs=-1, metavar="[VERB ARGUMENTS]")
 @store_option
 @click.option("--limit", type=click.IntRange(min=1), metavar="N", help="List at most N schedules.")

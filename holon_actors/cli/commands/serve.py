@@ -50,8 +50,21 @@ if TYPE_CHECKING:
 
 __all__ = ["command"]
 
+_EPILOG = """
+A flow is served under the name that you set with `name=`, or else under its name in the file.
+During a shutdown, new calls are rejected so that callers try another server. The exit code is 1 if
+calls had to be cancelled, or threads did not finish. With --reload, calls get 3s by default.
 
-@click.command(name="serve")
+--cors-credentials requires --cors with origins other than `*`. A Raft group for --idempotency-store
+runs a `KeyValue`, and is written as `a=tcp://10.0.0.1:7501,b=tcp://10.0.0.2:7501`.
+
+JSON of `serve`, `node`: once they accept calls, `node`, `instance`, `address`, `flows`. With --http
+or --grpc, `serve` adds the address of each protocol as `http`, `grpc` and `mesh`, and with
+--processes their `pids`. Those that host entities add `entities`.
+"""
+
+
+@click.command(name="serve", epilog=_EPILOG)
 @click.argument("target", metavar="FILE[:FLOW]")
 @protocol_options
 @click.option(

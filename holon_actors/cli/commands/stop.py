@@ -17,7 +17,7 @@ __all__ = ["command"]
 TRANSIT_S = 2.0
 
 
-@click.command(name="stop")
+@click.command(name="stop", epilog="JSON of `stop`: `stopped`, with the path.")
 @words_argument("[ENDPOINT] PATH")
 @click.option(
     "--kill", is_flag=True, help="Cancel the actor's current message instead of waiting for it."

@@ -26,7 +26,7 @@ _HOW_TO_CONTINUE = (
 )
 
 
-@click.command(name="store")
+@click.command(name="store", epilog="JSON of `store copy`: `source`, `target`, `rows`, `bytes`.")
 @click.argument("words", nargs=-1, metavar="copy SOURCE TARGET")
 @click.option("--restart", is_flag=True, help="Replace an incomplete copy in TARGET.")
 @click.option(

@@ -51,8 +51,19 @@ __all__ = ["command"]
 
 _OF_COORDINATOR = ("each", "keep_going", "partition", "reduce", "wait_for_workers", *KEY_OPTIONS)
 
+_EPILOG = """
+With a store, a word without `.py`, `/` or `:` is the name of a flow, as in `holon submit order
+--input 250`. That needs none of your code, and the worker validates the input as for `holon call`.
+A coordinator always needs the file. A store takes no --security, --partition, --reduce, --each,
+--keep-going or --wait-for-workers. A coordinator takes no --delay, --key, --tag or --if-queued.
 
-@click.command(name="submit")
+A missing store is created. A job has at most 16 tags. With --wait, --timeout limits the wait.
+
+JSON of `submit`: `id`, or with --wait the result itself.
+"""
+
+
+@click.command(name="submit", epilog=_EPILOG)
 @flow_argument
 @partial(on_option, required=False)
 @store_option

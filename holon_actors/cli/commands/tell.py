@@ -16,7 +16,7 @@ from holon_actors.typed_values.to_json import dump_json
 __all__ = ["command"]
 
 
-@click.command(name="tell")
+@click.command(name="tell", epilog="JSON of `tell`: `told`, with the path.")
 @words_argument("[ENDPOINT] PATH MESSAGE")
 @yes_option
 @message_options

@@ -35,8 +35,29 @@ from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 
+_EPILOG = """
+In TOML, name the list `cases`. In CSV, each field is a column, empty cells are omitted, and `input`
+and `expected` are JSON or plain text.
 
-@click.command(name="test")
+With --crashes or `events`, a case runs as a durable job on a store in memory. While the job only
+waits, the clock skips to the next timer, so a sleep of 30 days takes no time. The case fails if the
+job pauses, or if it waits without a timeout for an event that the case lacks. Events are sent
+before the flow starts.
+
+--crashes then runs the case once more for each commit. The engine crashes just before the following
+commit, when the steps in flight have had their effects, and a new engine takes over. Your steps
+really run each time, so point them at test data. The first run with another outcome fails the case,
+with the commit and the step. A crash in a step with `idempotent=False` raises `OutcomeUnknown` in
+the flow. The report notes this, and accepts any result or error of that run. The timeout of a case
+applies to each run.
+
+JSON of `test`: `passed`, `failed`, `skipped`, and `cases` with `name`, `flow`, `status`,
+`duration_s`, `reason`, `differences`, `unknown_keys`. With --crashes, a case also has `crashes`
+(their number) and `notes`.
+"""
+
+
+@click.command(name="test", epilog=_EPILOG)
 @flow_argument
 @click.option(
     "--test-cases", "cases_file", metavar="FILE", required=True, help="File with the test cases."

@@ -23,8 +23,14 @@ __all__ = ["command"]
 SORTS = ("depth", "age", "busy", "processed", "restarts", "path")
 ROWS = 40
 
+_EPILOG = """
+The interactive view requires the `viz` extra.
 
-@click.command(name="top")
+JSON of `top`: as for `holon ls`.
+"""
+
+
+@click.command(name="top", epilog=_EPILOG)
 @words_argument("[ENDPOINT] [PATH]")
 @sort_option(SORTS, default="depth")
 @interval_option

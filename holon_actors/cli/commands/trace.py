@@ -33,8 +33,20 @@ READ_EVERY_S = 0.1
 END_S = 1.0
 TOP = "/user"
 
+_EPILOG = """
+Tracing slows each traced actor. At most 2,000 messages a second are shown per trace, and the rest
+are counted.
 
-@click.command(name="trace")
+A message that a traced actor sends with `self.tell` or `self.ask` is recorded as "sent", unless the
+recipient is traced too. A message sent with `ref.tell(...)` has no known sender, and is recorded
+where it is handled.
+
+JSON of `trace`: one object per line, with `time`, `sender`, `recipient`, `verb`, `message`,
+`outcome`, `took_s`.
+"""
+
+
+@click.command(name="trace", epilog=_EPILOG)
 @words_argument("[ENDPOINT] [PATH]")
 @click.option("--count", type=click.IntRange(min=1), metavar="N", help="Exit after N messages.")
 @click.option("--for", "period", type=DURATION, metavar="DURATION", help="Exit after this long.")

@@ -16,7 +16,7 @@ from holon_actors.typed_values.to_json import dump_json
 __all__ = ["command"]
 
 
-@click.command(name="tree")
+@click.command(name="tree", epilog="JSON of `tree`: as for `holon ls`.")
 @words_argument("[ENDPOINT] [PATH]")
 @click.option("--levels", type=click.IntRange(min=0), metavar="N", help="Descend at most N levels.")
 @click.option(

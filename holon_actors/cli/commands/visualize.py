@@ -18,8 +18,14 @@ __all__ = ["command"]
 
 Words = tuple[str, ...]
 
+_EPILOG = """
+JSON of `visualize`: `nodes` and `edges`; with --input also `times` with `path`, `label`, `depth`,
+`calls`, `failed`, `total_s`, `own_s`. With --actors, --mesh and --raft the output of `ps`, `mesh`
+and `raft status`.
+"""
 
-@click.command(name="visualize")
+
+@click.command(name="visualize", epilog=_EPILOG)
 @flow_argument
 @click.option(
     "--format",

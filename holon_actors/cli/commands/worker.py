@@ -56,8 +56,22 @@ __all__ = ["command"]
 
 _OF_STORE = ("exclusive", "processes", "watchdog_timeout", "reload")
 
+_EPILOG = """
+With --store, the worker runs the jobs of all flows of the file except generators, and takes no
+tasks from coordinators, even with --bind. --max-tasks is rejected. On SIGTERM it lets the steps in
+flight finish, and releases its jobs to other workers. It is not ready while the store is
+unavailable. For two versions of a flow, give both the same `name` and different `version`s, and put
+the newer one last.
 
-@click.command(name="worker")
+With --import, FILE is loaded first and needs no flows, and --reload also watches the current
+directory.
+
+JSON of `worker`: once it has started, `address`, `worker` (its name), `flows`. With a store, it
+adds `store`, `schedules` and `entities`, and with --processes their `pids`.
+"""
+
+
+@click.command(name="worker", epilog=_EPILOG)
 @click.argument("target", metavar="[FILE[:FLOW]]", required=False)
 @option(
     "--bind",

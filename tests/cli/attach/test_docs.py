@@ -1,4 +1,4 @@
-"""The statements of `docs/command-line.md` about running systems are true."""
+"""The statements of `docs/reference/commands.md` about running systems are true."""
 
 import json
 import re
@@ -12,10 +12,9 @@ from holon_actors.actors.admin.messages import SystemEvent
 from holon_actors.distributed.consensus import ForcedGroup, RaftStatus
 from holon_actors.distributed.consensus.wire.requests import LogLine
 
-PAGE = (Path(__file__).parents[3] / "docs" / "command-line.md").read_text()
-FIELDS = dict(
-    re.findall(r"^- (`.+?`): (.+(?:\n  .+)*)", PAGE.split("## JSON output")[1], re.MULTILINE)
-)
+WRAPPED = (Path(__file__).parents[3] / "docs" / "reference" / "commands.md").read_text()
+PAGE = re.sub(r"(?<=.)\n(?=.)", " ", WRAPPED)
+FIELDS = dict(re.findall(r"^JSON of (`.+?`): (.+)", PAGE, re.MULTILINE))
 
 
 def test_the_numbers_of_the_page_are_those_of_the_code():
