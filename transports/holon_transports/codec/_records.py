@@ -43,6 +43,7 @@ class Record:
     """The stored form of a class. `fields` are the names of its fields, without `NOTES`."""
 
     kind = ""
+    is_flat = False  # the constructor only sets the fields, and each may have a simple value
 
     def __init__(
         self, cls: Any, fields: Collection[str], required: Collection[str], hints: dict[str, Any]
@@ -61,14 +62,16 @@ class Record:
             values = dict(zip(self.fields, items, strict=True))
             if misfits := self._misfits(values):
                 notes = {_MISFITS: misfits, **notes}
-            elif len(self._fitting) < _FITTING_MAX and LEAVES.issuperset(types):
-                self._note_fitting(values)
+            else:
+                self._note_fitting(values, types)
         items.append({key: note for key, note in notes.items() if note} or None if notes else None)
         return items
 
-    def _note_fitting(self, values: dict[str, Any]) -> None:
+    def _note_fitting(self, values: dict[str, Any], types: tuple[type, ...]) -> None:
+        if len(self._fitting) >= _FITTING_MAX or not LEAVES.issuperset(types):
+            return
         if all(type(values[name]) in check.leaves for name, check in self._checks.items()):
-            self._fitting.add(tuple(map(type, values.values())))
+            self._fitting.add(types)
 
     def restore(self, values: dict[str, Any], notes: dict[str, Any], *, checked: bool) -> Any:
         """Return a value with these fields. With `checked`, all of them have to fit their hints,
@@ -84,6 +87,18 @@ class Record:
                 reason = f"{declared} is declared, but the stored value is a {stored}"
                 raise CodecError(reason, message=name, field=field)
         return self._made(values, notes, checked)
+
+    def restore_flat(self, items: list[Any]) -> Any:
+        """Return the value that `read` has returned these items for, if the class `is_flat`.
+        Returns None unless they are simple, fit their hints, and have no notes.
+        """
+        if len(items) != len(self.fields) + 1 or items.pop() is not None:
+            return None
+        values, types = dict(zip(self.fields, items, strict=True)), tuple(map(type, items))
+        if types in self._fitting:
+            return self.cls(**values)
+        self._note_fitting(values, types)
+        return None
 
     def with_fields(self, values: dict[str, Any]) -> Any:
         """Return a value with these fields, unchecked, and with defaults for the others."""
@@ -137,6 +152,8 @@ class _Dataclass(Record):
         super().__init__(cls, fields, required, resolved_hints(cls)[0])
         self._takes_fields = _takes(cls, self._arguments)
         self._is_plain = is_plain(cls)
+        may_be_simple = all(check.leaves for check in self._checks.values())
+        self.is_flat = self._is_plain and self._takes_fields and may_be_simple
 
     def _notes(self, value: Any) -> dict[str, Any]:
         if not self._hidden:

@@ -12,6 +12,7 @@ import sys
 import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import is_dataclass
 from functools import lru_cache, partial
 from typing import Any, Literal
 
@@ -92,6 +93,14 @@ _idle_encoders: dict[object, _Encoder] = {}
 _idle_decoders: dict[object, _Decoder] = {}
 _idle_unframers: list[Unframer] = []
 
+# Most messages are flat: one dataclass with simple fields. Their class is found by the bytes of
+# its definition, which saves most of the time of decoding.
+_FLAT_BYTES = 1024
+_FIRST_CLASS = b"\x92\x01"  # the beginning of an item of the first defined class
+_FLAT_MIDDLE = b"\xa1+\x90" + _FIRST_CLASS  # from the definition's last field, `NOTES`, on
+_RESTORING = ("all", "exact", "known")
+_flat_records: dict[object, Record] = {}
+
 
 def extension(
     cls: type, name: str, read: Callable[[Any], Any], build: Callable[[Any], Any]
@@ -123,7 +132,7 @@ def encode(
     if type(value) is str and len(value) > size_max:
         return None
     if value is None or (type(value) is int and value.bit_length() < 64 and size_max > 16):
-        packed: bytes = msgpack.packb((0, value))
+        packed: bytes = msgpack.Packer(buf_size=16).pack((0, value))
         return packed
     key = type(value), extensions, any_class, REGISTRY.generation
     encoder = _idle_encoders.pop(key, None) or _Encoder(extensions, any_class)
@@ -152,6 +161,14 @@ def decode(data: Buffer, extensions: Extensions, classes: Classes = "all") -> An
             return msgpack.unpackb(data)[1]
         except ValueError as error:
             raise CodecError(f"not msgpack: {error}") from error
+    flat_key = None
+    if type(data) is bytes and len(data) <= _FLAT_BYTES and classes in _RESTORING:
+        definition, _, rest = data.partition(_FLAT_MIDDLE)
+        flat_key = definition, REGISTRY.generation
+        if (record := _flat_records.get(flat_key)) is not None:
+            if (value := _flat_value(record, rest)) is not None:
+                return value
+            flat_key = None
     *definitions, item = _objects_of(data)
     key = repr(definitions), extensions, classes
     decoder = _idle_decoders.pop(key, None)
@@ -161,7 +178,26 @@ def decode(data: Buffer, extensions: Extensions, classes: Classes = "all") -> An
     value = decoder.value(*item)
     if len(key[0]) <= _SMALL_BYTES:
         _keep(_idle_decoders, key, decoder)
+    if flat_key is not None and len(definitions) == 1 and item[0] == 1:
+        _note_flat(flat_key, definitions[0], type(value))
     return value
+
+
+def _note_flat(key: tuple[bytes, int], definition: Any, cls: type) -> None:
+    """Remember the class of a decoded value, if it is a dataclass that has not changed."""
+    if is_dataclass(cls) and definition[1][1] == "dataclass" and (record := record_of(cls)).is_flat:
+        is_whole = msgpack.packb(definition) + _FIRST_CLASS == key[0] + _FLAT_MIDDLE
+        if is_whole and definition[1][2] == [*record.fields, NOTES]:
+            _keep(_flat_records, key, record)
+
+
+def _flat_value(record: Record, packed_fields: bytes) -> Any:
+    """Return a value whose fields are all simple, or None if it needs a decoder."""
+    try:
+        fields = msgpack.unpackb(packed_fields)
+    except (ValueError, TypeError, OverflowError):
+        return None
+    return record.restore_flat(fields) if type(fields) is list else None
 
 
 def record_name(data: Buffer) -> str | None:
