@@ -193,6 +193,8 @@ class NodeActor(Actor):
             else:
                 self._calls.pop(key, None)
                 _reply(reply, _answered(answer))
+                if not self._calls:  # no other reply could share its packet
+                    self.system._hurry()
 
         token = current_node.set(self._node)  # of the flow that begins
         try:

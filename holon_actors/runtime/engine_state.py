@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections import deque
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Literal
 
 from holon_actors.actors import ActorRef
@@ -63,6 +64,9 @@ class EngineState:
         # ahead of the clock, flows go through the scheduler, as many in a row hold up the loop.
         self.at_once_until = 0.0
         self.threads: dict[WorkerThread, None] = {}
+        # `start_in_thread` of the executors that have a thread.
+        self.thread_starters: dict[ActorRef[Any], Callable[[AnyLease], None]] = {}
+        self.was_idle = True  # when `submit_now` last got a flow for a thread
         self.worker_pids: dict[int, None] = {}
         self.flow_codes: FlowCodes | None = None  # made by the first worker slot
         self.processes = ProcessPools(executors_max + _STAGE_PROCESSES, self._new_worker_slot)
@@ -105,13 +109,15 @@ class EngineState:
         if lease is not None:
             self.recover(lease, executor.path, "it was stopped")
 
-    def lease_over(self, executor: ActorRef[Any], lease: AnyLease, ended: int) -> None:
+    def lease_over(
+        self, executor: ActorRef[Any], lease: AnyLease, ended: int, *, is_planned: bool
+    ) -> None:
         """Free the slot of a lease that an executor has finished. A direct call, as a lost message
         would lose the slot.
         """
         # False after a crash, when `recover` has settled the lease.
         if self.executor_pool.finished(executor, lease):
-            self.workload.finish(lease, ended)
+            self.workload.finish(lease, ended, is_planned=is_planned)
 
     def recover(self, lease: AnyLease, executor: str, reason: str) -> None:
         """Settle a lease whose executor ended: fail or retry its current execution and free the

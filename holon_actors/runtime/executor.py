@@ -10,9 +10,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import Actor, ActorRef
+from holon_actors.actors.kernel.reasons import KILLED
 from holon_actors.runtime.attempt import begin, context_of, drive, perform
 from holon_actors.runtime.messages import AnyLease, RunLease
 from holon_actors.runtime.planner import SLICE_S
@@ -35,6 +37,7 @@ class Executor(Actor):
     def __init__(self, engine_state: EngineState) -> None:
         self._engine_state = engine_state
         self._lease: AnyLease | None = None
+        self._is_direct = False  # the lease has come without a message
         self._thread: WorkerThread | None = None
         self._slot: tuple[ProcessPool, WorkerSlot] | None = None  # while it uses a process
         self._runners = {
@@ -60,13 +63,34 @@ class Executor(Actor):
             return None
         return self._runners[lease.isolation](lease)
 
+    def start_in_thread(self, lease: AnyLease) -> None:
+        """Run a lease as `RunLease` does, but without a message and a task, which take longer than
+        a short flow. This executor has a thread.
+        """
+        assert self._thread is not None
+        if self._cell._reason is None:
+            self._lease, self._is_direct = lease, True
+            self._thread.work(lease, partial(self._finished, lease))
+        # Otherwise it is about to stop, and then returns the lease's executions to the queue.
+
     def restarting(self, error: BaseException, message: Any) -> Awaitable[None]:
         """Clean up after a failure, and pass the reason on to the execution that was running."""
         return self._clean_up(f"{type(error).__name__}: {error}")
 
-    def stopped(self) -> Awaitable[None]:
-        """Clean up after a stop or kill."""
-        return self._clean_up(_STOPPED)
+    async def stopped(self) -> None:
+        """Clean up after a stop or kill. A stop waits for a lease of `start_in_thread`."""
+        thread, lease = self._thread, self._lease
+        try:
+            if lease and thread and thread.is_busy and self._is_direct and not self._is_killed:
+                freed = self._engine_state.workload.loop.create_future()
+                thread.on_free = freed.set_result
+                self._finished(lease, await asyncio.shield(freed))
+        finally:
+            await self._clean_up(_STOPPED)
+
+    @property
+    def _is_killed(self) -> bool:
+        return self._cell._reason == KILLED
 
     async def _clean_up(self, reason: str) -> None:
         """End the thread and the process, and settle the current lease."""
@@ -77,9 +101,8 @@ class Executor(Actor):
         lease = self._lease or engine_state.executor_pool.assigned.get(self.ref)
         self._thread = self._slot = self._lease = None
         engine_state.executor_pool.leave(self.ref)
-        lease_done = None
         if thread is not None:
-            lease_done = thread.lease_done
+            del engine_state.thread_starters[self.ref]
             engine_state.end_thread(thread)
         if slot is not None:
             pool, used = slot
@@ -91,18 +114,19 @@ class Executor(Actor):
             return
         if unread and lease.owner is not None and lease.owner.stop is not None:
             lease.owner.stop()  # it began before this executor had the lease
-        if lease_done is None:
+        if thread is None or not thread.is_busy:
             engine_state.recover(lease, self.ref.path, reason)
         else:
             # The slot stays occupied until the thread has finished.
-            lease_done.add_done_callback(lambda _: engine_state.workload.finish(lease, 0))
+            thread.on_free = lambda _: engine_state.workload.finish(lease, 0)
             engine_state.recover_jobs(lease, self.ref.path, reason)
             if lease.state == "running":
                 lease.state = "abandoned"
 
     def _finished(self, lease: AnyLease, ended: int) -> None:
-        self._lease = None
-        self._engine_state.lease_over(self.ref, lease, ended)
+        is_planned = not self._is_direct
+        self._lease, self._is_direct = None, False
+        self._engine_state.lease_over(self.ref, lease, ended, is_planned=is_planned)
 
     # --- ways to run ---
 
@@ -165,8 +189,10 @@ class Executor(Actor):
     async def _run_in_thread(self, lease: AnyLease) -> None:
         if self._thread is None:
             self._thread = self._engine_state.start_thread()
-        ended = await asyncio.shield(self._thread.work(lease, self._engine_state.workload.loop))
-        self._finished(lease, ended)
+            self._engine_state.thread_starters[self.ref] = self.start_in_thread
+        freed = self._engine_state.workload.loop.create_future()
+        self._thread.work(lease, freed.set_result)
+        self._finished(lease, await asyncio.shield(freed))
 
     async def _run_in_process(self, lease: AnyLease) -> None:
         engine_state, jobs = self._engine_state, lease.jobs

@@ -3,7 +3,8 @@
 Usually the scheduler plans in the next turn of the event loop, and an executor runs the flow after
 that. `submit_now` leaves both out if there is a free slot and nothing that could come first. The
 flow then begins in the caller. One that ends without waiting has its result when `submit_now`
-returns. An executor takes over the rest of one that waits.
+returns. An executor takes over the rest of one that waits. On an idle engine, a sync flow goes
+straight to the thread of an executor.
 """
 
 from __future__ import annotations
@@ -138,6 +139,9 @@ def submit_now(
     if is_plain and _may_start(engine, where, now, timeout):
         execution = _new(engine, flow, coerce_input(flow, value), placement, now, timeout)
         _start(engine, execution, engine._planner.leases.grant(where, deque(), now))
+    elif is_plain and where == "thread" and _comes_alone(engine) and _is_open(engine, timeout):
+        execution = _new(engine, flow, coerce_input(flow, value), placement, now, timeout)
+        _start_in_thread(engine, execution)
     else:
         execution = make_execution(engine, flow, value, timeout, priority, placement=placement)
         execution.is_quick = placement.pace.is_quick
@@ -174,13 +178,43 @@ def _may_start(engine: Engine, where: str, now: float, timeout: float | None) ->
     return (
         # An executor has to take over if the flow waits.
         (where == "inline" or (where == "loop" and state.executor_pool.idle_count > 0))
-        and engine._planner.is_open
-        and state.limits is None
         and state.at_once_until - now <= SLICE_S
+        and _is_open(engine, timeout)
+    )
+
+
+def _is_open(engine: Engine, timeout: float | None) -> bool:
+    """Return whether a new execution needs no decision of the planner."""
+    return (
+        engine._planner.is_open
+        and engine._engine_state.limits is None
         and (timeout is None or timeout > 0)
         and current_execution.get() is None
         and inherited_deadline.get() is None
     )
+
+
+def _comes_alone(engine: Engine) -> bool:
+    """Note a call for a thread, and return whether it and the last one have found the engine idle.
+    Calls that come together are planned, so that quick ones share a thread.
+    """
+    state = engine._engine_state
+    was_idle, state.was_idle = state.was_idle, not engine._workload.live
+    return was_idle and state.was_idle and state.executor_pool.idle_count > 0
+
+
+def _start_in_thread(engine: Engine, execution: Execution[Any]) -> None:
+    state, workload, now = engine._engine_state, engine._workload, execution.submitted
+    workload.enter(execution, now)
+    workload.watch_deadline(execution)
+    workload.planner.queue.give_rank(execution, execution.level, now)  # a crash may queue it
+    lease = workload.planner.leases.grant("thread", deque((execution,)), now)
+    executor = lease.executor = state.executor_pool.assign("thread", lease)
+    assert executor is not None
+    if (start := state.thread_starters.get(executor)) is None:
+        executor.tell(RunLease(lease))
+    else:
+        start(lease)
 
 
 def _start(engine: Engine, execution: Execution[Any], lease: AnyLease) -> None:

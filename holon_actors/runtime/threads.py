@@ -40,6 +40,10 @@ class Completions:
         self._items: deque[tuple[Any, ...]] = deque()
         self._posted = False
 
+    def add(self, *item: Any) -> None:
+        """Pass an item to the loop with the `post` that follows at once."""
+        self._items.append(item)
+
     def post(self, *item: Any) -> None:
         """Pass an item to the loop. Called in worker threads."""
         self._items.append(item)
@@ -72,7 +76,8 @@ class WorkerThread:
         self._inbox: queue.SimpleQueue[AnyLease | None] = queue.SimpleQueue()
         self._completions = completions
         self._clock = clock
-        self.lease_done: asyncio.Future[int] | None = None  # None while the thread is free
+        # Gets the number of executions that ended, after the lease. None while the thread is free.
+        self.on_free: Callable[[int], None] | None = None
         self.execution: Execution[Any] | None = None  # that the thread is running
         self._cpu_clock: int | None = None
         # A daemon, so that the interpreter can exit while a flow runs on after its timeout.
@@ -82,7 +87,7 @@ class WorkerThread:
     @property
     def is_busy(self) -> bool:
         """True while the thread works on a lease."""
-        return self.lease_done is not None
+        return self.on_free is not None
 
     def cpu_time_s(self) -> float:
         """Return the CPU time of the thread, or 0 if that is unknown. For any thread."""
@@ -91,20 +96,17 @@ class WorkerThread:
         except OSError:  # it has exited
             return 0.0
 
-    def work(self, lease: AnyLease, loop: asyncio.AbstractEventLoop) -> asyncio.Future[int]:
-        """Start on a lease. The returned future has the number of executions that ended, once the
-        thread is free again.
-        """
-        assert self.lease_done is None
-        self.lease_done = loop.create_future()
+    def work(self, lease: AnyLease, on_free: Callable[[int], None]) -> None:
+        """Start on a lease."""
+        assert self.on_free is None
+        self.on_free = on_free
         self._inbox.put(lease)
-        return self.lease_done
 
     def release(self, ended: int) -> None:
         """Note that the thread has finished its lease. Called on the loop."""
-        lease_done, self.lease_done = self.lease_done, None
-        if lease_done is not None and not lease_done.done():
-            lease_done.set_result(ended)
+        on_free, self.on_free = self.on_free, None
+        assert on_free is not None
+        on_free(ended)
 
     def close(self) -> None:
         """Let the thread end after its current lease."""
@@ -125,7 +127,7 @@ class WorkerThread:
             del lease  # so that an idle thread keeps no objects alive
 
     def _work_through(self, lease: AnyLease) -> int:
-        jobs, clock, post = lease.jobs, self._clock, self._completions.post
+        jobs, clock, completions = lease.jobs, self._clock, self._completions
         now = clock()
         end = now + SLICE_S
         ended = 0
@@ -134,6 +136,8 @@ class WorkerThread:
                 execution = self.execution = jobs.popleft()
             except IndexError:
                 break
+            # The last outcome is posted with the end of the lease, so that the loop wakes once.
+            post = completions.post if jobs else completions.add
             try:
                 # A withdrawn execution is skipped, but still reported, as the loop may have seen
                 # it as started.

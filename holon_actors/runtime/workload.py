@@ -332,7 +332,9 @@ class Workload:
 
     # --- leases ---
 
-    def finish(self, lease: SlotLease[Execution[Any]], ended: int) -> None:
+    def finish(
+        self, lease: SlotLease[Execution[Any]], ended: int, *, is_planned: bool = True
+    ) -> None:
         """End a lease that an executor has finished, and plan again. While one of its stages still
         runs in a thread or a process, the lease keeps its slot and its permits.
         """
@@ -345,7 +347,8 @@ class Workload:
             return
         self.suspended.pop(lease, None)
         self.planner.finish(lease, ended, self.loop.time())
-        self._slot_is_free()
+        if is_planned or self._returning or len(self.planner.queue):
+            self._slot_is_free()
         if self.on_lease_end is not None:
             self.on_lease_end()
 

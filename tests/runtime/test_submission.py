@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextvars import ContextVar
 from typing import Any
@@ -331,3 +332,81 @@ async def test_a_caller_at_the_limit_can_submit_again_as_soon_as_it_has_its_resu
         with pytest.raises(EngineOverloaded):
             engine.submit(on_loop, 2)
         assert await again == 2
+
+
+class Blocker:
+    """A sync flow that blocks until it is let go, and returns its thread."""
+
+    def __init__(self) -> None:
+        self.entered, self.let_go = threading.Event(), threading.Event()
+
+    def wait(self, value: int) -> int:
+        self.entered.set()
+        assert self.let_go.wait(30)
+        return threading.get_ident()
+
+    def start(self, engine: Engine) -> Execution[int]:
+        """Return once the flow runs, without a turn of the event loop."""
+        execution = submit_now(engine, flow(self.wait), 0)
+        assert self.entered.wait(30)
+        return execution
+
+
+@pytest.fixture
+async def thread_id(engine: Engine, until: Until) -> int:
+    """The thread of the engine's only executor, which is idle."""
+    found: int = await engine.execute(flow(lambda _: threading.get_ident()), 0)
+    await until(lambda: not engine.stats().leases)
+    return found
+
+
+def only_executor(engine: Engine) -> Any:
+    (executor,) = engine._engine_state.executor_pool.members
+    return executor
+
+
+async def test_a_sync_flow_starts_at_once_in_the_thread_of_an_idle_engine_and_takes_its_slot(
+    engine: Engine, thread_id: int
+) -> None:
+    blocker = Blocker()
+    first, second = blocker.start(engine), submit_now(engine, inline, 1)
+    assert second.status == "queued"
+    blocker.let_go.set()
+    assert await asyncio.gather(first, second) == [thread_id, 2]
+
+
+async def test_an_executor_that_stops_lets_the_sync_flow_finish_that_started_at_once(
+    engine: Engine, thread_id: int, until: Until
+) -> None:
+    blocker, executor = Blocker(), only_executor(engine)
+    execution = blocker.start(engine)
+    executor.stop()
+    await until(lambda: not executor.is_alive)
+    blocker.let_go.set()
+    assert await execution == thread_id
+    assert await engine.execute(inline, 1) == 2
+
+
+@pytest.mark.parametrize("is_stopping", [False, True])
+async def test_a_sync_flow_that_started_at_once_keeps_its_slot_when_its_executor_is_killed(
+    engine: Engine, thread_id: int, until: Until, is_stopping: bool
+) -> None:
+    blocker, executor = Blocker(), only_executor(engine)
+    execution = blocker.start(engine)
+    if is_stopping:
+        executor.stop()
+        await until(lambda: not executor.is_alive)
+    executor.kill()
+    with pytest.raises(ExecutorCrashed):
+        await execution
+    assert engine.stats().abandoned == 1
+    blocker.let_go.set()
+    assert await engine.execute(inline, 1) == 2
+
+
+async def test_a_sync_flow_outlives_an_executor_that_was_killed_just_before(
+    engine: Engine, thread_id: int, until: Until
+) -> None:
+    only_executor(engine).kill()
+    assert await submit_now(engine, flow(lambda value: value), 7) == 7
+    await until(lambda: not engine.stats().leases)
