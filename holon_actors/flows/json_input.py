@@ -43,7 +43,7 @@ class UnknownKey:
         return f"the input's {self.path} {effect}, because no field has this name{hint}"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # not frozen, as one is made for each call, and that takes longer
 class FittedInput:
     """A JSON value as the flow needs it."""
 

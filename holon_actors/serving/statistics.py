@@ -39,11 +39,11 @@ class FlowStatistics:
             found.in_flight += part.in_flight
         return found
 
-    def count(self, code: Code, seconds: float) -> None:
-        """Count a finished call."""
-        self.calls[code] += 1
-        self.latencies[bisect_left(BOUNDS_S, seconds)] += 1
-        self.seconds += seconds
+    def count(self, code: Code, seconds: float, calls: int = 1) -> None:
+        """Count finished calls, each of which took `seconds`."""
+        self.calls[code] += calls
+        self.latencies[bisect_left(BOUNDS_S, seconds)] += calls
+        self.seconds += seconds * calls
 
     def percentile(self, percent: float) -> float:
         """Return a latency percentile in seconds, as the upper bound of its histogram bucket, or

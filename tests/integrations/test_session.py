@@ -11,10 +11,12 @@ import pytest
 
 from holon_actors import ConfigError, flow
 from holon_actors.actors import Backoff, OneForOne
+from holon_actors.integrations.consuming.batches import SIZE_MAX, Batches, Pairs
 from holon_actors.integrations.consuming.consumer import Consumer
 from holon_actors.integrations.consuming.message import Message, Settled
 from holon_actors.integrations.consuming.session import Session
 from holon_actors.integrations.consuming.settings import ConsumerSettings
+from holon_actors.serving import FlowServer
 from tests.support.waiting import until
 
 
@@ -446,3 +448,67 @@ async def test_a_consumer_that_has_ended_says_that_it_cannot_start_again() -> No
         pass
     with pytest.raises(ConfigError, match="ScriptedConsumer has started before"):
         await consumer.start()
+
+
+@pytest.fixture
+def batches(monkeypatch: pytest.MonkeyPatch) -> list[list[int]]:
+    """The inputs of each batch. Every flow counts as cheap."""
+    monkeypatch.setattr("holon_actors.integrations.consuming.batches.QUICK_S", 3600.0)
+    monkeypatch.setattr("holon_actors.integrations.consuming.batches.CHEAP_S", 3600.0)
+    monkeypatch.setattr("holon_actors.integrations.consuming.session.pause_s", lambda *_: 0.0)
+    seen: list[list[int]] = []
+    begin = Batches.begin
+
+    def noting(self: Batches, pairs: Pairs) -> Any:
+        seen.append([value for _, value in pairs])
+        return begin(self, pairs)
+
+    monkeypatch.setattr(Batches, "begin", noting)
+    return seen
+
+
+@pytest.mark.parametrize(("concurrency", "largest"), [(1, 1), (2, SIZE_MAX)])
+async def test_batches_of_a_cheap_flow_outgrow_any_concurrency_but_one(
+    batches: list[list[int]], concurrency: int, largest: int
+) -> None:
+    broker = Broker(*[b"1"] * 300)
+    async with ScriptedConsumer(broker, double, concurrency=concurrency):
+        await until(lambda: len(broker.settled) == 300)
+    assert max(map(len, batches)) == largest
+
+
+@pytest.mark.parametrize("fault", ["error", "lost batch", "bad result"])
+async def test_batches_that_fall_apart_keep_the_limit_and_the_order_of_each_key(
+    batches: list[list[int]], monkeypatch: pytest.MonkeyPatch, fault: str
+) -> None:
+    runs: list[int] = []
+    in_flight: list[int] = []
+    enter = FlowServer._enter
+
+    def entering(self: FlowServer, served: Any) -> Any:
+        in_flight.append(self._in_flight + 1)
+        return enter(self, served)
+
+    @flow
+    def fails_once(x: int) -> Any:
+        is_first = x not in runs
+        runs.append(x)
+        if is_first and fault == "bad result" and 300 <= x < 400:
+            return object()
+        if is_first and fault != "bad result" and x % 97 == 96:
+            raise ValueError if fault == "error" else SystemExit
+        return x
+
+    monkeypatch.setattr(FlowServer, "_enter", entering)
+    broker = Broker(*[b"%d" % n for n in range(600)])
+    for n, message in enumerate(broker.new):
+        message.source, message.key = n % 2, b"%d" % (n % 80)
+    async with ScriptedConsumer(broker, fails_once, concurrency=3, max_attempts=2, letters=None):
+        await until(lambda: len(broker.settled) == 600)
+
+    assert sorted(int(each.result or b"") for each in broker.settled) == [*range(600)]
+    assert max(in_flight) <= 3 < max(map(len, batches))
+    assert sorted(runs, key=lambda x: x % 80) == sorted(runs, key=lambda x: (x % 80, x))
+    if fault == "error":
+        retried = {int(each.message.place) for each in broker.settled if each.message.attempts > 1}
+        assert (len(runs), retried) == (606, {*range(96, 600, 97)})

@@ -12,8 +12,9 @@ from functools import partial
 from typing import Any
 
 from holon_actors.flows import FlowInputError
+from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.consuming.message import Message
-from holon_actors.integrations.consuming.settings import ConsumerSettings
+from holon_actors.integrations.consuming.settings import CALL_HEADERS, ConsumerSettings
 from holon_actors.serving import Answer, Batch, Call, Code, FlowServer, Part
 from holon_actors.serving.rejections import is_rejection, rejection_code
 from holon_actors.trace_context import TraceContext
@@ -22,6 +23,7 @@ __all__ = ["Answers", "Batches", "Pairs"]
 
 SIZE_MAX = 32  # as many as a slow one may hold up
 QUICK_S = 0.002  # for a whole batch: others wait meanwhile
+CHEAP_S = 0.0001  # for one message
 
 Answers = Sequence[tuple[Message, Answer]]
 Pairs = Sequence[tuple[Message, Any]]  # messages with their inputs
@@ -60,19 +62,19 @@ class Batches:
         self._clock = clock
         self._answered = answered
         self._again = again
+        # If a batch is lost, its flows run again, one by one. Async flows mostly wait, and do that
+        # side by side.
+        flow = settings.flow
+        self._suits_flow = not (
+            flow.is_async or flow.meta.at_most_once or is_durable(flow) or server.retries
+        )
         self.size = 1  # as many messages as the flow does quickly
+        self.is_cheap = False  # the flow has last taken less time than an execution does
 
-    def takes(self, message: Message, call: Call) -> bool:
-        """Return whether a message may run together with others. If a batch is lost, its flows run
-        again, one by one. Async flows mostly wait, and do that side by side.
-        """
-        flow = self._settings.flow
-        if call.job_id is not None:
-            return False
-        if flow.is_async or flow.meta.at_most_once or message.attempts > 1 or self._server.retries:
-            return False
-        is_traced = call.trace is not None or call.baggage
-        return not is_traced and call.idempotency_key is None and call.timeout is None
+    def takes(self, message: Message) -> bool:
+        """Return whether a message may run together with others."""
+        is_new = message.may_batch and message.attempts <= 1
+        return self._suits_flow and is_new and CALL_HEADERS.isdisjoint(message.headers)
 
     def begin(self, pairs: Pairs) -> asyncio.Future[Any] | None:
         """Run the flow on messages, one after the other. Returns what can be cancelled."""
@@ -106,7 +108,9 @@ class Batches:
             self.size = max(1, self.size // 2)
         elif done == self.size:
             self.size = min(SIZE_MAX, 2 * self.size)
-        self._count(done - 1, took_s / done)
+        self.is_cheap = self.size > 1 and took_s < CHEAP_S * done
+        # The metrics count each message, and the server has seen one call.
+        self._server.statistics[self._settings.name].count(Code.OK, took_s / done, done - 1)
         answers = [
             (message, Answer(Code.OK, result))
             for (message, _), result in zip(pairs, results, strict=False)
@@ -125,7 +129,9 @@ class Batches:
         if len(pairs) == 1:
             self._answered([(pairs[0][0], answer)])
             return
-        self.size = 1
+        self.size, self.is_cheap = 1, False
+        for message, _ in pairs:
+            message.may_batch = False
         self._begin_soon(pairs)
 
     def _begin_soon(self, pairs: Pairs) -> None:
@@ -133,12 +139,6 @@ class Batches:
         for first in range(0, len(pairs), self.size):
             together = pairs[first : first + self.size]
             asyncio.get_running_loop().call_soon(self._again, together)
-
-    def _count(self, more: int, seconds: float) -> None:
-        """Count each message in the metrics: the server has seen one call."""
-        statistics = self._server.statistics[self._settings.name]
-        for _ in range(more):
-            statistics.count(Code.OK, seconds)
 
 
 def _note_span(pairs: Pairs, span: TraceContext) -> None:

@@ -32,13 +32,16 @@ class Disposition:
     backoff: Backoff | None = None  # that the flow has asked for
 
 
+_DONE = Disposition("done")
+
+
 def disposition_of(
     answer: Answer, attempts: int, attempts_max: int, *, runs_once: bool = False
 ) -> Disposition:
     """Return what becomes of a message after so many attempts, this one included."""
     match answer.code:
         case Code.OK:
-            return Disposition("done")
+            return _DONE
         case Code.OVERLOADED | Code.DRAINING | Code.CANCELLED | Code.KEY_IN_USE:
             return Disposition("again", counts=False)  # the flow has not run, or was not let finish
         case Code.INVALID_INPUT | Code.NOT_FOUND | Code.KEY_REUSED | Code.OUTCOME_UNKNOWN:

@@ -3,12 +3,13 @@
 - Messages with the same key run one after the other.
 - A source whose flow is slow leaves a slot for those that have nothing under way.
 - A message that may have ended its process runs alone, so that the next end tells which it was.
+- A batch runs one message at a time, so it may have extra messages, which take no slot.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Hashable, Iterable, Iterator
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from collections.abc import Set as AbstractSet
 from itertools import chain
 
@@ -85,6 +86,7 @@ class Intake:
         self._alone: Message | None = None  # it runs, and may end the process
         self.under_way = 0
         self.resting: set[Message] = set()
+        self.extras: set[Message] = set()  # in flight without a slot
 
     def know(self, name: Hashable) -> _Source:
         """Leave room for a source from now on, though it has no messages yet."""
@@ -104,7 +106,7 @@ class Intake:
 
     def next(self) -> Message | None:
         """Return a message that begins now, or None if all have to wait."""
-        if self._alone is not None or self.under_way >= self._slots:
+        if self._alone is not None or not self._free:
             return None
         for _ in range(len(self._turns)):
             source = self._sources[self._turns[0]]
@@ -127,11 +129,55 @@ class Intake:
     def _has_room(self, source: _Source) -> bool:
         if not source.under_way:
             return True
-        return self._slots - self.under_way > (1 if self._idle else 0)
+        return self._free > (1 if self._idle else 0)
+
+    @property
+    def _free(self) -> int:
+        return self._slots - self.under_way + len(self.extras)
+
+    def next_extra(self, name: Hashable, suits: Callable[[Message], bool]) -> Message | None:
+        """Return one more message for a batch of a source. With a single slot there is none, as a
+        lost batch would repeat messages out of their order.
+        """
+        source = self._sources[name]
+        if self._slots == 1 or source.halted_by:
+            return None
+        message = source.take(by_key=self._by_key)
+        if message is None:
+            return None
+        if not suits(message):
+            source.put_back(message)
+            return None
+        source.under_way += 1
+        self.under_way += 1
+        self.extras.add(message)
+        return message
+
+    def give_slot(self, message: Message, *, has_run: bool) -> bool:
+        """Let a message in flight run apart from its batch. Returns False if it is an extra one
+        and no slot is free: it then waits again, ahead of the others with its key. One that
+        `has_run` may take the last slot, which its batch has just freed.
+        """
+        if message not in self.extras:
+            return True
+        source = self._sources.get(message.source)
+        has_slot = self._free > (1 if self._idle and not has_run else 0)
+        self.extras.remove(message)
+        if has_slot:
+            return True
+        message.has_begun = False
+        self.under_way -= 1
+        if source is not None:
+            source.under_way -= 1
+            self._idle += not source.under_way
+            source.ready.append(message)
+            source.count += 1
+        return False
 
     def end(self, message: Message) -> None:
         """Take in that a message runs no more."""
         self.under_way -= 1
+        self.extras.discard(message)
         self.rest(message, rests=False)
         source = self._sources.get(message.source)
         if source is None:

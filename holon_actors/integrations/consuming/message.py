@@ -30,6 +30,7 @@ class Message:
     has_begun: bool = False  # this attempt
     traceparent: bytes | None = None  # of the flow's run, if that is recorded
     timestamp_ms: int | None = None  # since 1970
+    may_batch: bool = True  # False once it may have made a batch fail
 
     def call_origin(self) -> Origin:
         """Return what `current_call()` tells the flow of this message."""

@@ -42,6 +42,7 @@ UNSETTLED_MAX = 2_000  # messages that are done, and wait for the broker
 _logger = logging.getLogger("holon_actors")
 
 T = TypeVar("T")
+_DISPOSED = object()
 
 
 class Session:
@@ -71,7 +72,7 @@ class Session:
         self._counts = counts
         self._clock = clock
         self._rng = rng
-        self._batches = Batches(server, settings, clock, self._on_answers, self._begin_together)
+        self._batches = Batches(server, settings, clock, self._on_answers, self._begin_again)
         self._running: dict[Message, Any] = {}  # with what can be cancelled, once they have begun
         self._given_up: set[Message] = set()
         self._changed = asyncio.Event()  # set whenever something has ended
@@ -240,10 +241,34 @@ class Session:
         self._is_pumping = True
         try:
             while taken := self._take():
-                for together in taken.values():
+                for name, together in taken.items():
+                    if self._batches.is_cheap:
+                        self._add_extras(name, together)
                     self._begin_together(together)
         finally:
             self._is_pumping = False
+
+    def _add_extras(self, name: Hashable, together: list[tuple[Message, Any]]) -> None:
+        """Fill a batch beyond the free slots."""
+        for _ in range(self._batches.size - len(together)):
+            if (message := self.intake.next_extra(name, self._batches.takes)) is None:
+                return
+            if (value := self._prepared(message, self._settings.input_of)) is _DISPOSED:
+                return
+            together.append((message, value))
+
+    def _begin_again(self, pairs: Pairs) -> None:
+        """Run messages that their batch has not finished."""
+        self._begin_together([pair for pair in pairs if self._gets_slot(pair[0], has_run=False)])
+        self._begin_next()
+
+    def _gets_slot(self, message: Message, *, has_run: bool) -> bool:
+        """See `Intake.give_slot`."""
+        if message in self._given_up or self.intake.give_slot(message, has_run=has_run):
+            return True
+        self._running.pop(message, None)
+        self._changed.set()
+        return False
 
     def _begin_together(self, pairs: Pairs) -> None:
         """Run messages in one execution, without those that were given up before they began."""
@@ -273,34 +298,34 @@ class Session:
         taken: dict[Hashable, list[tuple[Message, Any]]] = {}
         left = self._batches.size
         while left and (message := self.intake.next()) is not None:
-            call = self._prepared(message)
-            if call is None:
-                continue
-            if self._batches.takes(message, call):
-                taken.setdefault(message.source, []).append((message, call.input))
+            if not self._batches.takes(message):
+                self._run(message)
+            elif (value := self._prepared(message, self._settings.input_of)) is not _DISPOSED:
+                taken.setdefault(message.source, []).append((message, value))
                 left -= 1
-            else:
-                self._run(message, call)
         return taken
 
-    def _prepared(self, message: Message) -> Call | None:
-        """Return the call for a message, or settle it if there can be none."""
+    def _prepared(self, message: Message, read: Callable[[Message], Any]) -> Any:
+        """Return `read(message)`, or `_DISPOSED` if the flow cannot run on the message."""
         settings = self._settings
         message.has_begun = True
         if message.attempts > max(settings.max_attempts, LOST_MAX) and self._keeps_letter(message):
             earlier = f"each of {message.attempts - 1} attempts has ended its process, or was lost"
             self._settle(Settled(message, reason=earlier))
-            return None
+            return _DISPOSED
         if settings.runs_once and message.attempts > 1:
             self._dispose(message, Disposition("dead", str(OutcomeUnknown(settings.name))), None)
-            return None
+            return _DISPOSED
         try:
-            return copy_context().run(settings.call_of, message)
+            return copy_context().run(read, message)
         except Exception as error:  # noqa: BLE001  # whatever is wrong with it, others go on
             self._dispose(message, Disposition("dead", str(error) or repr(error)), None)
-            return None
+            return _DISPOSED
 
-    def _run(self, message: Message, call: Call) -> None:
+    def _run(self, message: Message) -> None:
+        call = self._prepared(message, self._settings.call_of)
+        if call is _DISPOSED:
+            return
         call.on_span = message.note_span
         if call.idempotency_key is not None or call.job_id is not None:
             self._work(message, self._answer(message, call))
@@ -334,6 +359,15 @@ class Session:
                 self._on_answer(message, answer)
         finally:
             self._is_pumping = is_pumping
+        if not self._batches.is_cheap or self.intake.under_way == len(self.intake.resting):
+            self._refill()
+        else:
+            # Other batches may end in this turn. If each refilled only its own slots, small
+            # batches would never grow.
+            asyncio.get_running_loop().call_soon(self._refill)
+            self.outbox.linger()
+
+    def _refill(self) -> None:
         self._begin_next()
         # A request to the broker takes more CPU time than a batch of quick flows.
         if self._batches.size > 1 and self.intake.under_way > len(self.intake.resting):
@@ -362,6 +396,8 @@ class Session:
             self._settle(Settled(message, reason=disposition.reason, stack=disposition.stack))
         elif message.source not in self.intake.sources:
             self._forget(message)  # it comes again, here or at another member
+        elif not self._gets_slot(message, has_run=message in self._running):
+            message.may_batch = False
         else:
             if disposition.counts:
                 self._counts["failed"] += 1
@@ -399,9 +435,7 @@ class Session:
                 self._forget(message)
                 return
             message.attempts += 1
-        call = self._prepared(message)
-        if call is not None:
-            self._run(message, call)
+        self._run(message)
 
     # --- the end of a message ---
 
@@ -412,7 +446,8 @@ class Session:
         self._running.pop(message, None)
         self.outbox.put(settled)
         self.intake.end(message)
-        self._changed.set()
+        if not self._batches.is_cheap:  # else the outbox does so, once for many batches
+            self._changed.set()
         self._begin_next()
 
     def _forget(self, message: Message) -> None:

@@ -25,12 +25,14 @@ from holon_actors.typed_values.results import ResultEncoder
 from holon_actors.typed_values.setting_checks import check_integer, check_seconds
 from holon_actors.typed_values.units import parse_duration, to_seconds
 
-__all__ = ["ConsumerSettings", "FormatName", "warn_of_own_letters"]
+__all__ = ["CALL_HEADERS", "ConsumerSettings", "FormatName", "warn_of_own_letters"]
 
 WRITE_S = 5.0  # for the result of a flow that has used all of its time
 GRACE_MAX_S = 86_400.0
 OVERHEAD = 100  # bytes of a message, and of each header, at most
 JOB_SLOTS = 200  # messages whose jobs are stored at once, so that they share commits
+# A message with one of these needs a call of its own: see `call_of`.
+CALL_HEADERS = frozenset({"idempotency-key", "request-timeout", "traceparent", "baggage"})
 FormatName = Literal["json", "msgpack", "bytes"]
 _FORMATS = {"json": JSON, "msgpack": MSGPACK, "bytes": BYTES}
 
@@ -117,15 +119,17 @@ class ConsumerSettings:
         """The time in which a flow that has just started finishes, and its result is written."""
         return min(self.timeout + WRITE_S, GRACE_MAX_S)
 
+    def input_of(self, message: Message) -> Any:
+        """Return the input of the flow for a message. Raises whatever is wrong with that."""
+        content = message.content
+        if content or (content is not None and self.format is BYTES):  # no bytes are bytes, too
+            return self.types.fit(self.format.read(content, self.types.exact)).value
+        return None
+
     def call_of(self, message: Message) -> Call:
-        """Return the call of the flow for a message. Raises whatever is wrong with that."""
+        """Return the call of the flow for a message. Raises as `input_of`, and for its headers."""
         headers = message.headers
-        value: Any = message.content
-        if value or (value is not None and self.format is BYTES):  # no bytes are bytes, too
-            value = self.types.fit(self.format.read(value, self.types.exact)).value
-        else:
-            value = None
-        call = Call(flow=self.name, input=value, priority=self.priority)
+        call = Call(flow=self.name, input=self.input_of(message), priority=self.priority)
         call.origin = message.call_origin()
         if headers:
             timeout = headers.get("request-timeout")

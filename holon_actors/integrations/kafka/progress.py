@@ -60,8 +60,8 @@ class PartitionProgress:
     def add(self, offset: int, message: Message) -> None:
         """Take in that a record has come."""
         message.attempts = self._earlier.pop(offset, 0) + 1
-        for passed in [each for each in self._earlier if each < offset]:
-            del self._earlier[passed]  # it is not in the topic any more
+        if self._earlier:  # those before it are not in the topic any more
+            self._earlier = {each: n for each, n in self._earlier.items() if each > offset}
         self._open[offset] = message
         self._next = offset + 1
 

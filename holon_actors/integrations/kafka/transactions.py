@@ -22,7 +22,7 @@ __all__ = ["PartitionTransactions", "Sent", "send"]
 LIMIT_S = 30.0  # an idempotent producer never gives up by itself
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # not frozen, as that takes longer to make
 class Sent:
     """A record to write."""
 
