@@ -145,7 +145,7 @@ DURABLE_WORKS = (
     _testing("test-engine", "A test of a job with three steps", 50, 0.05),
     _testing("pytest-plugin", "Loading the pytest plugin", 5, 0.01),
     _changes("sqlite-1-1", "SQLite, one caller", 0.4),
-    _changes("sqlite-64-64", "SQLite, 64 keys", 4.0),
+    _changes("sqlite-64-64", "SQLite, 64 keys", 1.7),
     _changes("sqlite-1-64", "SQLite, one hot key", 2.0),
     _changes("postgres-1-1", "PostgreSQL, one caller", 0.25),
     _changes("postgres-64-64", "PostgreSQL, 64 keys", 4.0),

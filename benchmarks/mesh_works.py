@@ -30,6 +30,13 @@ MESH_WORKS = (
         targets=(Relative(factor=0.67, peers=(ASK,)),),
     ),
     Work(
+        name="mesh-call-sync",
+        title="mesh: call a sync flow, sequential",
+        unit=THOUSANDS_PER_S,
+        entrants=(_entrant(OURS, 5_000), _entrant(ASK, 10_000, "ask")),
+        targets=(Relative(factor=0.5, peers=(ASK,)),),
+    ),
+    Work(
         name="mesh-pick",
         title="mesh: pick one of 100 nodes",
         unit=MICROSECONDS,

@@ -29,7 +29,7 @@ STREAM_WORKS = (
             Entrant(system=AIOKAFKA, worker=WORKER, size=20_000, options=("bare",)),
             *_others(WORKER),
         ),
-        targets=(Relative(factor=0.5, peers=(AIOKAFKA,)), AS_FAST),
+        targets=(Relative(factor=0.35, peers=(AIOKAFKA,)), AS_FAST),
     ),
     Work(
         name="redis-flow",

@@ -2,6 +2,7 @@
 
 mesh-call: sequential calls of an async flow in another process, through a router. With the option
 `ask`, asks of an actor in that process instead.
+mesh-call-sync: the same with a sync flow, which runs in a thread.
 mesh-pick: finding a service and choosing a node for a call, with 10,000 services on 100 nodes, in
 the order of the services. Ten nodes offer each. How the calls end is reported outside of the time,
 which is that of the processor.
@@ -15,6 +16,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from time import perf_counter, thread_time
 
 from benchmarks.workers._serve import on_loop, options, serve, warm_up_size
@@ -51,17 +53,23 @@ async def echo(number: int) -> int:
     return number
 
 
+@flow
+def echo_sync(number: int) -> int:
+    """Return the input."""
+    return number
+
+
 async def _node() -> None:
     """The other process: a node, and an actor beside it. Prints where it is."""
-    async with MeshNode("bench", port=0, flows=[echo]) as node:
+    async with MeshNode("bench", port=0, flows=[echo, echo_sync]) as node:
         node.system.spawn(Echoer, name="echoer")
         print(node.endpoint, flush=True)
         await asyncio.Event().wait()
 
 
-async def call(count: int) -> float:
+async def call(service: str, count: int) -> float:
     """Calls per second, or questions."""
-    work = _ask if "ask" in options() else _call
+    work = _ask if "ask" in options() else partial(_call, service)
     with other_process() as (_, endpoint):
         async with ActorSystem("bench") as system:
             return await work(system, endpoint, count)
@@ -79,12 +87,12 @@ def other_process() -> Iterator[tuple[subprocess.Popen[str], str]]:
             process.kill()
 
 
-async def _call(system: ActorSystem, endpoint: str, count: int) -> float:
+async def _call(service: str, system: ActorSystem, endpoint: str, count: int) -> float:
     async with Router(discovery=StaticDiscovery([endpoint]), system=system) as router:
         for size in (warm_up_size(count), count):
             started = perf_counter()
             for number in range(size):
-                await router.call("echo", number)
+                await router.call(service, number)
         return count / (perf_counter() - started)
 
 
@@ -156,4 +164,11 @@ if __name__ == "__main__":
     if sys.argv[1] == "node":
         asyncio.run(_node())
     else:
-        serve({"mesh-call": on_loop(call), "mesh-pick": pick, "mesh-change": change})
+        serve(
+            {
+                "mesh-call": on_loop(partial(call, "echo")),
+                "mesh-call-sync": on_loop(partial(call, "echo_sync")),
+                "mesh-pick": pick,
+                "mesh-change": change,
+            }
+        )
