@@ -192,6 +192,7 @@ OUTSIDE = {
     "distributed/worker/task_log.py",  # a printed line gets the time of day, as a log record does
     "durable/claiming/lease_keeper.py",  # it shares a clock with a real process
     "durable/claiming/lease_keeper_main.py",
+    "durable/client/transactions.py",  # a real database commits
     "durable/testing/attempts.py",  # a test engine has real steps, which take real time
     "durable/testing/driver.py",
     "durable/testing/engine.py",

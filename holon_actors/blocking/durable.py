@@ -191,6 +191,11 @@ class DurableEngine:
         `holon_actors.durable.DurableEngine.submit` for arguments and errors.
         """
         connection = options.pop("connection", None)
+        engine = self._engine
+        if connection is None and engine._own_loop is None and engine._driver is None:
+            loop = self._loop
+            loop.check_may_block()
+            return DurableJob(self, engine._submit_here(flow_or_name, data, options, loop.run))
         submit = partial(self._engine.submit, flow_or_name, data, **options)
         return DurableJob(self, self._call_with(connection, submit))
 

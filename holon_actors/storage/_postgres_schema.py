@@ -14,11 +14,14 @@ from holon_actors.storage.store import FORMAT
 __all__ = [
     "COMMIT",
     "COMMIT_IF_PRESENT",
+    "COMMIT_WITH_TIME",
     "CREATE_FUNCTIONS",
     "CREATE_TABLES",
     "IDENTITY",
     "INSPECT",
+    "LISTEN",
     "LOCATE",
+    "NOTIFY",
     "READ",
     "READ_FORMAT",
     "SIZES",
@@ -29,6 +32,10 @@ __all__ = [
 # A changed function needs a new number, as engines of two versions may share a store.
 READ = "SELECT * FROM holon_read_1($1, $2, $3, $4)"
 COMMIT = "SELECT holon_commit_1($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)"
+COMMIT_WITH_TIME = f"{COMMIT}, (date_part('epoch', clock_timestamp()) * 1e6)::bigint"
+# In a transaction of its own: within a commit, its lock would be held during the sync.
+NOTIFY = "NOTIFY holon_1, '{signals:d}'"
+LISTEN = "LISTEN holon_1"
 COMMIT_IF_PRESENT = f"""
 SELECT CASE WHEN cardinality($12::bytea[]) = (
     SELECT count(*) FROM (SELECT FROM holon_rows WHERE key = ANY ($12) FOR UPDATE SKIP LOCKED) r

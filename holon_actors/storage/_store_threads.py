@@ -19,7 +19,15 @@ from typing import Any, NamedTuple, Protocol, TypeVar
 
 from holon_actors.errors import ConfigError
 from holon_actors.storage.copy_support import INCOMPLETE, CopyQueries
-from holon_actors.storage.store import FORMAT, Range, Snapshot, StoreFailure, Write
+from holon_actors.storage.notifications import Listener, OpenChannel
+from holon_actors.storage.store import (
+    FORMAT,
+    BlockingConnection,
+    Range,
+    Snapshot,
+    StoreFailure,
+    Write,
+)
 from holon_actors.util.green_threads import call_in_native_thread, halt_if_forked, threads_are_green
 
 __all__ = ["FORMAT_SINCE", "TIMEOUT_S", "Connection", "ThreadedStore", "check_format"]
@@ -49,12 +57,11 @@ def check_format(store: str, found: int, since: str, *, is_copy_target: bool = F
         )
 
 
-class Connection(CopyQueries, Protocol):
+class Connection(BlockingConnection, CopyQueries, Protocol):
     """A blocking connection. Its methods raise the errors of `Store`, and it is closed after any
     error.
     """
 
-    def read(self, ranges: Sequence[Range], counted: Sequence[Range]) -> Snapshot: ...
     def close(self) -> None: ...
 
     def commit(self, writes: Sequence[Write], on_wait: Callable[[], None]) -> Sequence[bool]:
@@ -78,7 +85,7 @@ Connect = Callable[[Callable[[], bool]], Connection]
 
 class _Request(NamedTuple):
     run: Callable[[Connection], Any]
-    future: asyncio.Future[Any]
+    future: asyncio.Future[Any] | None  # None if nobody waits
 
 
 class ThreadedStore:
@@ -88,12 +95,22 @@ class ThreadedStore:
     With `close_before_fork`, a fork waits for running operations, and inherits no connection.
     """
 
-    def __init__(self, name: str, connect: Connect, *, close_before_fork: bool) -> None:
+    def __init__(
+        self,
+        name: str,
+        connect: Connect,
+        *,
+        close_before_fork: bool,
+        open_channel: OpenChannel = lambda is_closing: None,
+    ) -> None:
         self.name = name
         self._connect = connect
         self._close_before_fork = close_before_fork
         self._workers: dict[str, _Worker] = {}
         weakref.finalize(self, _stop, self._workers.values()).atexit = False
+        self._open_channel = open_channel
+        self._listeners: dict[int, Listener] = {}  # by process id
+        weakref.finalize(self, _stop, self._listeners.values()).atexit = False
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}({self.name!r})"
@@ -118,12 +135,42 @@ class ThreadedStore:
         result: T = await self._submit("writer", run)
         return result
 
+    def run_here(self, run: Callable[[BlockingConnection], T]) -> T | None:
+        """Call a function in this thread with the connection for commits. Returns None if that is
+        in use or not open, and if an operation fails.
+        """
+        worker = self._workers.get("writer")
+        if worker is None or _process.pid != os.getpid() or _process.is_green:
+            return None
+        return worker.run_here(run)
+
+    @property
+    def is_listening(self) -> bool:
+        """See `NotifyingStore`."""
+        listener = self._listeners.get(os.getpid())
+        return listener is not None and listener.is_listening
+
+    def listen(self, callback: Callable[[int], None]) -> Callable[[], None]:
+        """See `NotifyingStore`."""
+        return self._listeners.setdefault(os.getpid(), Listener(self._open_channel)).add(callback)
+
+    def notify(self, signals: int) -> None:
+        """See `NotifyingStore`."""
+        with suppress(RuntimeError):  # no thread can start, as at the exit
+            self._enqueue("writer", _Request(lambda on: on.notify(signals), None))
+
     def close(self) -> None:
         """See `Store.close`."""
+        if (listener := self._listeners.get(os.getpid())) is not None:
+            listener.close()
         _stop_in_turn(self._workers.values())
 
     def _submit(self, role: str, run: Callable[[Connection], Any]) -> asyncio.Future[Any]:
-        request = _Request(run, asyncio.get_running_loop().create_future())
+        future = asyncio.get_running_loop().create_future()
+        self._enqueue(role, _Request(run, future))
+        return future
+
+    def _enqueue(self, role: str, request: _Request) -> None:
         if _process.pid != os.getpid():  # forked by C code that runs no handlers, such as uWSGI
             _process.after_fork_in_child()
         if not _process.is_green and threads_are_green():  # patched after the import
@@ -136,7 +183,6 @@ class ThreadedStore:
                 self._workers[role] = worker
                 _process.workers.add(worker)
             worker.requests.put(request)
-        return request.future
 
 
 class _Worker:
@@ -151,6 +197,7 @@ class _Worker:
         self._connect = connect
         self._connection: Connection | None = None
         self._pid = os.getpid()
+        self._was_lent = False
 
     def stop(self) -> None:
         """End the thread after its requests. Takes no lock, as a finalizer may call it anywhere."""
@@ -161,6 +208,22 @@ class _Worker:
         connection, self._connection = self._connection, None
         if connection is not None:
             connection.close()
+
+    def run_here(self, run: Callable[[Connection], T]) -> T | None:
+        """See `ThreadedStore.run_here`."""
+        if self.is_closing or not self.requests.empty() or not self.in_use.acquire(blocking=False):
+            return None
+        try:
+            self._was_lent = True
+            connection = self._connection
+            return run(connection) if connection is not None and connection.is_usable() else None
+        except BaseException as error:  # a Ctrl-C may leave it in the middle of a statement
+            self.disconnect()
+            if isinstance(error, StoreFailure | ConfigError):
+                return None
+            raise
+        finally:
+            self.in_use.release()
 
     def _run(self) -> None:
         while (request := self._next_request()) is not None:
@@ -180,13 +243,14 @@ class _Worker:
             try:
                 return self.requests.get(timeout=_IDLE_S if due_s is None else due_s)
             except queue.Empty:
-                if due_s is None:
+                if due_s is None and not self._was_lent:
                     return None
+                self._was_lent = False
             finally:
                 halt_if_forked(self._pid)
 
     def _serve(self, request: _Request) -> None:
-        if request.future.cancelled():
+        if request.future is not None and request.future.cancelled():
             return
         began = time.monotonic()
         with self.in_use:
@@ -231,7 +295,9 @@ class _Worker:
                 return None
 
 
-def _respond(future: asyncio.Future[Any], result: Any, error: Exception | None) -> None:
+def _respond(future: asyncio.Future[Any] | None, result: Any, error: Exception | None) -> None:
+    if future is None:
+        return
     with suppress(RuntimeError):  # the loop is closed
         future.get_loop().call_soon_threadsafe(_resolve, future, result, error)
 
@@ -245,7 +311,7 @@ def _resolve(future: asyncio.Future[Any], result: Any, error: Exception | None) 
         future.set_exception(error)
 
 
-def _stop(workers: Iterable[_Worker]) -> None:
+def _stop(workers: Iterable[_Worker | Listener]) -> None:
     for worker in tuple(workers):
         worker.stop()
 

@@ -11,7 +11,7 @@ import select
 import struct
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from operator import methodcaller
 from typing import Any
 from urllib.parse import unquote
@@ -35,6 +35,8 @@ _VERSION_MIN = 12
 _STATEMENT_BYTES_MAX = 64 * 1024 * 1024  # a larger batch is split: a message has at most 1 GB
 _BYTES_PER_S = 4 * 1024 * 1024  # the slowest rate at which a working server stores a statement
 _POLL_MS = 200
+# A listener sends nothing, so only these tell it that its server is gone.
+_KEEPALIVE = {"keepalives_idle": 3, "keepalives_interval": 1, "keepalives_count": 3}
 _TOTALS_S = 3_600.0  # for a statement that reads all rows
 _BYTEA, _BIGINT = 17, 20  # the ids of these types
 _NULL = struct.pack("!i", -1)
@@ -43,6 +45,7 @@ _COUNTED = 2  # the kind of a range; 0 is forwards, and 1 in reverse
 # Error codes, or their prefixes.
 _CONFLICTS = ("40P01", "40001")  # a deadlock, or a serialization failure: nothing was applied
 _EXISTS = ("23505", "42P07", "42710", "42723")
+_CANNOT_NOTIFY = ("0A000", "54000")  # it is not supported, or the queue is full
 _PERMANENT = ("28", "3D", "3F", "42501", "42703", "42809", "54", "XX001", "XX002")
 # libpq has no codes for failed connections, and PgBouncer has one code for all its errors.
 _REFUSED = re.compile(
@@ -69,7 +72,10 @@ class PostgresStore(ThreadedStore):
             known[0] = None  # another server may have the address by now
             return _Connection(name, options, create, is_closing, is_copy_target=is_copy_target)
 
-        super().__init__(name, connect, close_before_fork=False)
+        def open_channel(is_closing: Callable[[], bool]) -> _Connection | None:
+            return _Connection(name, _Options(_KEEPALIVE | options), False, is_closing).listening()
+
+        super().__init__(name, connect, close_before_fork=False, open_channel=open_channel)
         self.address = lambda: url  # a function, so that no dump of attributes shows the password
 
     @property
@@ -133,7 +139,7 @@ class _Failed(Exception):
 
 
 class _Connection:
-    """See `Connection`."""
+    """See `Connection` and `Channel`."""
 
     def __init__(
         self,
@@ -155,6 +161,7 @@ class _Connection:
         if failed is not None:
             raise self._error(failed)
         self._libpq = self._owner.pgconn
+        self._socket = self._libpq.socket
         self._poll = select.poll()
         self._poll.register(self._libpq.socket, select.POLLIN)
         try:
@@ -231,6 +238,40 @@ class _Connection:
                 applied[write.key] = flag == "t"
                 kept += [key for key, _ in write.puts if flag == "t"]
         return [applied[write.key] for write in writes]
+
+    def commit_one(self, write: Write) -> tuple[bool, float]:
+        parameters = _commit_parameters([write], [write.key])
+        flag, now = _cells(self._execute(schema.COMMIT_WITH_TIME, *parameters), 0)
+        return flag == b"t", int.from_bytes(now) / 1e6
+
+    def notify(self, signals: int) -> None:
+        self._execute(schema.NOTIFY.format(signals=signals), ignored=_CANNOT_NOTIFY)
+
+    def listening(self) -> _Connection | None:
+        """Return it as a `Channel`, or close it if it leads to a pooler, which would drop the
+        notifications. A pooler makes up the process id that it tells its clients.
+        """
+        with ExitStack() as stack:
+            stack.callback(self.close)
+            (process,) = _cells(self._execute("SELECT pg_backend_pid()"), 0)
+            is_direct = int(process) == self._libpq.backend_pid
+            if not is_direct or self._execute(schema.LISTEN, ignored=_CANNOT_NOTIFY) is None:
+                return None
+            stack.pop_all()
+        return self
+
+    def fileno(self) -> int:
+        return self._socket
+
+    def take_signals(self) -> int:
+        signals = 0
+        with suppress(psycopg.Error):
+            self._libpq.consume_input()
+            while (notification := self._libpq.notifies()) is not None:
+                text = notification.extra
+                signals |= int(text) & 0xFF if text.isdigit() and len(text) <= 3 else 0
+            return signals
+        raise StoreFailure("the listener has lost its connection")
 
     def shared_table(self) -> SharedTable:
         encoding = self._owner.info.encoding

@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from holon_actors.errors import ConfigError, HolonError
+from holon_actors.storage._file_channel import notify_through, open_file_channel
 from holon_actors.storage._store_threads import (
     FORMAT_SINCE,
     TIMEOUT_S,
@@ -113,7 +114,13 @@ class SqliteStore(ThreadedStore):
 
     def __init__(self, path: Path, *, create: bool = True, is_copy_target: bool = False) -> None:
         connect = partial(_Connection, path.absolute(), create, is_copy_target=is_copy_target)
-        super().__init__(str(path.absolute()), connect, close_before_fork=True)
+        name = str(path.absolute())
+        super().__init__(
+            name,
+            connect,
+            close_before_fork=True,
+            open_channel=lambda _: open_file_channel(f"{os.path.realpath(name)}-lock"),
+        )
 
     def address(self) -> str:
         """Return the absolute path of the file."""
@@ -284,6 +291,12 @@ class _Connection:
         if self._maintain_at is None:
             self._maintain_at = time.monotonic() + _MAINTAIN_S
         return [at not in failed for at in range(len(writes))]
+
+    def commit_one(self, write: Write) -> tuple[bool, float]:
+        return self.commit([write], lambda: None)[0], time.time()
+
+    def notify(self, signals: int) -> None:
+        notify_through(f"{self._path}-lock", signals)
 
     def _clear(self, start: bytes, end: bytes, batch: Sequence[Write]) -> None:
         for guarded in sorted(write.key for write in batch if start <= write.key < end):

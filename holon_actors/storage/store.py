@@ -13,7 +13,17 @@ from typing import NamedTuple, Protocol
 from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["ABSENT", "FORMAT", "Range", "Row", "Snapshot", "Store", "StoreFailure", "Write"]
+__all__ = [
+    "ABSENT",
+    "FORMAT",
+    "BlockingConnection",
+    "Range",
+    "Row",
+    "Snapshot",
+    "Store",
+    "StoreFailure",
+    "Write",
+]
 
 FORMAT = 1  # of the tables, the keys and the rows of a store
 ABSENT = 0  # the stamp of a row that does not exist
@@ -96,4 +106,20 @@ class Store(Protocol):
 
     def close(self) -> None:
         """Release connections and threads, without waiting for a server that does not respond."""
+        ...
+
+
+class BlockingConnection(Protocol):
+    """A connection that a store lends to the calling thread. It raises the errors of `Store`."""
+
+    def read(self, ranges: Sequence[Range], counted: Sequence[Range]) -> Snapshot:
+        """See `Store.read`."""
+        ...
+
+    def commit_one(self, write: Write) -> tuple[bool, float]:
+        """Return whether a write without `requires` was applied, and the store's time."""
+        ...
+
+    def notify(self, signals: int) -> None:
+        """See `NotifyingStore.notify`."""
         ...

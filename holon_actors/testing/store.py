@@ -15,7 +15,7 @@ from holon_actors.storage.memory_store import Table
 from holon_actors.storage.store import Range, Snapshot, StoreFailure, Write
 from holon_actors.testing._choices.chance import S, chance
 from holon_actors.testing._choices.tape import Stream
-from holon_actors.testing._loop.life import NODE, Life
+from holon_actors.testing._loop.life import CRASHED, NODE, Life
 from holon_actors.testing._loop.timing import Timing
 from holon_actors.testing._run.guard import EPOCH_NS
 from holon_actors.testing.delays import Exponential
@@ -58,6 +58,7 @@ class SimStore:
     """
 
     name = "store"
+    is_listening = True
 
     def __init__(
         self,
@@ -72,6 +73,7 @@ class SimStore:
         self._timing = Timing(loop)
         self._stream = stream
         self._network = network
+        self._listeners: dict[Callable[[int], None], Life | None] = {}
 
     async def read(self, ranges: Sequence[Range], counted: Sequence[Range] = ()) -> Snapshot:
         """Return the store's time and rows. Raises `StoreFailure`."""
@@ -93,6 +95,39 @@ class SimStore:
 
     def close(self) -> None:
         """Do nothing: other nodes go on using the store."""
+
+    def listen(self, callback: Callable[[int], None]) -> Callable[[], None]:
+        """Call back with the notifications that reach the calling node, until the result is
+        called.
+        """
+        self._listeners[callback] = NODE.get()
+
+        def stop() -> None:
+            self._listeners.pop(callback, None)
+
+        return stop
+
+    def notify(self, signals: int) -> None:
+        """Wake the engines and clients. A notification is lost, late or repeated three times as
+        often as an operation is lost, late or without a response.
+        """
+        sender, profile = _name_of(NODE.get()), self.profile
+        for callback, life in tuple(self._listeners.items()):
+            node = _name_of(life)
+            if life is not None and life.state is CRASHED:
+                del self._listeners[callback]
+                continue
+            is_cut = self._is_cut(sender, self.name) or self._is_cut(self.name, node)
+            if is_cut or self._befalls_notification("loss", profile.loss):
+                continue
+            for _ in range(1 + self._befalls_notification("repeated", profile.no_response)):
+                delay_ns = self._delay_ns(self.name, node)
+                if self._befalls_notification("late", profile.late):
+                    delay_ns += _LATE.draw_ns(self._stream, "notification later")
+                self._after(delay_ns, callback, signals)
+
+    def _befalls_notification(self, fault: str, rate: float) -> bool:
+        return chance(self._stream, f"notification {fault}", min(3 * rate, 1.0))
 
     def _clock(self) -> float:
         return (EPOCH_NS + self._timing.now_ns) / S

@@ -6,13 +6,14 @@ from holon_actors.durable.claiming.crashed_code import (
     POISON_BLAMES,
     CrashedCode,
 )
+from holon_actors.durable.claiming.flow_ranges import FlowRanges
 from holon_actors.durable.claiming.held_jobs import HeldJobs
 from holon_actors.durable.claiming.job_spans import JobSpans
 from holon_actors.durable.claiming.leases import Leases
 from holon_actors.durable.claiming.limits import PATIENCE_S, Limits
 from holon_actors.durable.claiming.next_jobs import NextJobs
 from holon_actors.durable.claiming.owned_jobs import Claim
-from holon_actors.durable.claiming.polling import Poller
+from holon_actors.durable.claiming.polling import IDLE_POLL_S, Poller
 from holon_actors.durable.claiming.processes import is_gone
 from holon_actors.durable.claiming.reservations import Reservations
 from holon_actors.durable.claiming.slots import Release
@@ -23,11 +24,13 @@ from holon_actors.durable.claiming.unknown_children import UnknownChildren
 
 __all__ = [
     "CRASHES_TO_ISOLATE",
+    "IDLE_POLL_S",
     "PATIENCE_S",
     "POISON_BLAMES",
     "Capacity",
     "Claim",
     "CrashedCode",
+    "FlowRanges",
     "HeldJobs",
     "JobSpans",
     "Leases",

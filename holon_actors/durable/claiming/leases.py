@@ -77,6 +77,7 @@ class Leases:
         self._address = address_of(connection.store) if is_real else None
         self._is_missing = False  # another engine has deleted the own lease
         self.holders: list[str] = []  # the engines that have a row, expired or not
+        self._decoded: dict[Row, Lease] = {}  # of the last poll
         self._lock = asyncio.Lock()
 
     @property
@@ -207,6 +208,12 @@ class Leases:
 
     # --- the others ---
 
+    @property
+    def next_expiry(self) -> float:
+        """When the first of their leases expires."""
+        others = (each.until for each in self.peers.leases if each.engine != self.engine_id)
+        return min(others, default=math.inf)
+
     def orphan_ranges(self, prefix: bytes = keys.OWNED) -> list[Range]:
         """Return the ranges of the rows under `prefix` whose engine has no lease."""
         held = sorted({prefix + keys.text(each) for each in (*self.holders, self.engine_id)})
@@ -218,9 +225,12 @@ class Leases:
 
     async def observe(self, rows: Sequence[Row], now: float) -> bool:
         """Record all leases, and delete those of dead engines. Returns whether there were any."""
-        leases = [(row, Lease.of(row.value)) for row in rows]
+        known = self._decoded
+        self._decoded = {row: known.get(row) or Lease.of(row.value) for row in rows}
+        leases = [*self._decoded.items()]
         dead = [(row, lease) for row, lease in leases if self._is_dead(lease, now)]
-        self.peers = Peers(lease for row, lease in leases if (row, lease) not in dead)
+        if dead or len(self.peers.leases) != len(rows) or known.keys() != self._decoded.keys():
+            self.peers = Peers(lease for row, lease in leases if (row, lease) not in dead)
         self.holders = [lease.engine for _, lease in leases]
         self._is_missing = self.engine_id not in self.holders
         if self._is_missing:

@@ -8,6 +8,7 @@ from itertools import groupby, zip_longest
 from typing import NamedTuple
 
 from holon_actors.durable.claiming.capacity import Capacity
+from holon_actors.durable.claiming.flow_ranges import FlowRanges
 from holon_actors.durable.claiming.held_jobs import HeldJobs
 from holon_actors.durable.claiming.keyed_jobs import KeyedJobs
 from holon_actors.durable.claiming.lanes import Lanes
@@ -38,6 +39,7 @@ class QueueRead(NamedTuple):
     suspended: Range | None
     notices: list[Range]
     lanes: list[Range]
+    gaps: list[Range]  # the queues of the other flows
 
     @property
     def ranges(self) -> list[Range]:
@@ -45,7 +47,7 @@ class QueueRead(NamedTuple):
         if self.suspended is None:
             return []
         queues = [keys.under(prefix, self.limit) for prefix in self.flows.values()]
-        return [self.suspended, *queues, *self.notices, *self.lanes]
+        return [self.suspended, *queues, *self.notices, *self.lanes, *self.gaps]
 
 
 class _Offers(NamedTuple):
@@ -83,6 +85,7 @@ class NextJobs:
         self._held_jobs = held_jobs
         self._owned = owned
         self._unreadable = unreadable
+        self._queues = FlowRanges(keys.QUEUE)
         self._lanes = Lanes()
         self._keyed_jobs = KeyedJobs(connection, registry, leases)
         self._ready_jobs = ReadyJobs(connection, capacity, limits, unreadable, claim)
@@ -91,19 +94,20 @@ class NextJobs:
     def plan_read(self) -> QueueRead:
         """Return what the next poll reads."""
         if self._capacity.is_draining:
-            return QueueRead({}, 0, None, [], [])
+            return QueueRead({}, 0, None, [], [], [])
         reserved = self._reservations.count(self._engine_limit)
         limit = min(max(self._capacity.free_slots, 1) + 2 * reserved, _CLAIMS)
         suspended = self._capacity.suspended
+        names = self._registry.names(self._leases.peers)
+        self._queues.set_flows(names)
+        continuing = {flow: keys.in_progress(flow) for flow in suspended if flow in names}
         return QueueRead(
-            {
-                flow: keys.in_progress(flow) if flow in suspended else keys.queue(flow)
-                for flow in self._registry.names(self._leases.peers)
-            },
+            self._queues.in_use | continuing,
             limit + len(self._unreadable.keys),
             suspended.next_range(),
             self._keyed_jobs.ranges(),
             self._lanes.ranges(max(limit, _LANE_ROWS_MIN)),
+            self._queues.gaps(),
         )
 
     async def claim_next(self, read: QueueRead, rows: Sequence[Sequence[Row]]) -> bool:
@@ -112,10 +116,12 @@ class NextJobs:
         offers = _Offers({}, {}, {}, {})
         has_more = is_cut_off = False
         if read.suspended is not None:
-            if capacity.suspended.observe(rows[0]):  # it has read the wrong queues
+            others = self._queues.take_gaps(rows[-len(read.gaps) :])
+            if capacity.suspended.observe(rows[0]) or others is None:  # the wrong queues were read
                 capacity.has_backlog = True
                 return True
-            offers, is_cut_off, has_more = await self._offers_in(read, rows[1:])
+            own_rows = rows[1 : -len(read.gaps)]
+            offers, is_cut_off, has_more = await self._offers_in(read, own_rows, others)
         granted = self._reservations.take_granted()
         try:
             chosen, is_left = await self._choose(offers, granted)
@@ -175,13 +181,14 @@ class NextJobs:
     # --- reading ---
 
     async def _offers_in(
-        self, read: QueueRead, rows: Sequence[Sequence[Row]]
+        self, read: QueueRead, rows: Sequence[Sequence[Row]], others: Mapping[str, Sequence[Row]]
     ) -> tuple[_Offers, bool, bool]:
         """Return the jobs that may run here, whether the queues of flows have more, and whether
         there are further notices or lanes.
         """
         flows = len(read.flows)
-        ready, is_cut_off = await self._ready_in(read, rows[:flows])
+        by_flow = {**others, **dict(zip(read.flows, rows, strict=False))}
+        ready, is_cut_off = await self._ready_in(read, by_flow)
         notices = rows[flows : flows + len(read.notices)]
         lanes, has_more = self._lanes.take(read.lanes, rows[flows + len(read.notices) :])
         held = {lane: found for lane, found in lanes.items() if not keys.has_turns(lane)}
@@ -198,13 +205,16 @@ class NextJobs:
         return offers, is_cut_off, has_more or self._keyed_jobs.has_more
 
     async def _ready_in(
-        self, read: QueueRead, rows_by_flow: Sequence[Sequence[Row]]
+        self, read: QueueRead, by_flow: Mapping[str, Sequence[Row]]
     ) -> tuple[dict[Source, list[ReadyJob]], bool]:
         """Return the jobs that need no turn of a key, and whether the queue has more."""
         ranked: list[tuple[bytes, ReadyJob]] = []
         is_cut_off = False
-        for (flow, prefix), rows in zip(read.flows.items(), rows_by_flow, strict=True):
-            if rows and not self._capacity.is_blocked(flow):
+        for flow, rows in by_flow.items():
+            prefix = read.flows.get(flow) or keys.queue(flow)
+            if not rows:
+                self._queues.note_empty(prefix)
+            elif not self._capacity.is_blocked(flow):
                 found = await self._first_of_each_version(flow, prefix, rows, read.limit)
                 ranked += (each for each in found if self._is_unowned(each[1]))
                 is_cut_off |= len(found) >= read.limit

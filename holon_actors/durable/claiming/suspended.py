@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from holon_actors.durable.client import suspended_flows
 from holon_actors.durable.rows import Head, keys
@@ -20,6 +20,9 @@ class SuspendedFlows:
 
     def __contains__(self, flow: str) -> bool:
         return flow in self._flows
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(sorted(self._flows))
 
     def holds_back(self, head: Head) -> bool:
         """Return whether a job must not be claimed."""

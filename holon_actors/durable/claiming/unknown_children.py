@@ -37,6 +37,10 @@ class UnknownChildren:
         self._claim = claim
         self._replayed: set[bytes] = set()  # the nonces of the parents of what is still queued
 
+    def ranges(self) -> list[Range]:
+        """Return the ranges of the first waiting jobs."""
+        return [keys.under(prefix, 1) for prefix in (keys.QUEUE, keys.BACKLOGS, keys.LANES)]
+
     async def check(self) -> Idle:
         """Check the waiting jobs of each flow."""
         parents: set[bytes] = set()
@@ -44,8 +48,7 @@ class UnknownChildren:
         known = {
             keys.text(name) for name in (*registered, *self._registry.names(self._leases.peers))
         }
-        prefixes = (keys.QUEUE, keys.BACKLOGS, keys.LANES)
-        ranges = {prefix: Range(prefix, keys.after(prefix), 1) for prefix in prefixes}
+        ranges = {each.start: each for each in self.ranges()}
         while ranges:
             snapshot = await self._connection.read([*ranges.values()], retry_config_errors=True)
             firsts = {

@@ -6,7 +6,7 @@ import asyncio
 import os
 import sys
 import threading
-from collections.abc import AsyncGenerator, Callable, Generator, Iterable, Sequence
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
@@ -14,6 +14,7 @@ from functools import lru_cache
 from types import ModuleType
 from typing import Any, Generic, TypeVar, Unpack, overload
 
+from holon_actors.durable.client.direct_submits import DirectSubmits
 from holon_actors.durable.client.drivers import Driver, open_driver
 from holon_actors.durable.client.job_lists import position_of
 from holon_actors.durable.client.job_store import JobStore
@@ -24,14 +25,15 @@ from holon_actors.durable.client.keywords import (
     ManyInputs,
     ManyJobOptions,
     SubmitFilters,
-    at_input,
     filter_of,
+    job_for,
+    jobs_for,
     many_inputs,
     name_of,
     reject_connection,
 )
 from holon_actors.durable.client.many_submits import distinct_jobs
-from holon_actors.durable.client.new_jobs import NewJob, flow_and_name, new_job
+from holon_actors.durable.client.new_jobs import flow_and_name
 from holon_actors.durable.client.outcomes import FinalState
 from holon_actors.durable.client.reports import DurableJobDetails, info_of
 from holon_actors.durable.client.saved_histories import export_job
@@ -54,7 +56,6 @@ __all__ = ["DurableJob", "JobClient"]
 T = TypeVar("T")
 
 CANCEL_WAIT_S = 3.0
-_ENCODED_AT_ONCE = 100  # inputs, after which other tasks get their turn
 
 
 class DurableJob(Generic[T]):
@@ -152,6 +153,7 @@ class JobClient:
     def __init__(self, store: Store, registry: Registry, retention_s: float) -> None:
         self._store = store
         self._transactions = Transactions(store)
+        self._direct_submits = DirectSubmits(store)
         self._registry = registry
         self._retention_s = retention_s
         self._own_jobs: JobStore | None = None  # of the event loop on which the engine runs
@@ -300,16 +302,34 @@ class JobClient:
         )
         name = self._registry.name_of(flow_or_name)
         if connection is not None and self._driver is None:
-            job = _new_job(flow_or_name, name, data, id, options, os.urandom)
+            job = job_for(flow_or_name, name, data, id, options, os.urandom)
             await self._stage("submit", connection, [staged_submit(job, options)])
             return DurableJob(self, job.head.id, job.head)
         jobs = self._jobs
         random_bytes = jobs.connection.rng.randbytes
-        job = _new_job(flow_or_name, name, data, id, options, random_bytes)
+        job = job_for(flow_or_name, name, data, id, options, random_bytes)
         head = await jobs.submit(job, options)
         if self._is_repeated(job.head.flow):
-            job = _new_job(flow_or_name, name, data, id, options, random_bytes)
+            job = job_for(flow_or_name, name, data, id, options, random_bytes)
             head = await jobs.submit(job, options)
+        return DurableJob(self, head.id, head)
+
+    def _submit_here(
+        self,
+        target: Any,
+        data: Any,
+        keywords: dict[str, Any],
+        run: Callable[[Coroutine[Any, Any, Head]], Head],
+    ) -> DurableJob[Any]:
+        """Submit in the calling thread, or else through `run`, on an event loop."""
+        options = SubmitOptions.checked("submit", **keywords)
+        name = self._registry.name_of(target)
+        job = job_for(target, name, data, keywords.get("id"), options, os.urandom)
+
+        async def submit() -> Head:
+            return await self._jobs.submit(job, options)
+
+        head = self._direct_submits.submit(job, options) or run(submit())
         return DurableJob(self, head.id, head)
 
     @overload
@@ -338,7 +358,7 @@ class JobClient:
         flow, name = flow_and_name(flow_or_name, self._registry.name_of(flow_or_name))
         if connection is not None and self._driver is None:
             may_wait = not isinstance(connection, BlockingCall)
-            new = await _new_jobs(flow, name, many, os.urandom, may_wait=may_wait)
+            new = await jobs_for(flow, name, many, os.urandom, may_wait=may_wait)
             calls = [staged_submit(job, many.shared) for job in distinct_jobs(new)]
             await self._stage("submit_many", connection, calls)
             return [DurableJob(self, job.head.id, job.head) for job in new]
@@ -348,7 +368,7 @@ class JobClient:
     async def _store_all(
         self, flow: Flow[Any, Any] | None, name: str, many: ManyInputs
     ) -> list[DurableJob[Any]]:
-        jobs = await _new_jobs(flow, name, many, self._jobs.connection.rng.randbytes)
+        jobs = await jobs_for(flow, name, many, self._jobs.connection.rng.randbytes)
         heads = await self._jobs.submit_many(jobs, many.shared, has_own_ids=many.has_own_ids)
         return [DurableJob(self, head.id, head) for head in heads]
 
@@ -540,38 +560,6 @@ class JobClient:
         jobs = self._jobs
         async with jobs.connection.time_limit(id):
             return DurableJob(self, id, await jobs.resume(id, force=bool(force)))
-
-
-def _new_job(
-    target: Any,
-    name: str | None,
-    data: Any,
-    job_id: str | None,
-    options: SubmitOptions,
-    random_bytes: Callable[[int], bytes],
-) -> NewJob:
-    nonce = random_bytes(16)
-    job_id = random_bytes(16).hex() if job_id is None else job_id
-    job = new_job(job_id, nonce, target, data, name=name)
-    options.apply_to(job.head)
-    return job
-
-
-async def _new_jobs(
-    flow: Flow[Any, Any] | None,
-    name: str,
-    many: ManyInputs,
-    random_bytes: Callable[[int], bytes],
-    *,
-    may_wait: bool = True,
-) -> list[NewJob]:
-    jobs = []
-    for at, (data, job_id, options) in enumerate(many.jobs):
-        with at_input(at):
-            jobs.append(_new_job(flow or name, name, data, job_id, options, random_bytes))
-        if may_wait and len(jobs) % _ENCODED_AT_ONCE == 0:
-            await asyncio.sleep(0)
-    return jobs
 
 
 @lru_cache(maxsize=1_024)

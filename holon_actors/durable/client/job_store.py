@@ -167,7 +167,11 @@ class JobStore:
         while row is None or await self._complete_deletion(row):
             attempt = job.attempt()
             if head.key is None:
-                now = connection.ordered(connection.in_seconds(0))
+                # A client has just read the time. Its next job must not get an earlier one.
+                is_client = self.runner is None
+                now = connection.ordered(
+                    connection.now() if is_client else connection.in_seconds(0)
+                )
             else:
                 (now,) = await self._keyed.next_times([head])
             attempt.schedule_as(options, now, connection)

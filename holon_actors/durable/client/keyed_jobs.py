@@ -9,9 +9,9 @@ from holon_actors.durable.client.submit_options import SubmitOptions
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import Head, JobRows, QueueState, keys, pack, unpack
 from holon_actors.jobs import FINISHED
-from holon_actors.storage.store import ABSENT, Write
+from holon_actors.storage.store import ABSENT, Range, Row, Write
 
-__all__ = ["KeyedSubmits", "why_held"]
+__all__ = ["KeyedSubmits", "last_in_queue", "time_in", "why_held"]
 
 _POSTPONED_MAX = 10  # times the delay, from the first submit
 
@@ -27,15 +27,10 @@ class KeyedSubmits:
         """Return increasing times from the store's on, so that each job is behind all of its queue
         that were stored before. An estimate would depend on the clock of the client.
         """
-        prefixes = {
-            keys.backlog(head.flow, head.key) + keys.priority(head.priority): None
-            for head in heads
-            if head is not None and head.key is not None
-        }
-        ranges = [keys.under(prefix, 1)._replace(reverse=True) for prefix in prefixes]
+        ranges = [*{last_in_queue(head): None for head in heads if head and head.key is not None}]
         snapshot = await self._connection.read(ranges)
-        for prefix, rows in zip(prefixes, snapshot.rows, strict=True):
-            self._last = max([self._last, *(keys.time_of(row.key[len(prefix) :]) for row in rows)])
+        for wanted, rows in zip(ranges, snapshot.rows, strict=True):
+            self._last = max([self._last, *(time_in(wanted, row) for row in rows)])
         times = []
         for _ in heads:
             self._last = max(snapshot.now, self._last + 2e-6)
@@ -77,6 +72,17 @@ class KeyedSubmits:
             (own,) = await connection.get([write.key])
             if own is not None:  # as above, and another job has followed it
                 return Head.of(own.value)
+
+
+def last_in_queue(head: Head) -> Range:
+    """Return the range of the last job that waits with a job's flow, key and priority."""
+    prefix = keys.backlog(head.flow, head.key) + keys.priority(head.priority)
+    return Range(prefix, keys.after(prefix), 1, reverse=True)
+
+
+def time_in(wanted: Range, row: Row) -> float:
+    """Return when the job of `last_in_queue` was due."""
+    return keys.time_of(row.key[len(wanted.start) :])
 
 
 def _has_not_started(head: Head) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
@@ -9,6 +10,7 @@ from datetime import datetime
 from typing import Any, NamedTuple, TypedDict
 
 from holon_actors.durable.client.job_lists import JobFilter
+from holon_actors.durable.client.new_jobs import NewJob, new_job
 from holon_actors.durable.client.submit_options import (
     IfQueued,
     SubmitOptions,
@@ -20,6 +22,7 @@ from holon_actors.durable.client.submit_options import (
 )
 from holon_actors.durable.replay import Registry
 from holon_actors.errors import ConfigError
+from holon_actors.flows import Flow
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.durations import Duration
 from holon_actors.jobs import STATUSES
@@ -32,12 +35,15 @@ __all__ = [
     "ManyInputs",
     "ManyJobOptions",
     "SubmitFilters",
-    "at_input",
     "filter_of",
+    "job_for",
+    "jobs_for",
     "many_inputs",
     "name_of",
     "reject_connection",
 ]
+
+_ENCODED_AT_ONCE = 100  # inputs, after which other tasks get their turn
 
 
 class _SharedOptions(TypedDict, total=False):
@@ -114,6 +120,40 @@ def many_inputs(inputs: Any, options: Mapping[str, Any]) -> ManyInputs:
         with at_input(at):
             jobs.append((data, *_options_of(data, shared, functions)))
     return ManyInputs(shared, jobs, "id" in functions)
+
+
+def job_for(
+    target: Any,
+    name: str | None,
+    data: Any,
+    job_id: str | None,
+    options: SubmitOptions,
+    random_bytes: Callable[[int], bytes],
+) -> NewJob:
+    """Return the job of a `submit`. Raises what `new_job` raises."""
+    nonce = random_bytes(16)
+    job_id = random_bytes(16).hex() if job_id is None else job_id
+    job = new_job(job_id, nonce, target, data, name=name)
+    options.apply_to(job.head)
+    return job
+
+
+async def jobs_for(
+    flow: Flow[Any, Any] | None,
+    name: str,
+    many: ManyInputs,
+    random_bytes: Callable[[int], bytes],
+    *,
+    may_wait: bool = True,
+) -> list[NewJob]:
+    """Return the jobs of a `submit_many`."""
+    jobs = []
+    for at, (data, job_id, options) in enumerate(many.jobs):
+        with at_input(at):
+            jobs.append(job_for(flow or name, name, data, job_id, options, random_bytes))
+        if may_wait and len(jobs) % _ENCODED_AT_ONCE == 0:
+            await asyncio.sleep(0)
+    return jobs
 
 
 def _options_of(

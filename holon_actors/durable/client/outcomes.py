@@ -11,8 +11,8 @@ from contextvars import Context
 from itertools import count
 
 from holon_actors.durable.client.paused_children import with_paused_children
-from holon_actors.durable.connection import POLL_S, StoreConnection, idling
-from holon_actors.durable.rows import Head, Outcome, Peers, keys
+from holon_actors.durable.connection import POLL_S, Sleeper, StoreConnection
+from holon_actors.durable.rows import Head, Outcome, Peers, keys, topics
 from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED, JobNotFound
 from holon_actors.storage.store import Row
@@ -42,6 +42,7 @@ class Outcomes:
         self._context = context
         self._waiting: dict[str, list[asyncio.Future[FinalState]]] = {}
         self._poller: asyncio.Task[None] | None = None
+        self._sleeper = Sleeper(connection, topics.RESULTS)
         self._checked: set[str] = set()  # the flows of jobs that were queued for long
         self.is_local: Callable[[str], bool] = lambda job_id: False
 
@@ -50,13 +51,22 @@ class Outcomes:
 
         Raises `JobNotFound` and `StoreUnavailable`.
         """
-        if not is_local and (found := await self.read_final(job_id)) is not None:
-            return found
+        sleeper = self._sleeper
+        if is_local:
+            return await self._wait(job_id, POLL_S)
+        with sleeper.listening():  # before the first read, so that no notification is missed
+            wakeups = sleeper.wakeups
+            if (found := await self.read_final(job_id)) is not None:
+                return found
+            if sleeper.wakeups != wakeups:
+                sleeper.wake()
+            return await self._wait(job_id, _FIRST_POLL_S)
+
+    async def _wait(self, job_id: str, first_s: float) -> FinalState:
         future: asyncio.Future[FinalState] = self._connection.loop.create_future()
         self._waiting.setdefault(job_id, []).append(future)
         if self._poller is None:
             context = None if self._context is None else self._context.copy()
-            first_s = POLL_S if is_local else _FIRST_POLL_S
             self._poller = self._connection.loop.create_task(self._poll(first_s), context=context)
         try:
             return await future
@@ -91,9 +101,10 @@ class Outcomes:
         task = asyncio.current_task()
         connection = self._connection
         took_s = math.inf
+        at_least_s = 0.0
         try:
             for polls in count(1):
-                await idling.sleep(connection.store, idling.Idle(delay_s), took_s)
+                await self._sleeper.sleep(at_least_s, delay_s, took_s)
                 if not self._waiting:
                     return
                 waiting = {
@@ -101,7 +112,8 @@ class Outcomes:
                     for job_id, futures in self._waiting.items()
                     if polls % _POLLS_FOR_LOCAL == 0 or not self.is_local(job_id)
                 }
-                delay_s = max(min(2 * delay_s, POLL_S), len(waiting) / _JOBS_PER_S)
+                delay_s = min(2 * delay_s, POLL_S)
+                at_least_s = len(waiting) / _JOBS_PER_S
                 started = connection.local_time()
                 await self._notify_all(waiting)
                 has_seen_all = len(waiting) == len(self._waiting)

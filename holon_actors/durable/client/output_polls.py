@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from contextvars import Context
 from typing import NamedTuple
 
-from holon_actors.durable.connection import POLL_S, StoreConnection, idling
-from holon_actors.durable.rows import Head, keys, output_rows
+from holon_actors.durable.connection import POLL_S, Sleeper, StoreConnection
+from holon_actors.durable.rows import Head, keys, output_rows, topics
 from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import ABSENT, Range, Row
@@ -17,6 +17,7 @@ from holon_actors.storage.store import ABSENT, Range, Row
 __all__ = ["OutputPolls", "Version", "version_range"]
 
 _FIRST_POLL_S = 0.05  # and after one that has found something
+_GAP_S = 0.02  # between two polls, whatever the notifications
 _JOBS_PER_S = 5_000  # that are checked; with more of them, each reader waits longer
 
 
@@ -47,8 +48,7 @@ class OutputPolls:
         self._context = context
         self._waiting: dict[str, dict[asyncio.Future[None], Version]] = {}
         self._poller: asyncio.Task[None] | None = None
-        self._has_newcomer = False  # a reader that no poll has covered
-        self._unpark: asyncio.Event | None = None  # while a simulation skips the polls
+        self._sleeper = Sleeper(connection, topics.OUTPUT | topics.RESULTS)
 
     async def wait(self, job_id: str, version: Version) -> None:
         """Return when a job may no longer have a version. Raises `ConfigError`."""
@@ -56,9 +56,7 @@ class OutputPolls:
         future: asyncio.Future[None] = loop.create_future()
         readers = self._waiting.setdefault(job_id, {})
         readers[future] = version
-        self._has_newcomer = True
-        if self._unpark is not None:
-            self._unpark.set()
+        self._sleeper.wake()  # the job may have changed since the reader has seen it
         if self._poller is None:
             context = Context() if self._context is None else self._context.copy()
             self._poller = loop.create_task(self._poll(), context=context)
@@ -76,27 +74,14 @@ class OutputPolls:
         connection = self._connection
         delay_s = _FIRST_POLL_S
         took_s = math.inf
-        while True:
-            await self._sleep(max(delay_s, len(self._waiting) / _JOBS_PER_S), took_s)
-            self._has_newcomer = False
-            started = connection.local_time()
-            has_found = await self._notify_all()
-            took_s = connection.local_time() - started
-            delay_s = _FIRST_POLL_S if has_found else min(2 * delay_s, POLL_S)
-
-    async def _sleep(self, delay_s: float, took_s: float) -> None:
-        is_due = asyncio.Event()
-        store = self._connection.store
-        is_idle = not self._has_newcomer
-        parked = idling.park(store, idling.Idle(delay_s), took_s, is_due.set) if is_idle else None
-        if parked is None:
-            await asyncio.sleep(delay_s)
-            return
-        self._unpark = is_due
-        try:
-            await is_due.wait()
-        finally:
-            parked.cancel()
+        with self._sleeper.listening():
+            while True:
+                at_least_s = max(len(self._waiting) / _JOBS_PER_S, _GAP_S)
+                await self._sleeper.sleep(at_least_s, delay_s, took_s)
+                started = connection.local_time()
+                has_found = await self._notify_all()
+                took_s = connection.local_time() - started
+                delay_s = _FIRST_POLL_S if has_found else min(2 * delay_s, POLL_S)
 
     async def _notify_all(self) -> bool:
         """Wake the readers whose jobs have changed. Returns whether there were any."""

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, NamedTuple
 
 from holon_actors.durable.client.job_store import JobStore
 from holon_actors.durable.client.new_jobs import NewJob
 from holon_actors.durable.client.submit_options import SubmitOptions
-from holon_actors.durable.rows import pack, staged_rows
+from holon_actors.durable.rows import pack, staged_rows, topics
 from holon_actors.durable.rows.staged_rows import StagedCall, StagedSubmit
 from holon_actors.errors import ConfigError
 from holon_actors.storage.app_connections import adapt
+from holon_actors.storage.notifications import can_notify
 from holon_actors.storage.shared_table import SharedTable, is_shared
 from holon_actors.storage.store import ABSENT, Store, Write
 
@@ -54,6 +56,7 @@ class Transactions:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._announced: SharedTable | None = None
+        self._throttle = topics.Throttle()
 
     async def stage(
         self, method: str, given: Any, calls: Sequence[StagedCall], jobs: Callable[[], JobStore]
@@ -78,6 +81,12 @@ class Transactions:
             table = await self._announce(jobs) if run is None else run(self._announce(jobs))
         await table.check(where, connection)
         await table.append(connection, staged_rows.rows_of(calls, os.urandom(12)))
+        connection.after_commit(self._wake_engines)
+
+    def _wake_engines(self) -> None:
+        signals = self._throttle.signals_for(topics.JOBS, time.monotonic())
+        if signals and can_notify(self._store):
+            self._store.notify(signals)
 
     async def _announce(self, jobs: Callable[[], JobStore]) -> SharedTable:
         """Create the store if necessary, and note in it that it gets staged calls."""

@@ -14,12 +14,14 @@ from holon_actors.durable.connection.idling import (
     wake_times,
 )
 from holon_actors.durable.connection.shared_reads import SharedReads
+from holon_actors.durable.connection.store_clock import StoreClock
 from holon_actors.durable.connection.store_connection import (
     POLL_S,
     UNAVAILABLE_S,
     StoreConnection,
     connect,
 )
+from holon_actors.durable.connection.wakeups import Sleeper, Subscription
 from holon_actors.util.lazy_names import on_first_use
 
 if TYPE_CHECKING:
@@ -37,7 +39,10 @@ __all__ = [
     "PeriodicTask",
     "Renewal",
     "SharedReads",
+    "Sleeper",
+    "StoreClock",
     "StoreConnection",
+    "Subscription",
     "connect",
     "current_engine",
     "idling",

@@ -17,14 +17,20 @@ from typing import Any
 from holon_actors.actors import Actor, ActorRef, Child, OneForOne, Supervisor
 from holon_actors.durable.connection.idling import Cancellable, Idle, park
 from holon_actors.durable.connection.store_connection import POLL_S, StoreConnection
+from holon_actors.durable.connection.wakeups import Subscription
 
 __all__ = ["DurableSupervisor", "PeriodicTask"]
 
 
 class PeriodicTask:
-    """Work that is repeated. `work` returns the seconds until its next call, or an `Idle`."""
+    """Work that is repeated. `work` returns the seconds until its next call, or an `Idle`. A
+    notification with one of the `topics` triggers it.
+    """
 
-    def __init__(self, name: str, work: Callable[[], Awaitable[float | Idle]]) -> None:
+    def __init__(
+        self, name: str, work: Callable[[], Awaitable[float | Idle]], topics: int = 0
+    ) -> None:
+        self.topics = topics
         self.name = name
         self.work = work
         self.on_due: Callable[[], None] | None = None  # of whatever runs the work
@@ -52,12 +58,16 @@ class PeriodicTaskActor(Actor):
         self._task = task
         self._connection = connection
         self._timer: Cancellable | None = None
+        self._subscription: Subscription | None = None
 
     def started(self) -> None:
         """Start after a short delay, which also paces restarts."""
         self._task.on_due = partial(self.ref.tell, _DUE)
         self._task.is_due = False
         self._timer = self.schedule(POLL_S, _DUE)
+        if self._task.topics:
+            task = self._task
+            self._subscription = Subscription(self._connection, task.topics, task.trigger)
 
     async def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
         """Do the work, and schedule the next run."""
@@ -82,6 +92,8 @@ class PeriodicTaskActor(Actor):
     def stopped(self) -> None:
         """Take no further requests."""
         self._task.on_due = None
+        if self._subscription is not None:
+            self._subscription.close()
         if self._timer is not None:
             self._timer.cancel()
 

@@ -5,18 +5,20 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager
 from contextvars import Context, copy_context
 from functools import partial
+from itertools import compress
 from typing import TypeVar
 
 from holon_actors.durable.connection.idling import Cancellable
 from holon_actors.durable.connection.store_clock import StoreClock
 from holon_actors.durable.connection.write_queue import BATCH_WRITES, QueuedWrite, WriteQueue
 from holon_actors.durable.errors import StoreUnavailable
-from holon_actors.durable.rows import keys
+from holon_actors.durable.rows import keys, topics
 from holon_actors.errors import ConfigError
+from holon_actors.storage.notifications import can_notify
 from holon_actors.storage.shared_table import SharedTable, is_shared
 from holon_actors.storage.store import Range, Row, Snapshot, Store, StoreFailure, Write
 from holon_actors.util.backoff import backoff_s
@@ -61,6 +63,13 @@ class StoreConnection:
         self._committer: asyncio.Task[None] | None = None
         self._last_commit = (0.0, 0.0)  # when it started and finished
         self._last_ordered = 0.0
+        self._notifying = store if can_notify(store) else None
+        self._throttle = topics.Throttle()
+
+    @property
+    def is_listening(self) -> bool:
+        """True while a `Subscription` is expected to get the notifications of other processes."""
+        return self._notifying is not None and self._notifying.is_listening
 
     # --- time and randomness ---
 
@@ -195,7 +204,15 @@ class StoreConnection:
     ) -> Sequence[bool]:
         """Like `write_now`, for writes that have to be in one commit. They share no key."""
         commit = partial(self.store.commit, writes)
-        return await self._retried("write_now", commit, retry_config_errors)
+        applied = await self._retried("write_now", commit, retry_config_errors)
+        self._notify(compress(writes, applied))
+        return applied
+
+    def _notify(self, applied: Iterable[Write]) -> None:
+        found = 0 if self._notifying is None else topics.topics_of(applied)
+        signals = found and self._throttle.signals_for(found, self.local_time())
+        if signals and self._notifying is not None:
+            self._notifying.notify(signals)
 
     async def _retried(
         self, operation: str, attempt: Callable[[], Awaitable[T]], retry_config_errors: bool
@@ -297,7 +314,9 @@ class StoreConnection:
         return min((waiting + 1) // 2, BATCH_WRITES) if is_halved else BATCH_WRITES
 
     async def _commit_batch(self, batch: list[QueuedWrite]) -> None:
-        results = await self.store.commit([queued.write for queued in batch])
+        writes = [queued.write for queued in batch]
+        results = await self.store.commit(writes)
+        self._notify(compress(writes, results))
         unsure = []
         for queued, applied in zip(batch, results, strict=True):
             if queued.is_repeated and not applied:

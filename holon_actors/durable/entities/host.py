@@ -44,7 +44,7 @@ from holon_actors.durable.entities.states import EntityType, Loaded
 from holon_actors.durable.entities.write_buffer import WriteBuffer
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.host import TimeSlice
-from holon_actors.durable.rows import EntityHead, Lease, Name, Reminder, keys, unpack
+from holon_actors.durable.rows import EntityHead, Lease, Name, Reminder, keys, topics, unpack
 from holon_actors.errors import ConfigError
 from holon_actors.runtime.common_resources import CommonResources
 from holon_actors.storage.store import ABSENT
@@ -148,7 +148,7 @@ class EntityHost:
         self._last_start_at = math.inf  # of a turn in a drain
         self._is_aborted = False
         self._lost: dict[Name, asyncio.Task[None]] = {}  # each calls the `stopped` of an activation
-        self._polling = PeriodicTask("entities", self.poller.poll)
+        self._polling = PeriodicTask("entities", self.poller.poll, topics.ENTITIES)
         self.periodic_tasks = [
             self._polling,
             PeriodicTask("passivation", self._passivate_some),

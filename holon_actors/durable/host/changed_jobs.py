@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextvars import Context
 
-from holon_actors.durable.claiming import Capacity, Claim, Leases
+from holon_actors.durable.claiming import Capacity, Claim, FlowRanges, Leases
 from holon_actors.durable.client import Unreadable
 from holon_actors.durable.connection import Idle, StoreConnection
 from holon_actors.durable.host.checking import check_job
@@ -48,6 +48,7 @@ class ChangedJobs:
         self._engine = engine
         self._context = context
         self._claim = claim
+        self._flows = FlowRanges(keys.CHANGED)
         self._since = 0.0
         self._versions: set[tuple[object, ...]] = set()  # of the flows of all engines
         self._mismatches: dict[tuple[object, ...], float] = {}  # with the time of each
@@ -59,6 +60,10 @@ class ChangedJobs:
     def _mismatch_key(self, head: Head) -> tuple[object, ...]:
         return head.nonce, head.steps_done, self._registry.flow_of(head, self._leases.peers)
 
+    def ranges(self) -> list[Range]:
+        """Return ranges that are empty while there is no such job."""
+        return [keys.under(keys.CHANGED, 1)]
+
     async def retry(self) -> float | Idle:
         """Try the jobs that have paused since the last call. Returns the seconds until the next."""
         connection = self._connection
@@ -69,7 +74,15 @@ class ChangedJobs:
         since = self._since
         now = connection.now()
         is_complete = True
-        prefixes = [keys.changed(name) for name in self._registry.names(self._leases.peers)]
+        flows = self._flows
+        flows.set_flows(self._registry.names(self._leases.peers))
+        found = None
+        while found is None:
+            gaps = await connection.read(flows.gaps(), retry_config_errors=True)
+            found = flows.take_gaps(gaps.rows)
+        prefixes = flows.in_use.values()
+        if not prefixes:
+            return Idle(_EVERY_S)
         ranges = [Range(each + keys.time(since), keys.after(each)) for each in prefixes]
         firsts = await connection.read(
             [each._replace(limit=1) for each in ranges], retry_config_errors=True

@@ -7,18 +7,23 @@ import asyncio
 from holon_actors.durable.client import Deletion, Unreadable
 from holon_actors.durable.connection import Idle, StoreConnection
 from holon_actors.durable.rows import keys, unpack
-from holon_actors.storage.store import Write
+from holon_actors.storage.store import Range, Write
 
-__all__ = ["delete_expired"]
+__all__ = ["delete_expired", "expired_range"]
 
 _EXPIRED = 200  # in one call
 _EVERY_S = 1.0
 
 
+def expired_range(connection: StoreConnection, limit: int) -> Range:
+    """Return the range of what has expired."""
+    return keys.until(keys.EXPIRIES, connection.now(), limit)
+
+
 async def delete_expired(connection: StoreConnection, unreadable: Unreadable) -> float | Idle:
     """Delete some jobs and rows that have expired. Returns the seconds until the next call."""
     snapshot = await connection.read(
-        [keys.until(keys.EXPIRIES, connection.now(), _EXPIRED)], retry_config_errors=True
+        [expired_range(connection, _EXPIRED)], retry_config_errors=True
     )
     (rows,) = snapshot.rows
     at = len(keys.EXPIRIES) + 8

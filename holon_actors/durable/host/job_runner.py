@@ -32,7 +32,7 @@ from holon_actors.durable.connection import (
     StoreConnection,
 )
 from holon_actors.durable.host.changed_jobs import ChangedJobs
-from holon_actors.durable.host.cleanup import delete_expired
+from holon_actors.durable.host.cleanup import delete_expired, expired_range
 from holon_actors.durable.host.job_run import JobRun
 from holon_actors.durable.host.receipts import Receipts
 from holon_actors.durable.host.report import Report
@@ -40,7 +40,7 @@ from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_slots import StepSlots
 from holon_actors.durable.host.time_slice import TimeSlice
 from holon_actors.durable.replay import Registry, can_find_cleanup
-from holon_actors.durable.rows import Head, JobRows, Outcome
+from holon_actors.durable.rows import Head, JobRows, Outcome, topics
 from holon_actors.flows.running import current_step
 from holon_actors.runtime import Engine
 from holon_actors.runtime.flow_spans import tracer_of
@@ -159,14 +159,19 @@ class JobRunner:
             context=self.context,
             claim=self.claim,
         )
-        self._polling = PeriodicTask("poller", self.poller.poll)
+        self._polling = PeriodicTask("poller", self.poller.poll, topics.JOBS)
+        unless_empty = self.poller.unless_empty
+        retention = partial(delete_expired, connection, unreadable)
+        changed = self.changed_jobs
         self.periodic_tasks = [
             leases.renewal,
             self._polling,
-            PeriodicTask("retention", partial(delete_expired, connection, unreadable)),
-            PeriodicTask("paused-jobs", self.changed_jobs.retry),
+            PeriodicTask(
+                "retention", unless_empty(retention, lambda: [expired_range(connection, 1)])
+            ),
+            PeriodicTask("paused-jobs", unless_empty(changed.retry, changed.ranges)),
             PeriodicTask("ownership", takeover.recover_own),
-            PeriodicTask("children", children.check),
+            PeriodicTask("children", unless_empty(children.check, children.ranges)),
         ]
 
     async def _unwind_on_loop_stop(self) -> None:

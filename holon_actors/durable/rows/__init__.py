@@ -7,6 +7,7 @@ from holon_actors.durable.rows import (
     output_rows,
     schedule_rows,
     staged_rows,
+    topics,
 )
 from holon_actors.durable.rows.entity_layouts import (
     DEAD_LETTERS,
@@ -123,5 +124,6 @@ __all__ = [
     "schedule_rows",
     "staged_rows",
     "time_of",
+    "topics",
     "unpack",
 ]

@@ -36,6 +36,7 @@ from hashlib import blake2b
 from holon_actors.storage.store import Range
 
 BACKLOGS = b"b"
+CHANGED = b"p"
 EXPIRIES = b"x"
 IN_PROGRESS = b"f"
 LANES = b"w"
@@ -275,7 +276,7 @@ def lists_of_tag(tag: str) -> bytes:
 
 def changed(flow: str) -> bytes:
     """Return the prefix of the jobs that are paused because this flow has changed."""
-    return b"p" + text(flow)
+    return CHANGED + text(flow)
 
 
 def lease(engine: str) -> bytes:

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from holon_actors.durable.claiming import Capacity, Leases
+from holon_actors.durable.claiming import IDLE_POLL_S, Capacity, FlowRanges, Leases
 from holon_actors.durable.client import NewJob, SubmitOptions
 from holon_actors.durable.codec import encode_input
 from holon_actors.durable.connection import POLL_S, Idle, PeriodicTask, StoreConnection
@@ -88,7 +88,9 @@ class StoredScheduler:
         self._capacity = capacity
         self._report = report
         self._on_created = on_created
-        self._has_any = False  # the store has a schedule, of any flow
+        self._flows = FlowRanges(schedule_rows.DUE)
+        self._gaps = 0  # among the ranges of the current poll
+        self._has_any = False  # the store has had a schedule, of any flow
         self._is_due = False
         self._woken: dict[str, None] = {}  # the names of those whose last job has just stopped
         self._unreadable: set[str] = set()  # the names of those in this round
@@ -100,19 +102,21 @@ class StoredScheduler:
     # --- finding due schedules ---
 
     def ranges(self) -> list[Range]:
-        """Return what a poll reads: one row while there are no schedules, and then one for each
-        flow.
+        """Return what a poll reads: the due schedules of the flows that have had any, and the gaps
+        between those flows.
         """
-        first = keys.under(schedule_rows.DUE, 1)
-        return [first, *self._due_ranges(1).values()] if self._has_any else [first]
+        self._flows.set_flows(self._registry.names(self._leases.peers))
+        gaps = self._flows.gaps()
+        self._gaps = len(gaps)
+        return [*gaps, *self._due_ranges(1).values()]
 
     def note_rows(self, rows: Sequence[Sequence[Row]]) -> None:
         """Take the rows that a poll has read."""
-        is_first = bool(rows[0]) and not self._has_any
-        self._has_any = bool(rows[0])
-        self.timers = self._prefixes() if self._has_any else ()
-        if is_first or any(rows[1:]):
-            self._is_due = True
+        if self._flows.take_gaps(rows[: self._gaps]) is None:
+            self._on_created()  # the next poll finds further flows
+        self.timers = self._prefixes()
+        if any(rows):
+            self._has_any = self._is_due = True
             self.periodic_task.trigger()
 
     def job_unloaded(self, head: Head) -> None:
@@ -124,13 +128,12 @@ class StoredScheduler:
             self.periodic_task.trigger()
 
     def _prefixes(self) -> list[bytes]:
-        flows = () if self._capacity.is_draining else self._registry.names(self._leases.peers)
-        return [schedule_rows.due_prefix(flow) for flow in flows]
+        return [] if self._capacity.is_draining else [*self._flows.in_use.values()]
 
     def _due_ranges(self, limit: int) -> dict[bytes, Range]:
         """Return the schedules of each flow that are due before the next poll, by their prefix."""
         connection = self._connection
-        soon = connection.in_seconds(POLL_S)
+        soon = connection.in_seconds(IDLE_POLL_S if connection.is_listening else POLL_S)
         ranges = {prefix: keys.until(prefix, soon, limit) for prefix in self._prefixes()}
         for prefix, (last, until) in self._skipped.items():
             if prefix in ranges and connection.local_time() < until:

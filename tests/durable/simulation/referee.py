@@ -38,6 +38,7 @@ class _StoreOfEngine:
 
     def __init__(self, store, writers):
         self.name, self.read, self.close = store.name, store.read, store.close
+        self.listen, self.notify, self.is_listening = store.listen, store.notify, True
         self.engine = None
         self._store, self._writers = store, writers
 

@@ -1,0 +1,100 @@
+"""Whom a commit has to wake, and how often a writer may say so. Notifications have format 1: the
+low four signals are the topics, and the high four the same topics as *busy*.
+
+A writer that has used up its rate announces that it is busy, and then says nothing for `BUSY_S`.
+Its listeners poll quickly for that time. So no writer needs a timer, or has to outlive its commit.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+
+from holon_actors.durable.rows import entity_layouts, keys, schedule_rows, staged_rows
+from holon_actors.storage.store import ABSENT, Write
+
+JOBS = 1  # an engine may have something to claim, to wake, or to wait for
+RESULTS = 2  # a job has finished or paused
+OUTPUT = 4
+ENTITIES = 8
+
+BUSY_S = 0.2
+
+_TOPICS = (JOBS, RESULTS, OUTPUT, ENTITIES)
+_BUSY_SHIFT = 4
+_GAP_S = 0.02  # between the notifications of one writer and topic, on average
+_BURST_S = 10 * _GAP_S
+
+_FOR_ENGINES = (
+    keys.QUEUE,
+    keys.LANES,
+    keys.NOTICES,
+    keys.TIMERS,
+    keys.TIMED_NOTICES,
+    staged_rows.CALLS,
+    schedule_rows.DUE,
+)
+_BY_FIRST_BYTE = {
+    **{prefix[0]: JOBS for prefix in _FOR_ENGINES},
+    keys.EXPIRIES[0]: RESULTS,
+    entity_layouts.timers("")[0]: ENTITIES,
+}
+_PAUSED = keys.listed("paused")
+_OUTPUT_STATE = b"\x00hs"
+_SETTINGS = (keys.LEASES, keys.SUSPENDED, staged_rows.IN_USE)  # when they come or go
+
+
+def topics_of(applied: Iterable[Write]) -> int:
+    """Return the topics of some writes."""
+    topics = 0
+    for write in applied:
+        if (write.expected == ABSENT or write.value is None) and write.key.startswith(_SETTINGS):
+            topics |= JOBS
+        for key, _ in write.puts:
+            if key[0] in _BY_FIRST_BYTE:
+                topics |= _BY_FIRST_BYTE[key[0]]
+            elif key.endswith(_OUTPUT_STATE):
+                topics |= OUTPUT
+            elif key.startswith(_PAUSED):
+                topics |= RESULTS
+    return topics
+
+
+def busy(topics: int) -> int:
+    """Return the signals of a writer that is busy with these topics."""
+    return topics << _BUSY_SHIFT
+
+
+class Pace:
+    """Tells whether something happens too often to act on each time."""
+
+    def __init__(self) -> None:
+        self._until = -math.inf  # when the events so far would be over at an even pace
+
+    def is_exceeded_by_event(self, now: float) -> bool:
+        """Count an event."""
+        is_exceeded = self._until > now + _BURST_S
+        self._until = min(max(self._until, now) + _GAP_S, now + 2 * _BURST_S)
+        return is_exceeded
+
+
+class Throttle:
+    """Coalesces the notifications of one writer. A race between threads only costs one more."""
+
+    def __init__(self) -> None:
+        self._paces = {topic: Pace() for topic in _TOPICS}
+        self._busy_since = dict.fromkeys(_TOPICS, -math.inf)
+
+    def signals_for(self, topics: int, now: float) -> int:
+        """Return what to send after a commit, or 0."""
+        signals = 0
+        for topic in _TOPICS:
+            if not topic & topics:
+                continue
+            is_exceeded = self._paces[topic].is_exceeded_by_event(now)
+            if 0 <= now - self._busy_since[topic] < BUSY_S:
+                continue
+            signals |= busy(topic) if is_exceeded else topic
+            if is_exceeded:
+                self._busy_since[topic] = now
+        return signals

@@ -1,0 +1,160 @@
+"""Notifications between the processes of a store. They only save time: any may be lost, late or
+repeated. A notification has eight bits, its *signals*, whose meaning is up to its users.
+"""
+
+from __future__ import annotations
+
+import os
+import select
+import socket
+import threading
+import time
+from collections.abc import Callable
+from contextlib import closing, suppress
+from typing import Protocol, TypeGuard
+
+from holon_actors.errors import HolonError
+from holon_actors.util.green_threads import halt_if_forked
+
+__all__ = ["MISSED", "Channel", "Listener", "NotifyingStore", "OpenChannel", "can_notify"]
+
+MISSED = 1 << 8  # for a listener: it has connected or lost its connection, and may have missed any
+
+_RETRY_S = 0.5
+_UNUSED_S = 30.0  # without a callback, after which the thread and its channel end
+_CLOSE_S = 0.5
+
+Callback = Callable[[int], None]
+
+
+class NotifyingStore(Protocol):
+    """A store with notifications. Any thread may use it."""
+
+    @property
+    def is_listening(self) -> bool:
+        """True while notifications are expected to arrive."""
+
+    def notify(self, signals: int) -> None:
+        """Send a notification to all processes, without waiting."""
+
+    def listen(self, callback: Callback) -> Callable[[], None]:
+        """Call back in any thread with each notification, until the result is called."""
+
+
+def can_notify(store: object) -> TypeGuard[NotifyingStore]:
+    """Return whether a store has notifications."""
+    return hasattr(store, "listen") and hasattr(store, "notify")
+
+
+class Channel(Protocol):
+    """Where notifications arrive. Its methods raise `OSError`, or the errors of `Store`."""
+
+    def fileno(self) -> int: ...
+    def close(self) -> None: ...
+
+    def take_signals(self) -> int:
+        """Return those of all notifications that have arrived, without waiting."""
+
+
+# The argument returns True once the store is closed. The result is None if there is no channel.
+OpenChannel = Callable[[Callable[[], bool]], Channel | None]
+
+
+class Listener:
+    """Keeps a channel open in a thread of one process, for as long as it is used."""
+
+    def __init__(self, open_channel: OpenChannel) -> None:
+        self.pid = os.getpid()
+        self.is_listening = False
+        self._open_channel = open_channel
+        self._callbacks: dict[object, Callback] = {}
+        self._used_at = 0.0
+        self._lock = threading.Lock()
+        self._thread: threading.Thread | None = None
+        self._stopper: socket.socket | None = None  # the thread ends when this is shut down
+        self._has_channel = True
+
+    def add(self, callback: Callback) -> Callable[[], None]:
+        """See `NotifyingStore.listen`."""
+        token = object()
+        with self._lock:
+            self._callbacks[token] = callback
+            if self._thread is None and self._has_channel:
+                with suppress(OSError, RuntimeError):  # no descriptor or thread is left
+                    self._start()
+
+        def remove() -> None:
+            self._used_at = time.monotonic()
+            self._callbacks.pop(token, None)
+
+        return remove
+
+    def _start(self) -> None:
+        pair = socket.socketpair()
+        thread = threading.Thread(
+            target=self._run, args=pair, name="holon-store-listener", daemon=True
+        )
+        self._stopper = pair[0]
+        thread.start()
+        self._thread = thread
+
+    def stop(self) -> None:
+        """End the thread soon. Takes no lock, as a finalizer may call it anywhere."""
+        stopper, self._stopper = self._stopper, None
+        self._thread = None
+        self.is_listening = False
+        if stopper is not None and self.pid == os.getpid():
+            with suppress(OSError):
+                stopper.shutdown(socket.SHUT_RDWR)
+
+    def close(self) -> None:
+        """End the thread, unless another user of the store still listens."""
+        with self._lock:
+            thread = None if self._callbacks else self._thread
+            if thread is not None:
+                self.stop()
+        if thread is not None:
+            thread.join(_CLOSE_S)
+
+    def _run(self, stopper: socket.socket, stopped: socket.socket) -> None:
+        with stopper, stopped:
+            while self._is_needed(stopper):
+                with suppress(OSError, HolonError):
+                    channel = self._open_channel(lambda: self._stopper is not stopper)
+                    if channel is None:
+                        self._has_channel = False
+                        return
+                    with closing(channel):
+                        self._listen(channel, stopper, stopped)
+                self._wait(_RETRY_S, stopped)
+
+    def _listen(self, channel: Channel, stopper: socket.socket, stopped: socket.socket) -> None:
+        self.is_listening = self._stopper is stopper
+        try:
+            self._deliver(MISSED)
+            while self._is_needed(stopper):
+                self._wait(_UNUSED_S, stopped, channel)
+                if signals := channel.take_signals():
+                    self._deliver(signals)
+        finally:
+            if self._stopper is stopper:
+                self.is_listening = False
+                self._deliver(MISSED)
+
+    def _is_needed(self, stopper: socket.socket) -> bool:
+        with self._lock:
+            is_unused = not self._callbacks and time.monotonic() - self._used_at >= _UNUSED_S
+            if is_unused and self._stopper is stopper:
+                self.stop()
+            return self._stopper is stopper
+
+    def _wait(self, timeout_s: float, *sources: Channel | socket.socket) -> None:
+        poll = select.poll()
+        for source in sources:
+            poll.register(source.fileno(), select.POLLIN)
+        poll.poll(timeout_s * 1000)
+        halt_if_forked(self.pid)
+
+    def _deliver(self, signals: int) -> None:
+        for callback in self._callbacks.copy().values():
+            callback(signals)
