@@ -155,9 +155,12 @@ def submit_valid(
     value: Any,
     isolation: Isolation | None,
     placement: Placement | None = None,
+    *,
+    has_time: bool = False,
 ) -> Execution[T]:
     """Like `submit_now`, for a step of a durable job. As in a composition, its input is not
-    validated. It is neither rejected for a full queue nor retried by the engine.
+    validated. It is neither rejected for a full queue nor retried by the engine. A caller that
+    `has_time` limits by itself how long it keeps the event loop.
     """
     engine._check_open()
     engine._calls.serve()
@@ -165,6 +168,8 @@ def submit_valid(
     where, now = placement.isolation, engine.system._dispatcher.clock()
     execution = _new(engine, flow, value, placement, now, None)
     execution.may_retry = False
+    if has_time and not engine._servers:
+        engine._engine_state.at_once_until = now
     if placement.limits is None and _may_start(engine, where, now, None):
         _start(engine, execution, engine._planner.leases.grant(where, deque(), now))
     else:

@@ -14,9 +14,12 @@ from holon_actors.storage.store import FORMAT
 __all__ = [
     "COMMIT",
     "COMMIT_IF_PRESENT",
+    "COMMIT_MANY",
     "COMMIT_WITH_TIME",
+    "CREATE_COMMIT_MANY",
     "CREATE_FUNCTIONS",
     "CREATE_TABLES",
+    "HAS_COMMIT_MANY",
     "IDENTITY",
     "INSPECT",
     "LISTEN",
@@ -32,6 +35,8 @@ __all__ = [
 # A changed function needs a new number, as engines of two versions may share a store.
 READ = "SELECT * FROM holon_read_1($1, $2, $3, $4)"
 COMMIT = "SELECT holon_commit_1($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)"
+COMMIT_MANY = "SELECT holon_commit_many_1($1, $2, $3, $4, $5, $6, $7)"
+HAS_COMMIT_MANY = "SELECT has_function_privilege(to_regproc('holon_commit_many_1'), 'execute')"
 COMMIT_WITH_TIME = f"{COMMIT}, (date_part('epoch', clock_timestamp()) * 1e6)::bigint"
 # In a transaction of its own: within a commit, its lock would be held during the sync.
 NOTIFY = "NOTIFY holon_1, '{signals:d}'"
@@ -89,6 +94,22 @@ SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
 SET plan_cache_mode = force_generic_plan SET lock_timeout = '8s'
 """
 
+_APPLY_GUARDS = """
+    IF current_setting('synchronous_commit') = 'off' THEN
+        PERFORM set_config('synchronous_commit', 'on', true);
+    END IF;
+    FOR g IN SELECT * FROM unnest(guards, expected, stamps, guard_values) u (k, was, s, v) LOOP
+        IF g.v IS NULL THEN
+            DELETE FROM holon_rows WHERE key = g.k AND stamp = g.was;
+        ELSIF g.was = 0 THEN
+            INSERT INTO holon_rows VALUES (g.k, g.s, g.v) ON CONFLICT DO NOTHING;
+        ELSE
+            UPDATE holon_rows SET stamp = g.s, value = g.v WHERE key = g.k AND stamp = g.was;
+        END IF;
+        applied := array_append(applied, FOUND);
+    END LOOP;
+"""
+
 # `holon_read_1` is STABLE, so its queries share one snapshot. It returns the time in microseconds
 # as the stamp of place 0, and then the rows or the count of each range, from place 1.
 # In `holon_commit_1`, the guards arrive in key order, and owners are positions among the guards. A
@@ -134,19 +155,7 @@ DECLARE
     g record;
     c record;
 BEGIN
-    IF current_setting('synchronous_commit') = 'off' THEN
-        PERFORM set_config('synchronous_commit', 'on', true);
-    END IF;
-    FOR g IN SELECT * FROM unnest(guards, expected, stamps, guard_values) u (k, was, s, v) LOOP
-        IF g.v IS NULL THEN
-            DELETE FROM holon_rows WHERE key = g.k AND stamp = g.was;
-        ELSIF g.was = 0 THEN
-            INSERT INTO holon_rows VALUES (g.k, g.s, g.v) ON CONFLICT DO NOTHING;
-        ELSE
-            UPDATE holon_rows SET stamp = g.s, value = g.v WHERE key = g.k AND stamp = g.was;
-        END IF;
-        applied := array_append(applied, FOUND);
-    END LOOP;
+{_APPLY_GUARDS}
     IF cardinality(clear_owners) > 0 THEN
         FOR c IN SELECT * FROM unnest(clear_owners, clear_starts, clear_ends) u (n, low, high) LOOP
             IF applied[c.n] THEN
@@ -163,6 +172,30 @@ BEGIN
             ON CONFLICT (key) DO UPDATE SET stamp = excluded.stamp, value = excluded.value;
         END IF;
     END LOOP;
+    RETURN array_to_string(applied, '');
+END $$;
+"""  # noqa: S608 - constants
+
+# Like `holon_commit_1` without clears, and with one statement for all rows of a kind. A store works
+# without it, as the role of an upgraded engine may not be allowed to create it.
+CREATE_COMMIT_MANY = f"""
+CREATE FUNCTION holon_commit_many_1(
+    guards bytea[], expected bigint[], stamps bigint[], guard_values bytea[],
+    change_owners bigint[], change_keys bytea[], change_values bytea[]
+) RETURNS text LANGUAGE plpgsql {_SETTINGS} AS $$
+DECLARE
+    applied boolean[] := ARRAY[]::boolean[];
+    g record;
+BEGIN
+{_APPLY_GUARDS}
+    DELETE FROM holon_rows WHERE key = ANY (ARRAY(
+        SELECT k FROM unnest(change_owners, change_keys, change_values) u (n, k, v)
+        WHERE v IS NULL AND applied[n]
+    ));
+    INSERT INTO holon_rows
+    SELECT k, stamps[n], v FROM unnest(change_owners, change_keys, change_values) u (n, k, v)
+    WHERE v IS NOT NULL AND applied[n]
+    ON CONFLICT (key) DO UPDATE SET stamp = excluded.stamp, value = excluded.value;
     RETURN array_to_string(applied, '');
 END $$;
 """  # noqa: S608 - constants

@@ -12,7 +12,8 @@ import struct
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, suppress
-from operator import methodcaller
+from functools import cached_property
+from operator import itemgetter, methodcaller
 from typing import Any
 from urllib.parse import unquote
 
@@ -34,17 +35,20 @@ __all__ = ["PostgresStore"]
 _VERSION_MIN = 12
 _STATEMENT_BYTES_MAX = 64 * 1024 * 1024  # a larger batch is split: a message has at most 1 GB
 _BYTES_PER_S = 4 * 1024 * 1024  # the slowest rate at which a working server stores a statement
+_MANY = 8  # writes
 _POLL_MS = 200
 # A listener sends nothing, so only these tell it that its server is gone.
 _KEEPALIVE = {"keepalives_idle": 3, "keepalives_interval": 1, "keepalives_count": 3}
 _TOTALS_S = 3_600.0  # for a statement that reads all rows
 _BYTEA, _BIGINT = 17, 20  # the ids of these types
 _NULL = struct.pack("!i", -1)
+_pack_bigint = struct.Struct("!iq").pack
 _COUNTED = 2  # the kind of a range; 0 is forwards, and 1 in reverse
 
 # Error codes, or their prefixes.
 _CONFLICTS = ("40P01", "40001")  # a deadlock, or a serialization failure: nothing was applied
 _EXISTS = ("23505", "42P07", "42710", "42723")
+_NOT_ALLOWED = "42501"
 _CANNOT_NOTIFY = ("0A000", "54000")  # it is not supported, or the queue is full
 _PERMANENT = ("28", "3D", "3F", "42501", "42703", "42809", "54", "XX001", "XX002")
 # libpq has no codes for failed connections, and PgBouncer has one code for all its errors.
@@ -217,27 +221,44 @@ class _Connection:
             _bigint_array([int(each.reverse) for each in ranges] + [_COUNTED] * len(counted)),
         )
         places: list[list[Row]] = [[] for _ in range(1 + len(wanted))]
+        cell = result.get_value
         for at in range(result.ntuples):
-            place, key, stamp, value = _cells(result, at)
-            places[int.from_bytes(place)].append(Row(key, int.from_bytes(stamp), value))
+            row = Row(cell(at, 1), int.from_bytes(cell(at, 2)), cell(at, 3))
+            places[int.from_bytes(cell(at, 0))].append(row)
         rows = [sorted(places[at], reverse=each.reverse) for at, each in enumerate(ranges, 1)]
         counts = [count.stamp for (count,) in places[1 + len(ranges) :]]
         return Snapshot(places[0][0].stamp / 1e6, rows, counts)
 
     def commit(self, writes: Sequence[Write], on_wait: Callable[[], None]) -> Sequence[bool]:
         applied: dict[bytes, bool] = {}
-        kept = [write.key for write in writes]  # from clears
+        has_clears = any(write.clears for write in writes)
+        kept = [write.key for write in writes]  # from those
         for part in _statements(sorted(writes, key=lambda write: (write.requires, write.key))):
             parameters = _commit_parameters(part, kept)
             statement = schema.COMMIT
             if part[0].requires:
                 statement = schema.COMMIT_IF_PRESENT
                 parameters.append(_bytea_array(part[0].requires))
+            elif (
+                len(part) >= _MANY and not any(each.clears for each in part) and self._commits_many
+            ):
+                statement = schema.COMMIT_MANY
+                del parameters[-4:]
             (flags,) = _cells(self._execute(statement, *parameters, on_sent=on_wait), 0)
             for write, flag in zip(part, flags.decode() or "f" * len(part), strict=True):
                 applied[write.key] = flag == "t"
-                kept += [key for key, _ in write.puts if flag == "t"]
+                if has_clears and flag == "t":
+                    kept += [key for key, _ in write.puts]
         return [applied[write.key] for write in writes]
+
+    @cached_property
+    def _commits_many(self) -> bool:
+        """True if the store has the function for that, or this role can create it."""
+        (is_allowed,) = _cells(self._execute(schema.HAS_COMMIT_MANY), 0)
+        if not is_allowed:
+            self._execute(schema.CREATE_COMMIT_MANY, ignored=(*_EXISTS, _NOT_ALLOWED))
+            (is_allowed,) = _cells(self._execute(schema.HAS_COMMIT_MANY), 0)
+        return is_allowed == b"t"
 
     def commit_one(self, write: Write) -> tuple[bool, float]:
         parameters = _commit_parameters([write], [write.key])
@@ -404,7 +425,7 @@ def _commit_parameters(writes: Sequence[Write], kept: Sequence[bytes]) -> list[b
         changes += [(key, owner, value) for key, value in write.puts]
         changes += [(key, owner, None) for key in write.deletes]
         clears += [(owner, start, end) for start, end in write.clears]
-    changes.sort(key=lambda change: change[0])  # one order of locks avoids most deadlocks
+    changes.sort(key=itemgetter(0))  # one order of locks avoids most deadlocks
     return [
         _bytea_array([write.key for write in writes]),
         _bigint_array([write.expected for write in writes]),
@@ -416,7 +437,7 @@ def _commit_parameters(writes: Sequence[Write], kept: Sequence[bytes]) -> list[b
         _bigint_array([owner for owner, _, _ in clears]),
         _bytea_array([start for _, start, _ in clears]),
         _bytea_array([end for _, _, end in clears]),
-        _bytea_array([key for key in kept if any(low <= key < high for _, low, high in clears)]),
+        _bytea_array([key for _, low, high in clears for key in kept if low <= key < high]),
     ]
 
 
@@ -428,7 +449,7 @@ def _bytea_array(items: Sequence[bytes | None]) -> bytes:
 
 
 def _bigint_array(items: Sequence[int | None]) -> bytes:
-    parts = [_NULL if item is None else struct.pack("!iq", 8, item) for item in items]
+    parts = [_NULL if item is None else _pack_bigint(8, item) for item in items]
     return _array_header(_BIGINT, len(items)) + b"".join(parts)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 from contextlib import AsyncExitStack, suppress
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -61,6 +62,7 @@ class StoreWorker(Lifecycle):
             await self.engine.start()
             stack.push_async_callback(self.engine.shutdown, 0.0)
             self._stack = stack.pop_all()
+        gc.freeze()  # or each full collection would examine all imported modules
 
     async def drain(self, timeout: float = DRAIN_S) -> int:
         """Release all jobs. Returns the number whose steps did not finish within `timeout`."""

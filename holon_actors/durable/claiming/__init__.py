@@ -12,7 +12,7 @@ from holon_actors.durable.claiming.job_spans import JobSpans
 from holon_actors.durable.claiming.leases import Leases
 from holon_actors.durable.claiming.limits import PATIENCE_S, Limits
 from holon_actors.durable.claiming.next_jobs import NextJobs
-from holon_actors.durable.claiming.owned_jobs import Claim
+from holon_actors.durable.claiming.owned_jobs import Claim, OwnedJob
 from holon_actors.durable.claiming.polling import IDLE_POLL_S, Poller
 from holon_actors.durable.claiming.processes import is_gone
 from holon_actors.durable.claiming.reservations import Reservations
@@ -36,6 +36,7 @@ __all__ = [
     "Leases",
     "Limits",
     "NextJobs",
+    "OwnedJob",
     "Poller",
     "Release",
     "Reservations",

@@ -75,16 +75,19 @@ class ReadyJobs:
         for each, row in zip(chosen, rows, strict=False):
             job = self._unreadable.job_of(row)
             claimed = None
+            if each.slot is not None:
+                self._limits.reserve(each.job.id, *each.slot)
             if job is not None and _is_ready(job, each.job, held_places):
                 claimed = self._claim_one(job, each)
                 writes.append(claimed)
             elif job is not None or row is None:
                 writes.append(self._remove(each.job, job))
-            if each.slot is not None and claimed is not None:
-                self._limits.reserve(each.job.id, *each.slot)
-            elif each.slot is not None:
-                each.slot[1]()
-        await asyncio.gather(*(each for each in writes if each is not None))
+            if each.slot is not None and claimed is None:
+                self._limits.free_reserved(each.job.id)
+        # Unlike `gather`, a cancelled poll cancels no claim.
+        for write in reversed(writes):
+            if write is not None and not write.done():
+                await asyncio.wait([write])
 
     def _claim_one(self, job: JobRows, chosen: Chosen) -> asyncio.Future[bool] | None:
         capacity = self._capacity

@@ -37,7 +37,7 @@ class DirectSubmits:
         run_here = getattr(self._store, "run_here", None)
         if run_here is None or options.if_queued != "append" or schedule_of(job.head.id):
             return None
-        head: Head | None = run_here(partial(self._store_job, job.attempt(), options))
+        head: Head | None = run_here(partial(self._store_job, job, options))
         return head
 
     def _store_job(

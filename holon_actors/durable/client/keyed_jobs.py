@@ -93,7 +93,7 @@ def _replace(queued: JobRows, new: NewJob, now: float, options: SubmitOptions) -
     head = queued.head
     for name in ("digests", "caller", "priority", "version", "any_version", "span", "tags"):
         setattr(head, name, getattr(new.head, name))
-    queued.put(keys.job_input(head.id), new.given.packed())
+    queued.set_input(new.given.packed())
     start = now + options.delay_from(now)
     if options.start_at is None:
         start = max(min(start, head.created_at + _POSTPONED_MAX * options.delay_s), now)

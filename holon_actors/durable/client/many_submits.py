@@ -65,14 +65,13 @@ class ManySubmits:
 
     async def _store(self, jobs: Sequence[NewJob]) -> dict[str, Head]:
         connection = self._connection
-        attempts = [job.attempt() for job in jobs]
         async with connection.time_limit():
             times = await self._keyed.next_times([job.head for job in jobs])
-            for attempt, now in zip(attempts, times, strict=True):
-                attempt.schedule_as(self._options, now, connection)
-            writes = [each.write(connection.new_row_version()) for each in attempts]
+            for job, now in zip(jobs, times, strict=True):
+                job.schedule_as(self._options, now, connection)
+            writes = [each.write(connection.new_row_version()) for each in jobs]
             applied = await connection.commit_now(writes)
-        stored = {each.head.id: each.head for each in attempts}
+        stored = {each.head.id: each.head for each in jobs}
         # Their ids are taken, perhaps by an attempt of this commit that got no response.
         others = [job for job, is_applied in zip(jobs, applied, strict=True) if not is_applied]
         found = await self._find(others)

@@ -11,7 +11,7 @@ from holon_actors.durable.client.submit_options import SubmitOptions
 from holon_actors.durable.codec import encode_input, values
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.replay import compiled
-from holon_actors.durable.rows import Head, JobInput, JobRows, JobSpan, Record, child_nonce, keys
+from holon_actors.durable.rows import Head, JobInput, JobRows, JobSpan, Record, child_nonce
 from holon_actors.flows import Flow, current_context
 from holon_actors.flows.running import current_caller
 from holon_actors.serving.catalog import Catalog, module_of
@@ -38,7 +38,7 @@ class NewJob(JobRows):
         self.given = given
         # Commits the write that stores the job, or gives its input to the job with another `Head`.
         self.writer: Callable[[Head, Write], Awaitable[bool]] | None = None
-        self.put(keys.job_input(head.id), given.packed())
+        self.set_input(given.packed())
 
     def attempt(self) -> NewJob:
         """Return a copy, for one attempt to store the job."""
@@ -54,10 +54,8 @@ class NewJob(JobRows):
         head.created_at = now
         head.timeout_s = timeout_s
         head.deadline = None if timeout_s is None else now + delay_s + timeout_s
-        if delay_s:
-            head.wake_at = now + delay_s
-        else:
-            head.ready_at = now
+        head.wake_at = now + delay_s if delay_s else None
+        head.ready_at = None if delay_s else now
         if head.key is not None:
             head.due_at = now + delay_s
 

@@ -120,6 +120,8 @@ def input_digest(flow: Flow[Any, Any], value: Any, histories: Histories | None =
     Raises:
         CodecError: an argument has no stable content; the message names the parameter.
     """
+    if type(value) in _EXACT and _arity(flow) == 1 and _has_one_parameter(flow):
+        return digest_of(_call([value], {}))
     is_plain = type(value) is CallArguments and not value.kwargs and len(value.args) == _arity(flow)
     if is_plain and _EXACT.issuperset(map(type, value.args)):
         return digest_of(_call([*value.args], {}))
@@ -165,6 +167,11 @@ def _input_digest(flow: Flow[Any, Any], value: Any) -> bytes:
     ]
     more = [_checked(f"parameter '*{parameters.rest}'", item) for item in rest]
     return digest_of(_call([*in_order, *more], dict(sorted(contents.items()))))
+
+
+def _has_one_parameter(flow: Flow[Any, Any]) -> bool:
+    parameters = getattr(flow.body, "parameters", None)
+    return isinstance(parameters, Parameters) and parameters.shape == "one"
 
 
 def _arity(flow: Flow[Any, Any]) -> int:

@@ -60,6 +60,7 @@ __all__ = [
     "classes_defined",
     "dump",
     "dump_input",
+    "has_classes",
     "is_validated",
     "load",
     "load_as",
@@ -250,6 +251,11 @@ def load(data: bytes) -> Any:
 def load_exact(data: bytes) -> Any:
     """Return a stored value as `load` does, but raise `CodecError` rather than drop a field."""
     return _load(data, "exact")
+
+
+def has_classes(data: bytes) -> bool:
+    """Return whether a stored value has an instance of a class that is not built in."""
+    return not is_classless(data[_HEADER_SIZE : _HEADER_SIZE + 2])
 
 
 def classes_defined(data: bytes) -> int:

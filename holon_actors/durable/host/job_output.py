@@ -80,6 +80,10 @@ class JobOutput:
         if state is not None:  # `resume` or a loop may have removed the record with this number
             replay.skip_numbers(state.order)
 
+    def redirect(self, write: Callable[[], None]) -> None:
+        """Replace the function that starts a write."""
+        self._write = write
+
     def close(self) -> None:
         """Ignore all further values. Those that wait can still be taken."""
         with self._lock:

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import Any, Literal, Protocol
+from typing import Any, Literal
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable.client import NewJob, read_job
+from holon_actors.durable.client import read_job
 from holon_actors.durable.connection import Cancellable
 from holon_actors.durable.host.crash_guard import CrashGuard
 from holon_actors.durable.host.final_states import finish_job, pause_job, report_unread_events
@@ -21,11 +21,11 @@ from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.large_results import LargeResults
 from holon_actors.durable.host.limit_waits import RECORDS_TO_REPLAY, LimitWait
 from holon_actors.durable.host.operations import Operations
-from holon_actors.durable.host.services import JobServices
-from holon_actors.durable.host.step_run import StepRun
+from holon_actors.durable.host.services import JobServices, Runner
+from holon_actors.durable.host.step_run import StartedStep, StepRun
 from holon_actors.durable.host.waits import WaitResult
 from holon_actors.durable.replay import Call, Finished, Pause, Permit, Program, ReadResult, Start
-from holon_actors.durable.rows import Head, JobInput, JobRows, Outcome, OutputState, Record
+from holon_actors.durable.rows import JobInput, JobRows, Outcome, OutputState, Record
 from holon_actors.flows import Flow
 
 __all__ = ["JobRun"]
@@ -35,25 +35,6 @@ _EXIT_S = 1.0  # for the steps that a shutdown stops
 _RESULTS_PER_TURN = 200
 
 _log = logging.getLogger("holon_actors.durable")
-
-
-class Runner(Protocol):
-    """What a job reports to the part that keeps it in memory."""
-
-    async def create(self, job: NewJob, *, retry_config_errors: bool = False) -> bool:
-        """Store a child job. Returns False if its id is taken."""
-
-    def poll_soon(self) -> None:
-        """Poll at once, as a write has woken another job."""
-
-    def note_waiting(self, run: JobRun, *, is_waiting: bool) -> None:
-        """Note whether the job only waits."""
-
-    def remove(self, run: JobRun) -> None:
-        """Forget the job."""
-
-    def job_unloaded(self, head: Head, outcome: Outcome | None) -> None:
-        """Note the job's last write."""
 
 
 class JobRun:
@@ -77,6 +58,7 @@ class JobRun:
         self._crash_guard: CrashGuard | None = None  # until it is past the place of a crash
         self._is_scheduled = False
         self._is_gone = False
+        self.is_undisturbed = True  # it has not been woken or dropped
         # The inbox: the markers that announce new rows, and the read that is in flight.
         self._markers: dict[bytes, None] = {}
         self._must_read = False
@@ -137,21 +119,27 @@ class JobRun:
             await self._services.receipts.close_interrupted(self.head, records)
             assert given is not None or self._is_gone
             if given is not None:
-                self._is_unread = True
-                self.start(given, records, output)
+                self.start(given, records, output, is_unread=True)
         except Exception as error:  # noqa: BLE001  # a damaged row must not stop other jobs
             self.pause(Pause("codec", None, f"its rows cannot be read: {error}"))
 
-    def start(self, given: JobInput, records: list[Record], output: OutputState | None) -> None:
-        """Start the job's code."""
+    def start(
+        self,
+        given: JobInput,
+        records: list[Record],
+        output: OutputState | None,
+        *,
+        is_unread: bool = False,
+        first: Call | None = None,
+    ) -> None:
+        """Start the job's code. Its inbox may have rows if it `is_unread`."""
         if self.is_closing:
             return
-        self.journal.note_interruptions(records)
-        self._services.report.check_module(self.head, given.module, self._flow)
-        self.head.started_at = self.head.started_at or self._services.connection.now()
-        self._services.spans.open(self.head, given)
+        self._is_unread = is_unread
+        self.journal.note_interruptions([] if first else records)
+        self._services.note_start(self.head, given, self._flow)
         context = self.journal.output.added_to(self._services.context)
-        self._program = Program(self._flow, self.head, given, records, context)
+        self._program = Program(self._flow, self.head, given, records, context, first)
         self.journal.replay = self._program.replay
         self.journal.output.start(self._program.replay, output)
         self.operations.children.load(records)
@@ -163,10 +151,17 @@ class JobRun:
                 self.pause(pause)
         self.wake()
 
+    def continue_with(self, given: JobInput, step: StartedStep) -> None:
+        """Start the code of a job whose first step is in flight."""
+        self.start(given, [step.record], None, first=step.call)
+        assert self._program is not None
+        self.operations.adopt(self._program, step)
+
     # --- what happens ---
 
     def wake(self) -> None:
         """Have `_advance` called soon."""
+        self.is_undisturbed = False
         if not self._is_scheduled and not self._is_gone:
             self._is_scheduled = True
             context = self._services.context.copy()  # the validators of events run in it
@@ -271,6 +266,7 @@ class JobRun:
         if self._is_gone:
             return
         self._is_gone = True
+        self.is_undisturbed = False
         self.journal.close()
         self.journal.raised.clear()
         self.operations.close()
@@ -290,7 +286,7 @@ class JobRun:
             self._runner.poll_soon()
         if self.journal.is_fenced:
             if self._program is not None and not self._is_closed and not self._is_gone:
-                _log.warning("job %r was terminated, or taken over by another engine", self.head.id)
+                self._services.report.job_lost(self.head)
             self.drop()
         elif self._is_closed and self.journal.is_idle:
             if self._outcome is not None and self.head.status == "failed":
@@ -382,7 +378,7 @@ class JobRun:
     def _make_progress(self, program: Program) -> bool:
         """Give the code a new result, or launch its steps. Returns False if it has to wait."""
         operations = self.operations
-        waits = self.operations.waits
+        waits = operations.waits
         if self.head.stopping and program.stop_record is None and not program.code.has_returned:
             program.stop(self.journal.stop())
             return True

@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from contextvars import Context
 from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from holon_actors.durable.claiming import (
     Capacity,
@@ -16,6 +17,7 @@ from holon_actors.durable.claiming import (
     JobSpans,
     Leases,
     NextJobs,
+    OwnedJob,
     Poller,
     Reservations,
     StoppingJobs,
@@ -37,10 +39,13 @@ from holon_actors.durable.host.job_run import JobRun
 from holon_actors.durable.host.receipts import Receipts
 from holon_actors.durable.host.report import Report
 from holon_actors.durable.host.services import JobServices
+from holon_actors.durable.host.single_step_run import SingleStepRun
 from holon_actors.durable.host.step_slots import StepSlots
 from holon_actors.durable.host.time_slice import TimeSlice
-from holon_actors.durable.replay import Registry, can_find_cleanup
-from holon_actors.durable.rows import Head, JobRows, Outcome, topics
+from holon_actors.durable.replay import Registry, can_find_cleanup, single_step_of
+from holon_actors.durable.rows import Head, JobInput, JobRows, Outcome, topics
+from holon_actors.errors import ConfigError
+from holon_actors.flows import Flow
 from holon_actors.flows.running import current_step
 from holon_actors.runtime import Engine
 from holon_actors.runtime.flow_spans import tracer_of
@@ -48,6 +53,7 @@ from holon_actors.runtime.flow_spans import tracer_of
 __all__ = ["JobRunner"]
 
 T = TypeVar("T")
+R = TypeVar("R", JobRun, SingleStepRun)
 
 _WAITING_MAX = 2_000  # jobs in memory; those that have waited longest are released first
 _SHARED_READS = 32  # few, as the input of a job may be large
@@ -76,7 +82,7 @@ class JobRunner:
         self.engine = engine
         self.context = context
         self.retention_s = retention_s
-        self.runs: dict[str, JobRun] = {}
+        self.runs: dict[str, JobRun | SingleStepRun] = {}
         self.on_unloaded: Callable[[Head, Outcome | None], None] = lambda head, outcome: None
         self.report = Report()
         self._spans = JobSpans(connection, partial(tracer_of, engine))
@@ -112,7 +118,7 @@ class JobRunner:
             spans=self._spans,
             retention_s=retention_s,
         )
-        self._waiting: dict[JobRun, None] = {}
+        self._waiting: dict[Any, None] = {}
         self._is_empty = asyncio.Event()
         self._last_write_deadline: float | None = None
         self._make_periodic_tasks()
@@ -181,8 +187,13 @@ class JobRunner:
         try:
             await self.connection.loop.create_future()
         finally:
-            for run in self.runs.values():
+            for run in self.programs:
                 run.close_code()
+
+    @property
+    def programs(self) -> list[JobRun]:
+        """The jobs in memory that have code of their own."""
+        return [run for run in self.runs.values() if isinstance(run, JobRun)]
 
     def poll_soon(self) -> None:
         """Poll for work without waiting for the next poll."""
@@ -207,13 +218,15 @@ class JobRunner:
         """Free the slot of the calling step during a wait, if it is a step of this engine."""
         info = current_step.get()
         if info is not None and (run := self.runs.get(info.job_id)) is not None:
+            if isinstance(run, SingleStepRun):
+                return run.without_slot(wait)
             for call, step in run.operations.steps.items():
                 if call.key.text == info.key:
                     return step.without_slot(wait)
         return wait
 
     def _running_steps(self) -> list[str]:
-        return [call.name for run in self.runs.values() for call in run.operations.steps]
+        return [name for run in self.runs.values() for name in _steps_of(run)]
 
     @property
     def is_draining(self) -> bool:
@@ -241,18 +254,7 @@ class JobRunner:
                     self.poll_soon()
             return is_created
         job.claim(self.id)
-        run = self._add(JobRun(self, self._services, job, flow))
-        write = job.write(connection.new_row_version())
-        run.journal.written_head = write.value
-        created = connection.write(write, retry_config_errors=retry_config_errors)
-
-        def start(_: object) -> None:
-            if created.cancelled() or created.exception() or not created.result():
-                run.drop()
-            else:
-                run.start(job.given, [], None)
-
-        created.add_done_callback(start, context=self.context)
+        created = self._start_after_claim(job, flow, job.given, retry_config_errors)
         try:
             return await asyncio.shield(created)  # or a stored job would wait for its recovery
         except asyncio.CancelledError:
@@ -269,18 +271,72 @@ class JobRunner:
         flow = self.registry.flow_of(job.head, self.leases.peers)
         if flow is None or job.head.id in self.runs or not self.capacity.takes_jobs:
             return None
+        head = job.head
+        given = None
+        if head.small_input is not None and head.is_untouched:
+            with suppress(ConfigError):
+                given = JobInput.of(head.small_input)
         job.claim(self.id)
-        run = self._add(JobRun(self, self._services, job, flow))
-        self.tasks.spawn(run.load())
-        return run.journal.durable()
+        if given is None:
+            run = self._add(JobRun(self, self._services, job, flow))
+            self.tasks.spawn(run.load())
+            return run.journal.durable()
+        # Code that may crash the process runs only after the claim, by which crashes are counted.
+        single = single_step_of(flow)
+        is_safe = single is not None and not single.may_run_user_code(given)
+        if is_safe and (quick := self._single_step_run(job, flow, given)) is not None:
+            return self._add(quick).start()
+        return self._start_after_claim(job, flow, given, True)
 
-    def _add(self, run: JobRun) -> JobRun:
+    def _start_after_claim(
+        self, job: JobRows, flow: Flow[Any, Any], given: JobInput, retry_config_errors: bool
+    ) -> asyncio.Future[bool]:
+        """Write the claim of a job without records or messages, and then start it."""
+        run = self._add(JobRun(self, self._services, job, flow))
+        write = job.write(self.connection.new_row_version())
+        run.journal.written_head = write.value
+        written = self.connection.write(write, retry_config_errors=retry_config_errors)
+
+        def start(_: object) -> None:
+            if written.cancelled() or written.exception() or not written.result():
+                run.drop()
+            elif run.is_undisturbed and (quick := self._single_step_run(job, flow, given)):
+                run.journal.close()
+                run.operations.close()
+                self.runs[job.head.id] = quick
+                quick.start()
+            else:
+                run.start(given, [], None)
+
+        written.add_done_callback(start, context=self.context)
+        return written
+
+    def _single_step_run(
+        self, job: JobRows, flow: Flow[Any, Any], given: JobInput
+    ) -> SingleStepRun | None:
+        """Return the run of a new job that has one step, if that can start at once."""
+        head = job.head
+        steps = self.steps
+        single = single_step_of(flow)
+        if single is None or head.deadline or steps.stand_in or steps.is_in_process(single.step):
+            return None
+        self._services.note_start(head, given, flow)
+        call = single.first_call(flow, head, given, self.context.copy())
+        if call is None or (free_slot := steps.limits.take_free_slot(head)) is None:
+            return None
+        return SingleStepRun(self, self._services, job, flow, given, call, free_slot)
+
+    def _add(self, run: R) -> R:
         self.runs[run.head.id] = run
         self._is_empty.clear()
         self.capacity.note_use(run.head, 1)
         return run
 
-    def remove(self, run: JobRun) -> None:
+    def replace(self, run: JobRun) -> None:
+        """Keep this object for its job from now on."""
+        self.runs[run.head.id] = run
+
+    def remove(self, run: OwnedJob) -> None:
         """Forget a job."""
         del self.runs[run.head.id]
         self._waiting.pop(run, None)
@@ -310,7 +366,7 @@ class JobRunner:
         for run in tuple(self.runs.values()):
             run.release()
         if not await self._wait_empty(timeout_s):
-            if busy := sum(bool(run.operations.steps) for run in self.runs.values()):
+            if busy := sum(bool(_steps_of(run)) for run in self.runs.values()):
                 _log.warning("the drain timeout has expired: steps of %d job(s) are stopped", busy)
             for run in tuple(self.runs.values()):
                 run.release_now()
@@ -342,3 +398,9 @@ class JobRunner:
     async def wait_for_tasks(self) -> None:
         """Return when the tasks that `abort` has cancelled have finished."""
         await self.tasks.wait(_LAST_WRITES_S)
+
+
+def _steps_of(run: JobRun | SingleStepRun) -> list[str]:
+    if isinstance(run, SingleStepRun):
+        return run.running_steps
+    return [call.name for call in run.operations.steps]

@@ -16,6 +16,7 @@ from holon_actors.storage.store import Write
 __all__ = [
     "RECORDS_MAX",
     "Journal",
+    "record_of",
 ]
 
 RECORDS_MAX = 100_000
@@ -58,6 +59,13 @@ class Journal:
     def is_idle(self) -> bool:
         """True if every change is durable."""
         return self._in_flight is None and not self.rows.needs_write
+
+    def continue_with(self, output: JobOutput) -> None:
+        """Take over a job whose claim has been written, and the output of its step."""
+        self.written_head = self.head.packed()
+        self.output.close()
+        self.output = output
+        output.redirect(self._write_output)
 
     # --- writing ---
 
@@ -144,19 +152,8 @@ class Journal:
         """Record an attempt of a call."""
         record = call.record
         if record is None:
-            record = call.record = Record(
-                seq=self.replay.next_number(),
-                kind=call.kind,
-                name=call.name,
-                digest=call.digest,
-                loop=call.loop,
-                scope=call.scope,
-                number=call.number,
-                key=call.key.text,
-                has_effects=call.has_effects,
-                at_most_once=at_most_once,
-                started_at=self._connection.now(),
-            )
+            seq, now = self.replay.next_number(), self._connection.now()
+            record = call.record = record_of(call, seq, now, at_most_once=at_most_once)
             self.replay.add(record)
         record.status = status
         record.at_most_once = at_most_once
@@ -265,3 +262,20 @@ class Journal:
                 record.crashes += self.head.has_crashed
                 self.rows.save(record)
         self.head.has_crashed = False
+
+
+def record_of(call: Call, seq: int, now: float, *, at_most_once: bool) -> Record:
+    """Return the record of a call that has had no attempt."""
+    return Record(
+        seq=seq,
+        kind=call.kind,
+        name=call.name,
+        digest=call.digest,
+        loop=call.loop,
+        scope=call.scope,
+        number=call.number,
+        key=call.key.text,
+        has_effects=call.has_effects,
+        at_most_once=at_most_once,
+        started_at=now,
+    )

@@ -13,11 +13,19 @@ from holon_actors.durable.codec import values
 from holon_actors.durable.host.children import Children
 from holon_actors.durable.host.journal import RECORDS_MAX
 from holon_actors.durable.host.services import JobServices
-from holon_actors.durable.host.step_run import RunningJob, StepRun
+from holon_actors.durable.host.step_run import RunningJob, StartedStep, StepRun
 from holon_actors.durable.host.submits import SubmitOnce
 from holon_actors.durable.host.timeouts import Timeouts
 from holon_actors.durable.host.waits import WaitResult, Waits
-from holon_actors.durable.replay import Call, Pause, Program, Submission, is_submission, pause_for
+from holon_actors.durable.replay import (
+    Call,
+    Pause,
+    Program,
+    Start,
+    Submission,
+    is_submission,
+    pause_for,
+)
 from holon_actors.durable.rows import Event, Outcome, Record, keys
 from holon_actors.flows import FlowTimeout
 from holon_actors.flows.retrying import WAIT_MAX_S
@@ -182,6 +190,13 @@ class Operations:
             if type(call.value) is Submission:
                 call.value.store = SubmitOnce(self._journal, self._services, call.key.text).store
             self.steps[call] = StepRun(self._run, self._services, call, self._timeouts)
+
+    def adopt(self, program: Program, step: StartedStep) -> None:
+        """Replay a job up to its first step, which is in flight."""
+        event = program.advance()
+        assert isinstance(event, Start)
+        (call,) = event.calls
+        self.steps[call] = StepRun(self._run, self._services, call, self._timeouts, step)
 
     # --- finishing ---
 

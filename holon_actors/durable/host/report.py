@@ -61,6 +61,10 @@ class Report:
             else:
                 _log.error(*message, exc_info=exc_info_of(error))
 
+    def job_lost(self, head: Head) -> None:
+        """Note a job whose write was rejected."""
+        _log.warning("job %r was terminated, or taken over by another engine", head.id)
+
     def skipped_cleanup(self, head: Head, pause: Pause) -> None:
         """Note a job that was cancelled while it was paused, and has paused again."""
         _log.warning("job %r stops without running its cleanup: %s", head.id, pause.detail)

@@ -2,18 +2,35 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable
 from contextvars import Context
 from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
-from holon_actors.durable.claiming import Capacity, CrashedCode, HeldJobs, JobSpans, Leases
+from holon_actors.durable.claiming import (
+    Capacity,
+    CrashedCode,
+    HeldJobs,
+    JobSpans,
+    Leases,
+    OwnedJob,
+)
+from holon_actors.durable.client import NewJob
 from holon_actors.durable.connection import BackgroundTasks, SharedReads, StoreConnection
 from holon_actors.durable.host.receipts import Receipts
 from holon_actors.durable.host.report import Report
 from holon_actors.durable.host.step_slots import StepSlots
 from holon_actors.durable.host.time_slice import TimeSlice
 from holon_actors.durable.replay import Registry
+from holon_actors.durable.rows import Head, JobInput, Outcome
+from holon_actors.flows import Flow
 
-__all__ = ["JobServices"]
+if TYPE_CHECKING:
+    from holon_actors.durable.host.job_run import JobRun
+
+__all__ = ["JobServices", "Runner"]
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,3 +52,34 @@ class JobServices:
     report: Report
     spans: JobSpans
     retention_s: float
+
+    def note_start(self, head: Head, given: JobInput, flow: Flow[Any, Any]) -> None:
+        """Note that a job's code is about to run."""
+        self.report.check_module(head, given.module, flow)
+        head.started_at = head.started_at or self.connection.now()
+        self.spans.open(head, given)
+
+
+class Runner(Protocol):
+    """What a job reports to the part that keeps it in memory."""
+
+    async def create(self, job: NewJob, *, retry_config_errors: bool = False) -> bool:
+        """Store a child job. Returns False if its id is taken."""
+
+    def poll_soon(self) -> None:
+        """Poll at once, as a write has woken another job."""
+
+    def note_waiting(self, run: JobRun, *, is_waiting: bool) -> None:
+        """Note whether the job only waits."""
+
+    def without_slot(self, wait: Awaitable[T]) -> Awaitable[T]:
+        """Free the slot of the calling step during a wait."""
+
+    def replace(self, run: JobRun) -> None:
+        """Keep this object for its job from now on."""
+
+    def remove(self, run: OwnedJob) -> None:
+        """Forget the job."""
+
+    def job_unloaded(self, head: Head, outcome: Outcome | None) -> None:
+        """Note the job's last write."""

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import Any, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol, TypeVar
 
 from holon_transports.errors import CodecError
 
@@ -36,7 +36,7 @@ from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.submission import submit_valid
 from holon_actors.serving.errors import OutcomeUnknown
 
-__all__ = ["RunningJob", "StepRun"]
+__all__ = ["RunningJob", "StartedStep", "StepRun"]
 
 T = TypeVar("T")
 
@@ -51,6 +51,16 @@ class _Interrupted(BaseException):
 
 async def _unchanged(value: Any) -> Any:
     return value
+
+
+class StartedStep(NamedTuple):
+    """The first attempt of a step, which has been called without a `StepRun`."""
+
+    call: Call
+    record: Record
+    execution: Execution[Any]
+    output: StepOutput
+    free_slot: Release
 
 
 class RunningJob(Protocol):
@@ -93,7 +103,12 @@ class StepRun:
     """
 
     def __init__(
-        self, run: RunningJob, services: JobServices, call: Call, timeouts: Timeouts
+        self,
+        run: RunningJob,
+        services: JobServices,
+        call: Call,
+        timeouts: Timeouts,
+        started: StartedStep | None = None,
     ) -> None:
         self.call = call
         self.has_started = False  # its start is recorded
@@ -116,6 +131,9 @@ class StepRun:
         self._context = context = call.context.copy()
         context.run(active_probe.set, None)
         context.run(current_step.set, StepInfo(run.head.id, call.key.text, run.head.key))
+        if started is not None:
+            self._adopt(started)
+            return
         if self._step.flow.meta.requires:
             self._services.report.check_labels(self._step, run.head, self._services.registry.labels)
         needs_task = self._step.pacing or self._step.has_transaction
@@ -127,6 +145,16 @@ class StepRun:
         else:
             self._note_needs_slot()
             self._record_start().add_done_callback(self._on_commit, context=context)
+
+    def _adopt(self, started: StartedStep) -> None:
+        self.has_started = True
+        self._execution = started.execution
+        self._output = started.output
+        self._output.call = self.call
+        self._release = started.free_slot
+        self._note_needs_slot()
+        outcome = partial(self._outcome_of, started.execution)
+        self._task = self._services.tasks.spawn(self._perform(outcome), self._context)
 
     @property
     def execution(self) -> Execution[Any] | None:

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from holon_actors.durable.replay.matching import Pause, Replay, Start
     from holon_actors.durable.replay.program import Finished, Program, ReadResult, pause_for
     from holon_actors.durable.replay.registry import Registry, flows_named_in
+    from holon_actors.durable.replay.single_steps import single_step_of
     from holon_actors.durable.replay.submissions import Submission, is_submission
 else:
     __getattr__, __dir__ = on_first_use(__name__)
@@ -42,6 +43,7 @@ __all__ = [
     "is_submission",
     "mark_as_message",
     "pause_for",
+    "single_step_of",
     "step_name",
     "step_names_in",
 ]

@@ -24,7 +24,14 @@ from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.transactions import TransactionBody
 from holon_actors.flows.wiring import located
 
-__all__ = ["compiled", "mark_as_message", "reject_key_limits", "step_name", "step_names_in"]
+__all__ = [
+    "compiled",
+    "mark_as_message",
+    "only_step_of",
+    "reject_key_limits",
+    "step_name",
+    "step_names_in",
+]
 
 _MESSAGE = "_is_message"
 _PACING = ("rate_limit", "throttle")
@@ -87,6 +94,18 @@ def step_names_in(flow: Flow[Any, Any]) -> list[str]:
     if _is_step(flow):
         return [step_name(flow)]
     return [*dict.fromkeys(name for part in flow.body.parts for name in step_names_in(part.flow))]
+
+
+def only_step_of(flow: Flow[Any, Any]) -> Step | None:
+    """Return the step of a plain function, or of a `retry` of one, unless it has limits."""
+    inherited = _Inherited()
+    if flow.body.kind == "retry" and not any(_limits_of(flow)):
+        inherited = _inherited_by_parts(flow, inherited)
+        flow = flow.body.parts[0].flow
+    if not (isinstance(flow.body, FunctionBody) and _is_step(flow)):
+        return None
+    step = _step_of(flow, inherited)
+    return None if step.limits or step.has_transaction else step
 
 
 def _is_step(flow: Flow[Any, Any]) -> bool:

@@ -34,7 +34,7 @@ from holon_actors.flows.wiring import note_path
 from holon_actors.trace_context import TraceContext, current_trace
 from holon_actors.util.asyncio_private import running_loop
 
-__all__ = ["BUSY", "Finished", "Program", "ReadResult", "pause_for"]
+__all__ = ["BUSY", "Finished", "Program", "ReadResult", "enter_job", "key_of", "pause_for"]
 
 BUSY = "busy"  # `advance` has more to do
 _RESULTS_PER_TURN = 200  # so that a long replay does not block the event loop
@@ -75,6 +75,7 @@ class Program(Recorder):
 
     Its owner calls `advance`, starts the calls that this returns, and passes their results to
     `deliver`, one at a time. After each `advance` it takes what is in `withdrawn` and `unused`.
+    `first` is a `SingleStep.first_call` that has started, and may have changed its input since.
     """
 
     def __init__(
@@ -84,7 +85,9 @@ class Program(Recorder):
         given: JobInput,
         records: Iterable[Record],
         context: Context,
+        first: Call | None = None,
     ) -> None:
+        self._first = first
         self.replay = Replay(records, is_forced=head.is_forced)
         self.withdrawn: list[Call] = []  # the code no longer waits for them
         self.unused: list[Permit] = []  # of compositions that have finished
@@ -100,21 +103,15 @@ class Program(Recorder):
         self._loop = self.code.loop
 
     async def _run(self, flow: Flow[Any, Any], head: Head, given: JobInput) -> Any:
+        first = self._first
         try:
-            values.allow_flow(flow)
-            value = values.load_input(given.value, flow)
-            if given.context is not None:
-                context_variable.set(FlowContext(values.load_as(given.context, Any)))
+            value = values.load_input(given.value, flow) if first is None else first.value
+            enter_job(head, given)
         except CodecError as error:
             self.abort(pause_for(error, "its input cannot be read", None))
         self.has_input = True
         self.input = value
-        current_caller.set(head.caller)
-        current_trace.set(None if head.span is None else _trace_of(head.span, given))
-        current_step.set(StepInfo(head.id, None, head.key))
-        running_function.set(RunningFunction(head.flow))
         function_clock.set(lambda: self._now)
-        earlier_attempts.set(0)
         current_place.set(Place(self, head.nonce.hex()))
         active_probe.set(self)
         return await self._call(flow, value, is_job=True)
@@ -262,6 +259,9 @@ class Program(Recorder):
 
     def digest(self, name: str, flow: Flow[Any, Any], value: Any) -> bytes:
         """Return the digest of a step's input, or pause the job."""
+        if (first := self._first) is not None:
+            self._first = None
+            return first.digest
         try:
             return input_digest(flow, value, self._histories)
         except CodecError as error:
@@ -292,7 +292,7 @@ class Program(Recorder):
                 call.context.run(earlier_attempts.set, 0)
         if record is None:
             self.replay.number(call)
-            call.key = _key_of(call)
+            call.key = key_of(call)
             for watch in place.watches:
                 watch.calls[call] = None
         self.replay.request(call)
@@ -330,6 +330,17 @@ class Program(Recorder):
         raise Unwind
 
 
+def enter_job(head: Head, given: JobInput) -> None:
+    """Set the context variables of a job's code and steps. Raises `CodecError`."""
+    if given.context is not None:
+        context_variable.set(FlowContext(values.load_as(given.context, Any)))
+    current_caller.set(head.caller)
+    current_trace.set(None if head.span is None else _trace_of(head.span, given))
+    current_step.set(StepInfo(head.id, None, head.key))
+    running_function.set(RunningFunction(head.flow))
+    earlier_attempts.set(0)
+
+
 def _trace_of(span: list[Any], given: JobInput) -> TraceContext:
     trace = JobSpan.of(span).context()
     if given.trace:
@@ -337,7 +348,8 @@ def _trace_of(span: list[Any], given: JobInput) -> TraceContext:
     return trace
 
 
-def _key_of(call: Call) -> Key:
+def key_of(call: Call) -> Key:
+    """Return the idempotency key of a numbered call."""
     place = call.place
     identity = (call.kind, place.scope, call.name, call.digest)
     text = ascii((place.salt, *identity, call.number))

@@ -182,6 +182,10 @@ class Registry:
         versions = self._runnable.get(name)
         if versions is None:
             return None if peers.has(name) else self._fallback_for(name, version)
+        if len(versions) == 1:
+            ((own, flow),) = versions.items()
+            if peers.has_only(name, own):
+                return flow
         at = peers.version_for(name, version, list(versions))
         return None if at is None else list(versions.values())[at]
 

@@ -134,6 +134,11 @@ class JobRows:
         self._rows[key] = value
         self.is_changed = True
 
+    def set_input(self, row: bytes) -> None:
+        """Put the input of a job that has not started."""
+        self.put(self._prefix + b"i", row)
+        self.head.small_input = row if len(row) <= _INLINE_MAX else None
+
     def save(self, record: Record) -> None:
         """Write a record, as it is at the time of the write."""
         self._records[record.seq] = record
@@ -241,6 +246,7 @@ class JobRows:
         head.wake_at = None
         head.status = "running"
         head.has_started = True
+        head.small_input = None
         head.starts_again = False
         head.has_place |= head.needs_place
         self._forget_stop()
@@ -368,6 +374,7 @@ class JobRows:
         head.stopped_at = now
         head.owner = head.ready_at = head.wake_at = head.pause_reason = head.held_by = None
         head.is_forced = False
+        head.small_input = None
         if head.span is not None and (span := JobSpan.of(head.span)).sampled:
             head.span = [*span.opened(now)._replace(phase="due")]
             self._has_due_span = True

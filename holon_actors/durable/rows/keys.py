@@ -31,6 +31,7 @@ row that refers to a job has the id in its value.
 
 from __future__ import annotations
 
+from functools import lru_cache
 from hashlib import blake2b
 
 from holon_actors.storage.store import Range
@@ -58,6 +59,7 @@ _NUMBER_MAX = 2**63
 _PRIORITY_ZERO = 2**62
 
 
+@lru_cache(maxsize=2_048)
 def text(value: str) -> bytes:
     """Return a string as a part of a key. No part is a prefix of another one."""
     raw = value.encode("utf-8", "surrogatepass")
@@ -73,6 +75,8 @@ def number(value: int) -> bytes:
 
 def time(seconds: float) -> bytes:
     """Return seconds since 1970 as a part of a key, in microseconds."""
+    if 0 <= seconds < 9e12:
+        return round(seconds * 1e6).to_bytes(8)
     return number(round(min(max(seconds * 1e6, 0), _NUMBER_MAX)))
 
 
@@ -83,7 +87,7 @@ def time_of(part: bytes) -> float:
 
 def priority(level: int) -> bytes:
     """Return a priority as a part of a key. A higher one comes first."""
-    return number(_PRIORITY_ZERO - level)
+    return (_PRIORITY_ZERO - level).to_bytes(8)
 
 
 def priority_of(part: bytes) -> int:
@@ -204,6 +208,7 @@ def in_progress(flow: str) -> bytes:
     return IN_PROGRESS + text(flow)
 
 
+@lru_cache(maxsize=256)
 def version(value: str | None, *, is_any: bool) -> bytes:
     """Return the version of a queued job as a part of a key."""
     return text("*" if is_any else "" if value is None else f"={value}")

@@ -28,8 +28,12 @@ _DAMAGED = "the store has a damaged row: restore it from a backup"
 
 def pack(*values: Any, format_number: int = FORMAT) -> bytes:
     """Return plain values as the value of a row."""
+    return _packed((format_number, *values))
+
+
+def _packed(items: tuple[Any, ...]) -> bytes:
     packer = msgpack.Packer(unicode_errors="surrogatepass", buf_size=512)  # the default is large
-    packed: bytes = packer.pack((format_number, *values))
+    packed: bytes = packer.pack(items)
     return packed
 
 
@@ -63,7 +67,7 @@ class Layout:
         cls: Any = type(self)
         if cls._values is None:
             cls._values = attrgetter(*(each.name for each in fields(cls) if each.init))
-        return pack(*cls._values(self), format_number=format_number)
+        return _packed((format_number, *cls._values(self)))
 
     @classmethod
     def of(cls, data: bytes) -> Self:
@@ -134,6 +138,7 @@ class Head(Layout):
     starts_again: bool = False  # it has failed and was resumed, and has not been claimed since
     deletes_descendants: bool = False  # it is being deleted by a caller, and not for its expiry
     started_at: float | None = None  # when its code first ran
+    small_input: bytes | None = None  # a copy of its input row until its claim, which saves a read
     paused_child: str | None = field(default=None, init=False)  # not stored: a reader looks it up
 
     def packed(self, format_number: int = FORMAT) -> bytes:
@@ -145,6 +150,12 @@ class Head(Layout):
     def is_in_progress(self) -> bool:
         """True if the unfinished job has started, so that a claim only continues it."""
         return self.has_started and not self.starts_again
+
+    @property
+    def is_untouched(self) -> bool:
+        """True if the job has no records, and nothing in its inbox or on a timer can stop it."""
+        has_history = self.has_started or self.starts_again or self.stopping
+        return not has_history and self.parent is None and self.deadline is None
 
     @property
     def is_being_deleted(self) -> bool:

@@ -31,6 +31,11 @@ class Peers:
         """Return whether some engine may run a flow."""
         return flow in self._versions
 
+    def has_only(self, flow: str, version: str | None) -> bool:
+        """Return whether no engine has another version of a flow."""
+        known = self._versions.get(flow, ())
+        return known.count(version) == len(known)
+
     def version_for(self, flow: str, wanted: bytes, own: Sequence[str | None]) -> int | None:
         """Return the index in `own` of the version on which a job runs, or None if the job is for
         another engine. `wanted` is the job's version, as in a key.

@@ -66,11 +66,11 @@ class Work:
 
     async def _until_quiet(self) -> None:
         """Return when jobs only wait: for their steps, for the next round, or for the clock."""
-        runs = self._runner.runs.values()
         while True:
             operations = self._store.operations
             for _ in range(_QUIET_ITERATIONS):
                 await asyncio.sleep(0)
+            runs = self._runner.programs
             if operations == self._store.operations and not any(run.is_advancing for run in runs):
                 return
 
@@ -87,7 +87,7 @@ class Work:
 
     def _times_of_jobs(self) -> Iterator[float]:
         yield from self._clock.awaited_times()
-        yield from (run.due or math.inf for run in self._runner.runs.values())
+        yield from (run.due or math.inf for run in self._runner.programs)
         for prefix in _JOB_TIMERS:
             yield from self._next_in(prefix)
 
@@ -105,7 +105,7 @@ class Work:
 
     async def release_waiting_jobs(self, seconds: float) -> None:
         """Release the jobs that an engine would not keep in memory for so many further seconds."""
-        for run in tuple(self._runner.runs.values()):
+        for run in self._runner.programs:
             if run.is_released_within(seconds):
                 run.release()
         await self._until_quiet()

@@ -149,7 +149,7 @@ class Referee:
             )
         # The last owner may still add a result, as long as nobody else has written the job.
         last, self._last_writers[head.id] = self._last_writers.get(head.id), writer
-        if before is not None and before.owner is None and writer not in (None, last):
+        if before is not None and before.owner is None and writer not in (None, last, head.owner):
             has_progress = any(each.status in ("running", "done") for each in records)
             self.require(not has_progress, f"an engine that does not own {head.id} has run it")
         for record in sorted(records, key=lambda each: each.order or float("inf")):
