@@ -15,7 +15,7 @@ from holon_actors.durable.claiming.lanes import Lanes
 from holon_actors.durable.claiming.leases import Leases
 from holon_actors.durable.claiming.limits import Limits
 from holon_actors.durable.claiming.owned_jobs import Claim, OwnedJobs
-from holon_actors.durable.claiming.plan import Source, plan_claims
+from holon_actors.durable.claiming.plan import ClaimRate, Source, own_share_first, plan_claims
 from holon_actors.durable.claiming.ready_jobs import Chosen, ReadyJob, ReadyJobs
 from holon_actors.durable.claiming.reservations import Reservation, Reservations
 from holon_actors.durable.claiming.slots import Release
@@ -28,6 +28,8 @@ from holon_actors.storage.store import Range, Row
 __all__ = ["NextJobs", "QueueRead"]
 
 _CLAIMS = 256  # in one poll
+_QUICK_TURN = 10  # jobs of one key, see `ClaimRate`
+_SHARES_MAX = 8
 _LANE_ROWS_MIN = 16  # so that a full engine sees the keys whose turn it is
 
 
@@ -40,6 +42,8 @@ class QueueRead(NamedTuple):
     notices: list[Range]
     lanes: list[Range]
     gaps: list[Range]  # the queues of the other flows
+    turn: int = 1  # see `plan_claims`
+    share: tuple[int, int] = (0, 1)  # see `own_share_first`
 
     @property
     def ranges(self) -> list[Range]:
@@ -89,6 +93,7 @@ class NextJobs:
         self._lanes = Lanes()
         self._keyed_jobs = KeyedJobs(connection, registry, leases)
         self._ready_jobs = ReadyJobs(connection, capacity, limits, unreadable, claim)
+        self._rate = ClaimRate()
         self._served_at = 0.0  # the jobs without a key
 
     def plan_read(self) -> QueueRead:
@@ -101,13 +106,22 @@ class NextJobs:
         names = self._registry.names(self._leases.peers)
         self._queues.set_flows(names)
         continuing = {flow: keys.in_progress(flow) for flow in suspended if flow in names}
+        flows = self._queues.in_use | continuing
+        turn, engine, engines = 1, 0, 1
+        now, free = self._connection.local_time(), self._capacity.free_slots
+        if self._rate.are_quick(now, free=free, slots=self._engine_limit.size):
+            turn = _QUICK_TURN
+            engine, engines = self._leases.peers.position_among(self._leases.engine_id, flows)
+            engines = min(engines, _SHARES_MAX)
         return QueueRead(
-            self._queues.in_use | continuing,
-            limit + len(self._unreadable.keys),
+            flows,
+            limit * engines + len(self._unreadable.keys),
             suspended.next_range(),
             self._keyed_jobs.ranges(),
             self._lanes.ranges(max(limit, _LANE_ROWS_MIN)),
             self._queues.gaps(),
+            turn,
+            (engine % engines, engines),
         )
 
     async def claim_next(self, read: QueueRead, rows: Sequence[Sequence[Row]]) -> bool:
@@ -124,12 +138,13 @@ class NextJobs:
             offers, is_cut_off, has_more = await self._offers_in(read, own_rows, others)
         granted = self._reservations.take_granted()
         try:
-            chosen, is_left = await self._choose(offers, granted)
+            chosen, is_left = await self._choose(offers, granted, read.turn)
         finally:
             for release in (release for slots in granted.values() for release in slots):
                 release()
         capacity.has_backlog = is_cut_off or is_left
         await self._ready_jobs.claim_all(chosen)
+        self._rate.note(self._connection.local_time(), len(chosen))
         may_go_on = capacity.takes_stopping_jobs and capacity.free_slots > 0
         is_fruitful = bool(offers.turns or (chosen and (capacity.has_backlog or offers.held)))
         return has_more or (may_go_on and is_fruitful)
@@ -137,7 +152,7 @@ class NextJobs:
     # --- choosing ---
 
     async def _choose(
-        self, offers: _Offers, granted: dict[Reservation, list[Release]]
+        self, offers: _Offers, granted: dict[Reservation, list[Release]], turn_size: int
     ) -> tuple[list[Chosen], bool]:
         """Return the jobs to claim, and whether others may be left. It takes slots out of
         `granted`, and waits for further ones.
@@ -149,7 +164,9 @@ class NextJobs:
         chosen, wanted = self._held_jobs.choose(offers.held, granted)
         sources = [*offers.ready, *offers.turns]
         free = capacity.free_slots - len(chosen)
-        plan = plan_claims(sources, capacity.load, free=free, slots=self._engine_limit.size)
+        plan = plan_claims(
+            sources, capacity.load, free=free, slots=self._engine_limit.size, turn=turn_size
+        )
         slots = {each: granted.get(self._reservation_for(each), []) for each in sources}
         numbers = Counter({each: plan.claims[each] + len(slots[each]) for each in sources})
         for source, number in plan.reservations.items():
@@ -223,7 +240,9 @@ class NextJobs:
         for priority, equals in groupby(ranked, key=lambda each: keys.priority_of(each[0])):
             ranks, jobs = zip(*equals, strict=True)
             turn_at = max(keys.time_of(ranks[0][8:]), self._served_at)
-            ready[Source(priority, turn_at, None, len(jobs))] = list(jobs)
+            ready[Source(priority, turn_at, None, len(jobs))] = own_share_first(
+                jobs, lambda job: job.nonce[0], *read.share
+            )
         return ready, is_cut_off
 
     def _is_unowned(self, job: ReadyJob) -> bool:

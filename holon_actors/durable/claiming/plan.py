@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Hashable, Iterable, Mapping
+from collections import Counter, deque
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from itertools import groupby
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
-__all__ = ["Load", "Plan", "Source", "plan_claims", "slots_due"]
+__all__ = ["ClaimRate", "Load", "Plan", "Source", "own_share_first", "plan_claims", "slots_due"]
 
 # The slots that the jobs of an engine use or wait for, by their priority and their queue.
 Load = Mapping[tuple[int, Hashable], int]
 
 _RESERVATIONS_MAX = 64  # in one plan
+_QUICK_JOBS = 128  # that have finished within `_QUICK_S`
+_QUICK_S = 0.5
+_QUICK_FREE_MIN = 32  # slots
+
+T = TypeVar("T")
 
 
 class Source(NamedTuple):
@@ -31,16 +36,49 @@ class Plan(NamedTuple):
     reservations: Counter[Source]  # they wait in line for a slot, and are claimed when it is free
 
 
-def plan_claims(sources: Iterable[Source], load: Load, *, free: int, slots: int) -> Plan:
-    """Share the `free` ones of an engine's `slots` among sources: by priority, and then in turns.
-    Jobs that are left over get reservations if they outrank steps that the engine has.
+class ClaimRate:
+    """Tells whether jobs are so quick that claiming them costs as much as running them. An engine
+    then claims them in batches, for which no job waits noticeably longer.
+    """
+
+    def __init__(self) -> None:
+        self._recent: deque[tuple[float, int]] = deque(maxlen=_QUICK_JOBS)
+
+    def note(self, now: float, jobs: int) -> None:
+        """Note the claims of one poll."""
+        if jobs:
+            self._recent.append((now, jobs))
+
+    def are_quick(self, now: float, *, free: int, slots: int) -> bool:
+        """Return whether many of the recently claimed jobs have left their slots."""
+        while self._recent and not 0 <= now - self._recent[0][0] < _QUICK_S:
+            self._recent.popleft()
+        finished = sum(jobs for _, jobs in self._recent) - (slots - free)
+        return free >= _QUICK_FREE_MIN and finished >= _QUICK_JOBS
+
+
+def own_share_first(
+    jobs: Sequence[T], number_of: Callable[[T], int], engine: int, engines: int
+) -> list[T]:
+    """Order the first jobs of a queue so that engines which read them at once claim different ones.
+    The share of a slow engine collects at the front, and then the others take it.
+    """
+    return sorted(jobs, key=lambda job: number_of(job) % engines != engine)
+
+
+def plan_claims(
+    sources: Iterable[Source], load: Load, *, free: int, slots: int, turn: int = 1
+) -> Plan:
+    """Share the `free` ones of an engine's `slots` among sources: by priority, and then in turns
+    of at least `turn` jobs. Jobs that are left over get reservations if they outrank steps that the
+    engine has.
     """
     plan = Plan(Counter(), Counter())
     ranked = sorted(sources, key=lambda source: (-source.priority, source.turn_at))
     for _, equals in groupby(ranked, key=lambda source: source.priority):
         waiting = list(equals)
         while waiting and free > 0:
-            share = max(free // len(waiting), 1)
+            share = max(free // len(waiting), turn)
             for source in waiting:
                 taken = min(share, free, source.jobs - plan.claims[source])
                 plan.claims[source] += taken

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from datetime import datetime
 from typing import Any, NamedTuple, TypedDict
@@ -117,8 +116,11 @@ def many_inputs(inputs: Any, options: Mapping[str, Any]) -> ManyInputs:
     shared = SubmitOptions.checked("submit_many", **{**options, **placeholders})
     jobs = []
     for at, data in enumerate(inputs):
-        with at_input(at):
+        try:
             jobs.append((data, *_options_of(data, shared, functions)))
+        except Exception as error:
+            _note_index(error, at)
+            raise
     return ManyInputs(shared, jobs, "id" in functions)
 
 
@@ -149,8 +151,11 @@ async def jobs_for(
     """Return the jobs of a `submit_many`."""
     jobs = []
     for at, (data, job_id, options) in enumerate(many.jobs):
-        with at_input(at):
+        try:
             jobs.append(job_for(flow or name, name, data, job_id, options, random_bytes))
+        except Exception as error:
+            _note_index(error, at)
+            raise
         if may_wait and len(jobs) % _ENCODED_AT_ONCE == 0:
             await asyncio.sleep(0)
     return jobs
@@ -173,14 +178,8 @@ def _options_of(
     return job_id, options
 
 
-@contextmanager
-def at_input(index: int) -> Iterator[None]:
-    """Add the index of an input to the error that it causes."""
-    try:
-        yield
-    except Exception as error:
-        error.add_note(f"at inputs[{index}] of submit_many: no job was stored")
-        raise
+def _note_index(error: Exception, index: int) -> None:
+    error.add_note(f"at inputs[{index}] of submit_many: no job was stored")
 
 
 def filter_of(

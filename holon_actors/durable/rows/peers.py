@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Head, Lease
@@ -30,6 +30,15 @@ class Peers:
     def has(self, flow: str) -> bool:
         """Return whether some engine may run a flow."""
         return flow in self._versions
+
+    def position_among(self, engine: str, flows: Container[str]) -> tuple[int, int]:
+        """Return the index of an engine among those with any of some flows, and their number."""
+        others = [
+            lease.engine
+            for lease in self.leases
+            if lease.engine != engine and any(name in flows for name, _ in lease.flows)
+        ]
+        return sum(each < engine for each in others), len(others) + 1
 
     def has_only(self, flow: str, version: str | None) -> bool:
         """Return whether no engine has another version of a flow."""
