@@ -134,6 +134,7 @@ async def test_the_running_turn_of_a_dropped_message_is_not_committed(world):
 @simulated
 async def test_each_message_is_either_handled_or_dropped_once_while_a_host_runs(world):
     await world.start(entities=[Account])
+    world.sim.store().notify = lambda signals: None  # or the host would win each race
     ada, sent = world.client.ref(Account, "ada"), [str(number) for number in range(60)]
 
     async def drop_after(seconds):

@@ -25,6 +25,7 @@ from holon_actors.durable.rows import output_rows
 from holon_actors.flows.job_output import current_sink
 from holon_actors.storage.memory_store import MemoryStore
 from tests.durable.kit import LEASE_S, durable, simulated
+from tests.support.waiting import until
 
 
 async def values_of(job):
@@ -569,6 +570,7 @@ async def test_a_thread_waits_while_it_is_far_ahead_of_the_store(monkeypatch, ou
         await asyncio.to_thread(has_started.wait)
         store.is_open.clear()
         may_emit.set()
+        await until(lambda: engine._runner.programs)
         journal = engine._runner.runs[handle.id].journal
         while journal.is_idle or journal.output._has_caught_up is None:  # noqa: ASYNC110
             await asyncio.sleep(0.01)

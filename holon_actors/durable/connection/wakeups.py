@@ -10,7 +10,7 @@ from contextvars import copy_context
 
 from holon_actors.durable.connection.idling import Idle, park
 from holon_actors.durable.connection.store_connection import StoreConnection
-from holon_actors.durable.rows.topics import BUSY_S, Pace, busy
+from holon_actors.durable.rows import topics
 from holon_actors.storage.notifications import MISSED, can_notify
 
 __all__ = ["Sleeper", "Subscription"]
@@ -23,13 +23,13 @@ class Subscription:
     there are many, it is called at a fixed interval instead.
     """
 
-    def __init__(self, connection: StoreConnection, topics: int, wake: Callable[[], None]) -> None:
+    def __init__(self, connection: StoreConnection, wanted: int, wake: Callable[[], None]) -> None:
         self._connection = connection
-        self._signals = topics | busy(topics) | MISSED
-        self._busy = busy(topics)
+        self._signals = wanted | topics.busy(wanted) | MISSED
+        self._busy = topics.busy(wanted)
         self._wake: Callable[[], None] | None = wake
         self._context = copy_context()
-        self._pace = Pace()
+        self._pace = topics.Pace()
         self._busy_at = -math.inf
         self._timer: asyncio.TimerHandle | None = None
         store = connection.store
@@ -59,7 +59,7 @@ class Subscription:
     def _call(self) -> None:
         self._timer = None
         if self._wake is not None:
-            if 0 <= self._connection.local_time() - self._busy_at < BUSY_S:
+            if 0 <= self._connection.local_time() - self._busy_at < topics.BUSY_S:
                 self._timer = self._connection.loop.call_later(_BUSY_POLL_S, self._call)
             self._wake()
 
@@ -67,10 +67,10 @@ class Subscription:
 class Sleeper:
     """The waits between the polls of a task. A wake-up during a poll ends the next wait."""
 
-    def __init__(self, connection: StoreConnection, topics: int) -> None:
+    def __init__(self, connection: StoreConnection, wanted: int) -> None:
         self._connection = connection
         self._is_due = asyncio.Event()
-        self._topics = topics
+        self._topics = wanted
         self._subscription: Subscription | None = None
         self._users = 0
         self.wakeups = 0

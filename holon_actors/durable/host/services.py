@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable
 from contextvars import Context
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from holon_actors.durable.claiming import (
     Capacity,
@@ -24,9 +24,6 @@ from holon_actors.durable.host.time_slice import TimeSlice
 from holon_actors.durable.replay import Registry
 from holon_actors.durable.rows import Head, JobInput, Outcome
 from holon_actors.flows import Flow
-
-if TYPE_CHECKING:
-    from holon_actors.durable.host.job_run import JobRun
 
 __all__ = ["JobServices", "Runner"]
 
@@ -69,13 +66,13 @@ class Runner(Protocol):
     def poll_soon(self) -> None:
         """Poll at once, as a write has woken another job."""
 
-    def note_waiting(self, run: JobRun, *, is_waiting: bool) -> None:
+    def note_waiting(self, run: Any, *, is_waiting: bool) -> None:
         """Note whether the job only waits."""
 
     def without_slot(self, wait: Awaitable[T]) -> Awaitable[T]:
         """Free the slot of the calling step during a wait."""
 
-    def replace(self, run: JobRun) -> None:
+    def replace(self, run: Any) -> None:
         """Keep this object for its job from now on."""
 
     def remove(self, run: OwnedJob) -> None:

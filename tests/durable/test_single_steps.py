@@ -1,0 +1,231 @@
+"""Jobs of one step, which run without a program for as long as nothing else happens."""
+
+import asyncio
+import time
+from collections import Counter
+from dataclasses import asdict, dataclass
+from typing import Annotated
+
+import pytest
+from pydantic import AfterValidator
+
+from holon_actors import current_call, flow, flows
+from holon_actors.durable import DurableEngine
+from holon_actors.durable.client import read_records
+from holon_actors.durable.host import job_run, job_runner
+from holon_actors.durable.rows import Head, keys
+from holon_actors.errors import OutcomeUnknown
+from holon_actors.jobs import JobCancelled
+from holon_actors.storage.memory_store import MemoryStore
+from holon_actors.testing import SimulationFailure, explore
+from tests.durable.kit import CountingStore, simulated
+from tests.durable.simulation.cluster import Cluster
+from tests.durable.simulation.referee import Referee
+from tests.support.soak import runs
+from tests.support.waiting import until
+
+DIFFERING = ("started_at", "finished_at", "stopped_at", "expires_at", "due")
+
+
+@dataclass
+class Point:
+    x: int
+
+
+async def echo(value):
+    return value, flows.idempotency_key(), current_call().attempt, current_call().flow
+
+
+def move(point: Point, by: int = 1) -> Point:
+    return Point(point.x + by)
+
+
+async def take_last(items: list[int]) -> int:
+    if items.pop() > 1:
+        raise ValueError("too large")
+    return len(items)
+
+
+async def count_aloud(until: int) -> None:
+    for number in range(until):
+        flows.emit(number)
+
+
+async def unstorable() -> object:
+    return object()
+
+
+async def stored_after(store, target):
+    async with DurableEngine(store, [target]) as engine:
+        output = [each async for each in engine.job("a").stream()]
+        (result,) = await asyncio.gather(engine.job("a"), return_exceptions=True)
+        rows = [
+            (await engine._jobs.find("a")).head,
+            *await read_records(engine._jobs.connection, "a"),
+        ]
+    fields = [asdict(row) for row in rows]
+    for each in fields:
+        each |= {name: each[name] is None for name in DIFFERING if name in each}
+        if each["status"] == "failed":  # they have tracebacks
+            each |= dict.fromkeys(("inline", "data", "size", "is_large"))
+    return repr(result), output, fields
+
+
+@pytest.mark.parametrize("by_name", [False, True])
+@pytest.mark.parametrize(
+    ("target", "data"),
+    [
+        (flow(echo), 7),
+        (flow(echo, version="2", idempotent=False), {"a": [1.5, None]}),
+        (flow(echo, pure=True), "x" * 450),
+        (flow(move), {"point": {"x": 1}}),
+        (flow(take_last), [2]),
+        (flow(flows.retry(echo), name="retried"), None),
+        (flow(flows.retry(take_last, delay=0), name="retried"), [1, 2]),
+        (flow(count_aloud), 3),
+        (flow(unstorable), None),
+    ],
+)
+async def test_it_stores_what_a_program_would_have_stored(target, data, by_name, monkeypatch):
+    store, copy = MemoryStore(time.time), MemoryStore(time.time)
+    await DurableEngine(store).submit(target.meta.name if by_name else target, data, id="a")
+    for row in store.table.rows.values():
+        copy.table._set(*row)
+
+    quick = await stored_after(store, target)
+    monkeypatch.setattr(job_runner, "single_step_of", lambda flow: None)
+
+    assert quick == await stored_after(copy, target)
+
+
+async def test_a_backlog_needs_no_program_and_few_commits(monkeypatch):
+    monkeypatch.setattr(job_run, "Program", None)
+    store = CountingStore()
+    jobs = await DurableEngine(store).submit_many("echo", range(150))
+    commit, writes = store.table.commit, Counter()
+    store.table.commit = lambda batch: writes.update(each.key for each in batch) or commit(batch)
+
+    async with DurableEngine(store, [echo]):
+        await asyncio.gather(*jobs)
+
+    assert {writes[keys.head(job.id)] for job in jobs} == {2}
+
+
+async def test_a_validator_runs_only_after_the_claim_by_which_its_crashes_count():
+    store, owners = MemoryStore(time.time), []
+
+    def check(value):
+        owners.append(Head.of(store.table.rows[keys.head("a")].value).owner)
+        return value
+
+    @flow
+    async def checked(value: Annotated[int, AfterValidator(check)]) -> int:
+        return value
+
+    job = await DurableEngine(store).submit("checked", 1, id="a")
+    async with DurableEngine(store, [checked]):
+        await job
+    assert owners
+    assert None not in owners
+
+
+@simulated
+async def test_a_step_that_has_changed_its_input_can_be_cancelled(world):
+    @flow
+    async def slow(items: list[int]) -> None:
+        items.clear()
+        world.ran.append(("slow", None))
+        await asyncio.sleep(3_000)
+
+    await world.start(slow)
+    job = await world.client.submit(slow, [1, 2])
+    await world.until_ran("slow")
+    assert (await job.cancel()).status == "cancelled"
+
+
+@simulated
+async def test_a_shutdown_during_the_claim_leaves_the_step_unstarted(world):
+    once = world.step("once", idempotent=False)
+    node = await world.start(once)
+    runner = world.engines[node]._runner
+    add = runner._add
+
+    def release_at_once(run):
+        runner.capacity.is_draining = True
+        asyncio.get_running_loop().call_soon(run.release)
+        return add(run)
+
+    runner._add = release_at_once
+    job = await world.client.submit(once, 5)
+    await until(lambda: runner.is_draining and not runner.runs)
+    assert (world.ran, await world.steps(job)) == ([], [])
+    await world.start(once)
+    assert await job == 5
+
+
+async def random_batches(sim):
+    """Engines also crash within the commit of a batch of claims, and notifications have faults."""
+    started = Counter()
+
+    async def work(name: str, seconds: float) -> str:
+        started[name] += 1
+        if seconds:
+            flows.set_progress(name)
+            await asyncio.sleep(seconds)
+        return name
+
+    once, again = flow(work, name="once", idempotent=False), flow(work, name="again")
+    referee = Referee(sim)
+    cluster = Cluster(sim, referee, [once, again], max_concurrency=40)
+    observe, kills = sim.store().table.commit, []
+
+    def commit(writes):
+        engine = cluster.engines.get("d")
+        is_own = engine and engine._runner and engine._runner.runs and len(writes) > 3
+        if is_own and not kills and cluster.pick(False, True):
+            kills.append(sim.crash("d"))
+        return observe(writes)
+
+    with referee.watching_the_log():
+        for node in "ab":
+            cluster.start(node)
+        faults = asyncio.create_task(cluster.disturb(4))
+        await asyncio.sleep(0.001)
+        cluster.start("d")
+        sim.store().table.commit = commit
+        jobs, cancelled = [], set()
+        for batch in range(4):
+            target = cluster.pick(once, again)
+            names = [f"{target.meta.name}-{batch}-{at}" for at in range(cluster.pick(1, 8, 50))]
+            inputs = [(name, cluster.pick(0, 0, 0.05, 1.5)) for name in names]
+            jobs += await cluster.client.submit_many(target, inputs, id=lambda each: each[0])
+            await asyncio.sleep(cluster.pick(0.001, 0.01, 1))
+            cancelled.add(name := cluster.pick(*names))
+            await cluster.client.cancel(name)
+        await faults
+        results = await asyncio.gather(*jobs, return_exceptions=True)
+    for job, result in zip(jobs, results, strict=True):
+        is_once = job.id.startswith("once")
+        assert not is_once or started[job.id] <= 1, f"{job.id} has started twice"
+        assert (
+            (result == job.id and started[job.id])
+            or (is_once and isinstance(result, OutcomeUnknown))
+            or (job.id in cancelled and isinstance(result, JobCancelled))
+        ), (job, result)
+    referee.check()
+
+
+def test_no_job_is_lost_and_none_starts_twice_that_must_not():
+    explore(random_batches, seeds=runs(200, quick=6), shrink_s=0, check_determinism=False)
+
+
+def test_a_claim_without_the_start_of_its_step_is_found(monkeypatch):
+    write = job_runner.SingleStepRun._write
+
+    def without_start(run):
+        run._record.may_have_run = False
+        return write(run)
+
+    monkeypatch.setattr(job_runner.SingleStepRun, "_write", without_start)
+    with pytest.raises(SimulationFailure, match="has started twice"):
+        explore(random_batches, seeds=40, shrink_s=0, check_determinism=False)
