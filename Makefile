@@ -75,7 +75,6 @@ snippets: $(VENV)/.installed-dev ## run what the manual shows
 
 reference: $(VENV)/.installed-dev ## regenerate the reference from the docstrings and the help of the commands
 	$(BIN)/python -m tests.examples.reference
-	$(BIN)/python -m tests.examples.metrics_table
 
 pages: $(VENV)/.installed-dev ## write what programs and commands print into the manual
 	$(BIN)/python -m tests.examples.pages

@@ -49,6 +49,10 @@ nav:
       - actors-tutorial.md
   - How-to:
       - APIs:
+          - how-to/add-routes.md
+          - how-to/authenticate.md
+          - how-to/set-headers-and-cookies.md
+          - how-to/mount-in-fastapi.md
           - every-call.md
       - Jobs:
           - how-to/sqlalchemy.md
@@ -64,16 +68,20 @@ nav:
           - how-to/spread-a-map.md
           - how-to/add-a-machine.md
           - how-to/replicate-coordinators.md
+          - how-to/consume-kafka-or-redis.md
       - Test:
           - how-to/testing-jobs.md
           - how-to/crash-testing.md
       - Operate:
+          - how-to/deploy.md
+          - how-to/monitor.md
           - how-to/change-raft-members.md
           - how-to/upgrade-raft.md
           - how-to/recover-raft.md
   - Concepts:
       - concepts/actors.md
       - concepts/clusters.md
+      - concepts/security.md
   - Reference:
       - Flows:
           - Flows: flows.md
@@ -90,7 +98,7 @@ nav:
           - Operating the store: store.md
       - Serving:
           - HTTP and gRPC: serving.md
-          - Building an API: api.md
+          - Routes, results and callers: api.md
           - Headers and cookies: responses.md
           - Kafka: kafka.md
           - Redis: redis.md
@@ -105,7 +113,8 @@ nav:
       - Operation:
           - Deployment: deploy.md
           - Security: security.md
-          - Observability: observability.md
+          - Metrics and run reports: observability.md
+          - All metrics: reference/metrics.md
           - Logging: logging.md
           - Tracing: tracing.md
           - Dashboard: dashboard.md

@@ -99,6 +99,12 @@ class Rejected(HolonError):
     `status`, from 400 to 499, replaces the HTTP status of the class, and `headers` are added to the
     HTTP response. Both are attributes too. gRPC ignores them. Raises `ValueError` for another
     status, and for headers that a `Response` would not take.
+
+    A rejection has the code `rejected`, is logged at INFO, is stored under an idempotency key, and
+    does not count against the health of a mesh node. Callers on the mesh or in a cluster get the
+    same class, or the nearest built-in one if they do not know your subclass. Its status, and up to
+    8,000 characters of headers, also count if `authenticate`, an entity, a job or another node
+    raises it.
     """
 
     def __init__(

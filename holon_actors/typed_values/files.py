@@ -128,6 +128,8 @@ class FileResponse:
     - `filename`: makes a browser save the file under this name.
 
     Raises `ConfigError` if a value is invalid.
+
+    A missing file is a 500. Under an idempotency key, the whole content is stored.
     """
 
     def __init__(

@@ -103,6 +103,8 @@ class Response(Generic[T_co]):
     Raises `ValueError` for another status, a header's name that is not a token, a control character
     in its value, and the headers `Content-Length`, `Content-Type`, `Transfer-Encoding`,
     `Connection`, `Set-Cookie`, `X-Trace-Id` and `Access-Control-*`.
+
+    Non-ASCII values of headers are sent as UTF-8.
     """
 
     __slots__ = ("cookies", "headers", "status", "value")

@@ -1,4 +1,4 @@
-"""Makes the list of all metrics in `docs/observability.md`, from their declarations.
+"""Makes the list of all metrics in `docs/reference/metrics.md`, from their declarations.
 
 `make reference` writes it.
 """
@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import textwrap
 from collections.abc import Iterator
-from pathlib import Path
 
 from holon_actors.actors import metrics as actors
 from holon_actors.distributed.consensus import metrics as raft
@@ -20,7 +19,7 @@ from holon_actors.serving import metrics as flows
 from holon_actors.telemetry import store_losses
 from holon_actors.telemetry.metric_values import Metric
 
-__all__ = ["ALL_METRICS", "PAGE", "written"]
+__all__ = ["ALL_METRICS", "metrics_page"]
 
 METRICS_BY_PART: dict[str, tuple[Metric, ...]] = {
     "Actor and link metrics": actors.METRICS,
@@ -36,26 +35,18 @@ METRICS_BY_PART: dict[str, tuple[Metric, ...]] = {
 }
 ALL_METRICS = tuple(metric for part in METRICS_BY_PART.values() for metric in part)
 
-PAGE = Path(__file__).parents[2] / "docs" / "observability.md"
-HEADING = "## All metrics\n"
 
-
-def written() -> str:
-    """The text of the page, with the present list at its end."""
-    before, _, _ = PAGE.read_text().partition(HEADING)
-    return "\n".join([before + HEADING, *_entries(), ""])
+def metrics_page() -> str:
+    """Return the text of the page."""
+    return "\n".join(["# All metrics\n", *_entries()])
 
 
 def _entries() -> Iterator[str]:
     yield "Each entry has the metric's name, its type and labels, and what it measures."
     for part, metrics in METRICS_BY_PART.items():
-        yield f"\n### {part}\n"
+        yield f"\n## {part}\n"
         for metric in metrics:
             labels = ", ".join(f"`{label}`" for label in metric.labels)
             kind = f"{metric.kind} by {labels}" if labels else metric.kind
             line = f"- `{metric.name}` ({kind}): {metric.meaning}"
             yield textwrap.fill(line, 120, subsequent_indent="  ", break_on_hyphens=False)
-
-
-if __name__ == "__main__":
-    PAGE.write_text(written())

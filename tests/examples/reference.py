@@ -18,6 +18,7 @@ from typing import Any
 
 from holon_actors.flows import Flow
 from tests.examples import command_reference
+from tests.examples.metrics_table import metrics_page
 
 __all__ = ["DIRECTORY", "PACKAGES", "written"]
 
@@ -115,6 +116,7 @@ def written() -> dict[str, str]:
     pages = {"index": _index(), **{page: _page(page) for page in PAGES}}
     pages["commands"] = command_reference.page(_wrapped)
     texts = {name: "\n\n".join(part.strip("\n") for part in page) for name, page in pages.items()}
+    texts["metrics"] = metrics_page()
     return {
         f"{name}.md": re.sub(r"\n{3,}", "\n\n", f"{text}\n\n{GENERATED}\n")
         for name, text in texts.items()

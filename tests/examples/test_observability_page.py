@@ -1,18 +1,15 @@
-"""`docs/observability.md` lists every metric, and the Grafana dashboard uses only real ones."""
+"""The names of the metrics are consistent, and the Grafana dashboard uses only real ones."""
 
 from __future__ import annotations
 
 import json
 import re
 
-from tests.examples.metrics_table import ALL_METRICS, PAGE, written
+from tests.examples.metrics_table import ALL_METRICS
+from tests.examples.pages import DOCS
 
-DASHBOARD = PAGE.parent / "deploy" / "grafana.json"
+DASHBOARD = DOCS / "deploy" / "grafana.json"
 METRIC = re.compile(r"\bholon_\w+")
-
-
-def test_the_table_of_metrics_is_up_to_date() -> None:
-    assert PAGE.read_text() == written(), "out of date: make reference"
 
 
 def test_metric_names_are_unique() -> None:

@@ -25,6 +25,17 @@ class Curve:
     `key` is this node's own `NAME.key_secret` file, `authorized` the directory with the `<system
     name>.key` files of the peers. The constructor reads both, and raises `KeyFileError`, a
     `ConfigError`.
+
+    Connections with keys use CURVE (ZeroMQ RFC 26, on libsodium), which provides:
+
+    - **Mutual authentication.** Both sides prove that they hold their secret key. The dialing side
+      expects the key of one specific system, and the handshake fails with any other key.
+    - **Confidentiality and integrity.** Frames are encrypted, and cannot be modified, replayed or
+      reordered without detection.
+    - **Forward secrecy.** Each connection has its own short-term keys, so recorded traffic stays
+      unreadable if a secret key leaks later.
+    - **Verified names.** A connection belongs to the system after which the peer's key file is
+      named. A peer cannot claim another name.
     """
 
     key: str | os.PathLike[str]

@@ -19,6 +19,20 @@ def proto_of(
     """Return the text of the `.proto` file that describes a `GrpcServer` with these flows, and
     update the `lock` file. Raises `MissingExtra` without grpcio, and `ConfigError` for a name that
     is invalid in gRPC or a change that the lock does not allow.
+
+    A list or a nullable field gets its own protobuf type only if omitting the field means the same
+    as sending an empty list or null. Otherwise it becomes a `google.protobuf.Value`, which holds
+    any JSON value. So does a union.
+
+    Inside a `Value`, integers are exact up to `2**53`. Elsewhere they have 64 bits. Bytes inside a
+    `Value` are a UTF-8 string in a request, and base64 in a response.
+
+    If a client omits a list, dict or nullable field that has a `default_factory`, your flow
+    receives an empty value or `None`, whatever the factory would return. The same applies to a
+    non-required `TypedDict` key of such a type.
+
+    If you serve several versions of a flow, the one added last has the flow's name. The others have
+    names such as `price_1_0`. An excluded field keeps its number, as a reserved one.
     """
     try:
         from holon_actors.integrations.grpc import descriptors, proto_text  # noqa: PLC0415

@@ -19,6 +19,17 @@ class HttpCallError(HolonError):
     `status` is the HTTP status, and `code` is the outcome of the call. `errors` lists the invalid
     parts of the input, each with "detail" and "pointer". `retry_after` is in seconds. `instance`
     identifies this occurrence in the server's log, or is None.
+
+    If a flow fails because of a call to an entity, the problem's `type` is that of a failed flow,
+    and the status tells the cause. The flow has run up to that call, so `HttpClient` does not retry
+    it.
+
+    | Error | Status | gRPC |
+    |---|---|---|
+    | `AskTimeout` | 504 | `DEADLINE_EXCEEDED` |
+    | `ActorNotFound`, `NodeUnreachable`, `MailboxFull`, `StoreUnavailable` | 503 | `UNAVAILABLE` |
+    | `KeyReused` | 422 | `INVALID_ARGUMENT` |
+    | `StateUnreadable`, `PoisonMessage` | 500 | `UNKNOWN` |
     """
 
     def __init__(

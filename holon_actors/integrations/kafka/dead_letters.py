@@ -27,7 +27,13 @@ _MARK = "holon-letter"  # of a record that was given back: which letter it was
 
 
 class KafkaDeadLetters:
-    """Reads the dead-letter topic `dlq`. Replayed dead letters are looked up in the retry topic."""
+    """Reads the dead-letter topic `dlq`. Replayed dead letters are looked up in the retry topic.
+
+    A dead letter has the original bytes of the record, and the headers `holon-error`,
+    `holon-stack`, `holon-attempts`, `holon-topic`, `holon-partition`, `holon-offset` and
+    `holon-group`. The retry topic has no retention limit, because its records also show which dead
+    letters have been replayed.
+    """
 
     def __init__(
         self,

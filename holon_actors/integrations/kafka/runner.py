@@ -47,6 +47,27 @@ class KafkaRunner(Consumer):
     - `idempotency_store`: for records with an `idempotency-key` header; in memory by default.
     - `store`: a store's address or a `DurableEngine`. With a durable flow, each record becomes a
       job, and is acknowledged once that is stored. `concurrency` then counts steps.
+
+    Topics may be compressed with gzip, lz4, snappy or zstd. A record without a value, or with an
+    empty JSON or msgpack value, is the input `None`. If the flow returns `None` for a tombstone (a
+    key without a value), the result is a tombstone too. For any other record, `None` is written as
+    `null`. A result or a dead letter gets the time of its writing, so that the retention of its
+    topic does not delete the results of old records at once.
+
+    A slow partition cannot take all slots: the runner keeps one free for the other partitions. The
+    runner pauses a partition when 1,000 of its records are waiting to start, or when it has read
+    10,000 records past the oldest unfinished one. It pauses all partitions while 2,000 finished
+    records are waiting for the broker to accept their results. The runner keeps polling meanwhile,
+    so it stays in its group.
+
+    The runner discovers added partitions, and a topic that was deleted and recreated, within
+    `metadata_max_age_ms` (a setting of `client`, 5 minutes by default).
+
+    Several groups can share a store, and each flow gets one job for a key. If a job of another flow
+    already has the key as its id, the new job's id is derived from the flow's name and the key. A
+    step finds it in `current_call().job_id`. Groups whose flows have the same name share the job.
+
+    `lost` counts skipped offsets, including transaction markers. A truncation counts as one.
     """
 
     def __init__(

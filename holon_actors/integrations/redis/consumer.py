@@ -47,6 +47,26 @@ class RedisStreamConsumer(Consumer):
     - `idempotency_store`: for entries with an `idempotency-key` field; in memory by default.
     - `store`: a store's address or a `DurableEngine`. With a durable flow, each entry becomes a
       job, and is acknowledged once that is stored. `concurrency` then counts steps.
+
+    An entry without `data` has no input. A result gets the entry's other fields, except
+    `request-timeout` and `idempotency-key`.
+
+    With a fixed `consumer`, a restarted process takes up its entries at once. Never give two
+    running consumers the same name.
+
+    The consumer holds at most twice `concurrency` entries, and with `idempotent=False` only those
+    that can start at once. When it stops, it releases the entries that it has not started or
+    finished, and other members claim them within half of `min_idle`. This counts as no attempt,
+    except for a cancelled flow with `idempotent=False`.
+
+    If a failover loses a delivery or an acknowledgement, Redis delivers the entry again. A consumer
+    skips an entry that it is still working on. For a flow with `idempotent=False` it also remembers
+    its last 10,000 outcomes (at most 32 MiB) for five minutes, and writes the outcome again instead
+    of running the flow. If the entry goes to another member, it runs again. A result can appear
+    twice in `output` after a lost connection.
+
+    It uses `XGROUP`, `XINFO`, `XREADGROUP`, `XPENDING`, `XCLAIM`, `XACK`, `XRANGE`, `XADD`, `XLEN`,
+    `EVAL` and `EXISTS`.
     """
 
     def __init__(

@@ -18,6 +18,16 @@ PAGE = 500
 class RedisDeadLetters:
     """Reads the dead-letter stream `dlq`. Replayed dead letters are looked up in the retry
     stream.
+
+    A dead letter has the fields of the original entry, plus `error`, `deliveries`, `source`,
+    `group`, `entry` and `holon-stack`. If the entry already has a field with one of these names, or
+    a field named `letter`, that field gets the prefix `holon-original-`. A replay restores its
+    name.
+
+    The retry stream is `{STREAM}.GROUP.retry`. If the stream's name contains `{`, the retry stream
+    is `STREAM.GROUP.retry`. In a cluster, if that name would fall into another hash slot (as for
+    `orders{}`), it is `{NUMBER}STREAM.GROUP.retry`. The user needs `XRANGE`, `XADD` and `XDEL` on
+    it and on `dlq`.
     """
 
     def __init__(self, *, url: str, stream: str, group: str, dlq: str) -> None:

@@ -43,6 +43,14 @@ class RedisLock:
     that the lock protects, and reject smaller tokens there: an owner that was paused for longer
     than `ttl` does not know that it has lost the lock. A running owner finds out by the time the
     lock may have expired: the block is cancelled and raises `LockLost`.
+
+    - The lock is not reentrant. A task that enters the same `RedisLock` again gets `ConfigError`.
+    - Redis counts the tokens, so they restart at 1 if Redis loses its data or evicts the counter,
+      and a failover can repeat the latest ones. If that is not acceptable, use the locks of the
+      Raft store.
+    - If Holon cannot release the lock when the block exits, it logs the failure and the lock
+      expires.
+    - `holon_actors.LockLost` catches the loss of both a Redis lock and a Raft lock.
     """
 
     def __init__(self, *, url: str, name: str, ttl: Duration = 10.0) -> None:

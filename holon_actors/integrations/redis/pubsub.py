@@ -53,6 +53,10 @@ class RedisPubSub(ClosedByBlock):
 
     Redis does not store these messages: they are lost while Redis is unreachable or the channel has
     no subscriber. Use a stream for messages that must arrive.
+
+    After two seconds without a message, a subscription checks that its server responds, and
+    reconnects if there is no response within `socket_timeout`. Messages that are published in the
+    meantime are lost, and the log says so.
     """
 
     def __init__(self, *, url: str) -> None:

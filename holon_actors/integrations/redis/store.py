@@ -52,6 +52,12 @@ class RedisStore(ClosedByBlock):
     - `idempotency_store=store`: the idempotency keys of servers
 
     All keys start with `prefix`. Use the store in `async with`, or call `close` when you are done.
+
+    A store is bound to one event loop until you close it. While Redis is unreachable, a flow that
+    uses the store for caching or rate limiting raises redis-py's `ConnectionError` or
+    `TimeoutError`. While Redis rejects writes, for example because it is full, rate limits and
+    locks raise its error, and a cached flow computes its results without storing them. A consumer
+    does not count these errors as attempts, unless the flow has `idempotent=False`.
     """
 
     def __init__(self, url: str, *, prefix: str = "holon") -> None:

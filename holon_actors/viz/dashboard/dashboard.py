@@ -44,6 +44,30 @@ class Dashboard(Lifecycle):
     - `port`: 0 picks a free one, see `address`.
     - `tokens`: a user who has one of these tokens can stop actors and send messages from the page.
       Without tokens, the page is read-only.
+
+    An embedded dashboard shares your event loop. While the loop is blocked, the page can only
+    report that it gets no updates. `holon dashboard` runs in its own process, so it shows which
+    actor is blocking the loop and at which line, even if you open the page after the loop has
+    become blocked. An open page samples all actors once a second, or less often if sampling would
+    take more than 5% of the time.
+
+    The page has these limits:
+
+    - A server, consumer or worker counts calls from its start. Any other `Engine` counts from its
+      first failure, or from when a page is opened.
+    - Each engine keeps up to 200 flows in memory. For each flow, it keeps 10 calls for each of the
+      last 10 causes of failure, and the slowest calls of each minute. Up to 20 calls a second of
+      each flow are traced, with their first 200 spans: while a page is open, and for a minute after
+      a served flow has failed. Other calls have a traceback and a total time only.
+    - Records and items that run as one batch each count with the batch's mean time.
+    - It shows 4,000 characters of an input, and 2,000 of each value of a job's output.
+    - Besides a coordinator's submitted jobs, it lists the last 100 failed and 100 other ones.
+    - Counts of a store's jobs stop at 10,000. Among more than 2,000 matching jobs, a search by ID
+      tests 400 at a time. Finished iterations of `flows.loop` are not shown.
+    - If a system has more than 20,000 actors, the page shows only the first ones and those that
+      have messages.
+    - A process of an older release has only rates and errors, and such a coordinator lists its
+      newest 1,000 jobs and no workers.
     """
 
     def __init__(

@@ -24,6 +24,8 @@ def metrics_registry(system: ActorSystem) -> CollectorRegistry:
 
     To add your own metrics, pass it as `registry=` when you create them. Raises `MissingExtra`
     without `prometheus-client`.
+
+    Metrics that you add to it also appear at `/metrics` of the program's servers.
     """
     try:
         from holon_actors.viz.metrics.collecting import registry_of  # noqa: PLC0415  # an extra

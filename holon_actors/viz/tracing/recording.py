@@ -75,6 +75,11 @@ class TraceRecorder:
 
     `spans` holds the last 100,000 spans, or 10,000 with `otlp` or `exporter` and no `file`. Raises
     `ConfigError` and `MissingExtra`.
+
+    An engine has its own actor system unless you give it one.
+    `TraceRecorder(system, engine.system)` records both. When the recorder closes, it spends up to
+    30 seconds sending the remaining spans. `async with` does that without blocking the event loop.
+    An exception of an exporter is logged once, and never fails a handler.
     """
 
     def __init__(
