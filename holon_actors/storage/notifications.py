@@ -73,11 +73,13 @@ class Listener:
         self._thread: threading.Thread | None = None
         self._stopper: socket.socket | None = None  # the thread ends when this is shut down
         self._has_channel = True
+        self._is_closed = False  # since the last `add`
 
     def add(self, callback: Callback) -> Callable[[], None]:
         """See `NotifyingStore.listen`."""
         token = object()
         with self._lock:
+            self._is_closed = False
             self._callbacks[token] = callback
             if self._thread is None and self._has_channel:
                 with suppress(OSError, RuntimeError):  # no descriptor or thread is left
@@ -86,6 +88,8 @@ class Listener:
         def remove() -> None:
             self._used_at = time.monotonic()
             self._callbacks.pop(token, None)
+            if self._is_closed and not self._callbacks:
+                self.stop()
 
         return remove
 
@@ -108,8 +112,9 @@ class Listener:
                 stopper.shutdown(socket.SHUT_RDWR)
 
     def close(self) -> None:
-        """End the thread, unless another user of the store still listens."""
+        """End the thread, now or when its last user stops listening."""
         with self._lock:
+            self._is_closed = True
             thread = None if self._callbacks else self._thread
             if thread is not None:
                 self.stop()

@@ -42,8 +42,7 @@ from holon_actors.durable.client.transactions import BlockingCall, Transactions,
 from holon_actors.durable.codec import load_error, values
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.replay import Registry
-from holon_actors.durable.rows import Head
-from holon_actors.durable.rows.staged_rows import StagedCall, StagedEvent
+from holon_actors.durable.rows import Head, StagedCall, StagedEvent
 from holon_actors.flows import Flow
 from holon_actors.flows.durations import Duration
 from holon_actors.jobs import FINISHED, JobInfo, JobStatus, Progress

@@ -22,6 +22,10 @@ from holon_actors.durable.rows import (
     Head,
     JobInput,
     Name,
+    StagedCall,
+    StagedEvent,
+    StagedSend,
+    StagedSubmit,
     Stored,
     UsedId,
     entity_layouts,
@@ -31,7 +35,6 @@ from holon_actors.durable.rows import (
     schedule_of,
     staged_rows,
 )
-from holon_actors.durable.rows.staged_rows import StagedCall, StagedEvent, StagedSend, StagedSubmit
 from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED
 from holon_actors.serving.errors import KeyReused

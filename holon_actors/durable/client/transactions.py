@@ -10,8 +10,7 @@ from typing import Any, NamedTuple
 from holon_actors.durable.client.job_store import JobStore
 from holon_actors.durable.client.new_jobs import NewJob
 from holon_actors.durable.client.submit_options import SubmitOptions
-from holon_actors.durable.rows import pack, staged_rows, topics
-from holon_actors.durable.rows.staged_rows import StagedCall, StagedSubmit
+from holon_actors.durable.rows import StagedCall, StagedSubmit, pack, staged_rows, topics
 from holon_actors.errors import ConfigError
 from holon_actors.storage.app_connections import adapt
 from holon_actors.storage.notifications import can_notify

@@ -26,8 +26,7 @@ from holon_actors.durable.entities.sends import (
     stored_message,
 )
 from holon_actors.durable.replay import mark_as_message
-from holon_actors.durable.rows import Name
-from holon_actors.durable.rows.staged_rows import StagedCall, StagedSend
+from holon_actors.durable.rows import Name, StagedCall, StagedSend
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, active_probe, flow
 from holon_actors.flows.durations import Duration, seconds_of

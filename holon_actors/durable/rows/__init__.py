@@ -64,6 +64,7 @@ from holon_actors.durable.rows.schedule_times import (
     schedule_of,
     time_of,
 )
+from holon_actors.durable.rows.staged_rows import StagedCall, StagedEvent, StagedSend, StagedSubmit
 
 __all__ = [
     "CLOCKS_DIFFER_S",
@@ -98,6 +99,10 @@ __all__ = [
     "ScheduleRow",
     "SendId",
     "Source",
+    "StagedCall",
+    "StagedEvent",
+    "StagedSend",
+    "StagedSubmit",
     "Stored",
     "Submitted",
     "Times",
