@@ -9,7 +9,9 @@ repository, wherever the page is:
 - `<!-- output of FILE until TEXT -->`: what it prints before a line that begins with TEXT, "..."
   and its last line;
 - `<!-- save as FILE -->`: Python that the page's commands find under this name;
-- `<!-- numbers vary -->` and `<!-- run by TEST -->` above commands: see `tests.examples.shell`.
+- `<!-- append to FILE -->`: more of that file; the text of such a `Block` is the whole file so far;
+- `<!-- numbers vary -->`, `<!-- eventually -->` and `<!-- run by TEST -->` above commands: see
+  `tests.examples.shell`.
 
 When programs or commands print something else, this brings the pages up to date:
 
@@ -38,7 +40,7 @@ _BLOCK = re.compile(
     re.MULTILINE | re.DOTALL,
 )
 _OUTPUT = re.compile(r"output of (\S+)(?: until (.+))?")
-_SAVED = re.compile(r"save as (\S+)")
+_SAVED = re.compile(r"(?:save as|append to) (\S+)")
 
 
 def page_name(path: Path) -> str:
@@ -64,7 +66,7 @@ class Block(NamedTuple):
 
     @property
     def saved_as(self) -> str | None:
-        """The file name of a "save as" block, or None."""
+        """The file name of a "save as" or "append to" block, or None."""
         found = _SAVED.fullmatch(self.source)
         return found[1] if found else None
 
@@ -76,10 +78,14 @@ def blocks() -> list[Block]:
 
 def _blocks_of(path: Path) -> list[Block]:
     name = page_name(path)
-    return [
-        Block(name, number, found["source"] or "", found["language"], found["text"])
-        for number, found in enumerate(_BLOCK.finditer(path.read_text()))
-    ]
+    page: list[Block] = []
+    for number, found in enumerate(_BLOCK.finditer(path.read_text())):
+        block = Block(name, number, found["source"] or "", found["language"], found["text"])
+        if block.source.startswith("append to "):
+            earlier = [each.text for each in page if each.saved_as == block.saved_as]
+            block = block._replace(text=f"{earlier[-1]}\n\n{block.text}")
+        page.append(block)
+    return page
 
 
 @cache

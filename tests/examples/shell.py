@@ -10,6 +10,7 @@ folder of their own that has a copy of `examples`.
 - Output that is shown is compared. "..." stands for any text, spaces are all alike, and
   `<!-- numbers vary -->` above the block makes all numbers alike. A command without output below it
   may print what it likes.
+- `<!-- eventually -->` above a block repeats each command until it prints what is shown.
 - Every `127.0.0.1:PORT` and `--port PORT` of the page and of the examples is a free one here.
 - `<!-- run by TEST -->` above a block leaves it to a test of its own, whose module lists the whole
   commands that it runs in `COMMANDS`.
@@ -83,6 +84,7 @@ class Shell:
         self._beside: list[subprocess.Popen[bytes]] = []
         self._waits_until = 0.0
         self._code = 0
+        self.has_edits = False  # this process loads a file only once, and would miss them
         shutil.copytree(
             REPOSITORY / "examples",
             folder / "examples",
@@ -123,6 +125,14 @@ class Shell:
                 return self._code, printed
             time.sleep(0.1)
 
+    def wait_for_output(self, command: Command) -> None:
+        """Repeat a command until it prints the output below it, or the time is up."""
+        deadline = time.monotonic() + _STARTS_S
+        while time.monotonic() < deadline:
+            if same(command.output, self.run(command)[1], numbers_vary=False):
+                return
+            time.sleep(0.1)
+
     def close(self) -> None:
         """Kill the programs that still run, those in the background too."""
         for folder in (self.folder / "holon" / "clusters").glob("[!.]*"):
@@ -134,7 +144,8 @@ class Shell:
 
     def _run(self, line: str) -> tuple[int, str]:
         program, *arguments = shlex.split(line)
-        if program == "holon" and not _SHELL.search(re.sub(r"'[^']*'", "", line)):
+        needs_process = self.has_edits or _SHELL.search(re.sub(r"'[^']*'", "", line))
+        if program == "holon" and not needs_process:
             # A process of its own would take longer. It would not have the log handlers of pytest.
             with patch.object(logging.getLogger(), "handlers", []):
                 ended = CliRunner().invoke(cli, arguments)
@@ -216,12 +227,15 @@ def ran(page: list[Block]) -> Iterator[Ran]:
     with shell() as opened:
         for block in page:
             if block.saved_as:
+                opened.has_edits |= (opened.folder / block.saved_as).exists()
                 opened.save(block.saved_as, block.text)
             if block.language != "console" or block.source.startswith("run by "):
                 continue
             vary = block.source == "numbers vary"
             shown = commands(block.text)
             for command, after in itertools.zip_longest(shown, shown[1:]):
+                if block.source == "eventually":
+                    opened.wait_for_output(command)
                 code, printed = opened.run(command, after is not None and after.line == CODE)
                 as_shown = not command.output or same(command.output, printed, vary)
                 yield Ran(block, command, code, printed, as_shown)
