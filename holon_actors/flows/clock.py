@@ -19,7 +19,11 @@ if TYPE_CHECKING:
 
 
 class FlowClock(Protocol):
-    """The time and randomness that synchronous flows use."""
+    """The time and randomness that synchronous flows use.
+
+    To test retries and timeouts without waiting, override `monotonic`, `sleep` and `random` in a
+    subclass, and call the flow inside `with using_clock(clock):`.
+    """
 
     def monotonic(self) -> float:
         """Return the seconds since an arbitrary fixed moment. Never decreases."""

@@ -38,6 +38,44 @@ _IMPORTERS = ("importlib", "holon_actors.flows.from_file")
 def load_flow(where: str) -> Flow[Any, Any]:
     """Return the flow that `where` names: a file or module, then `:name` if it has several flows.
 
+    A flow file is loaded as a module of your program. The module's name depends on where the file
+    is:
+
+    - Importable through `sys.path`: the module has its normal import name, such as `shop.till`, and
+      is the same module object that an import returns. If several entries of `sys.path` lead to the
+      file, the innermost one counts.
+    - Below a source root: the name starts below the root, so `src/shop/orders.py` is `shop.orders`,
+      from any working directory and whether or not the package is installed. Directories without
+      `__init__.py` below the root are namespace packages. A source root is a directory that your
+      `pyproject.toml` declares to its build backend, a directory named `src`, `lib` or `python`
+      without `__init__.py`, or the parent of a package that the file is in and imports by name.
+      `import src.shop.orders` returns the same module.
+    - In a package outside `sys.path`: the module has the name that it has within its package.
+      Relative imports such as `from .rates import RATE` and `from .. import clock` work.
+    - In a plain directory outside `sys.path`: the name is prefixed with the directory's name, so
+      `north/main.py` becomes `north.main`. `from .place import NAME` works here too.
+
+    If another module already has that name, Holon adds a number, as in `north_2.main`.
+
+    These rules apply to the code in a flow file:
+
+    - `from place import NAME` looks for a sibling `place.py` first, even inside a function that
+      runs later. If two flow files have different siblings with the same name, each gets its own.
+      Other code cannot see these siblings, and `sys.path` is not modified.
+    - Modules in a package find installed packages first, as they do with `python -m shop.till`. A
+      sibling such as `types.py` never shadows a standard library module that Holon itself needs.
+    - `import_module("place")` finds a sibling only while the file is being loaded.
+    - Code under `if __name__ == "__main__"` is skipped, so don't define flows there.
+    - Each file is loaded once. Use `importlib.reload` to execute a changed file again.
+
+    An engine's worker processes get the same modules, so instances of their classes can be pickled
+    in both directions.
+
+    If your flow starts its own processes with `multiprocessing` and the `spawn` or `forkserver`
+    method, those processes import through `sys.path`. The `holon` command appends the file's
+    directory to `sys.path` for this purpose. If you use `load_flow`, append it yourself before the
+    call.
+
     Raises:
         FlowLoadError: the subclass gives the reason.
     """

@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 class Probe(Protocol):
     """An observer of the nodes of a running flow. Its methods are called in the thread or task that
     runs the node.
+
+    Override `enter`, `exit` and `fail`, and run the flow inside `with probing(probe):`.
     """
 
     def enter(self, path: str, flow: Flow[Any, Any], value: Any) -> Any:

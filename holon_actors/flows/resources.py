@@ -260,6 +260,8 @@ def needs(needed: Resource[T] | type[T], /) -> T:
     Such a parameter is not an input of the flow. It is in no schema, and no remote caller can set
     it. `needs(DurableEngine)` receives the engine of the running job, or of a server with a store.
     Raises `ConfigError` if `needed` is anything else.
+
+    If you use Ruff, add `holon_actors.needs` to `extend-immutable-calls` for rule B008.
     """
     if isinstance(needed, type):
         needed = CLASS_RESOURCES.get((needed.__module__, needed.__name__), needed)

@@ -53,6 +53,25 @@ class ExternalInput:
 def coerce_input(flow: Flow[Any, Any], value: Any) -> Any:
     """Return `value` validated and coerced by the type hints of `flow`, ready for `flow.apply`.
 
+    - Unresolvable hints. If Holon cannot resolve a hint, such as a type imported under
+      `TYPE_CHECKING`, it skips that one parameter or dataclass field and still validates the
+      others.
+    - Dates. For a `date` or `datetime`, the strings `"20240301"` and `"2024-03-01"` are both read
+      as dates. A number is read as seconds since 1970. Ambiguous values are rejected: a number that
+      could also be a date, such as `20240301`, and a short string of digits, such as the `"45352"`
+      that spreadsheets save for a date.
+    - Durations. A `timedelta` accepts strings such as `"90s"` and `"1h30m"`, as well as ISO 8601
+      durations.
+    - Decimals. The `holon` command preserves every digit of a JSON number for a `Decimal`. An
+      engine receives Python values rather than JSON, so pass it a `Decimal` or a string: a float
+      has already lost the extra digits.
+    - Iterables. Under the hint `Iterable[...]`, also in a field, a list stays a list, and all its
+      items are validated at once. The items of an iterator are validated while you read them.
+    - Unknown keys. A key that matches no field of a dataclass or model is ignored, and the `holon`
+      command warns about it. To reject such keys, use a pydantic model with `extra="forbid"`.
+    - Undeclared keys of a `TypedDict`. An engine and `holon run` keep these keys and pass them to
+      your flow. HTTP servers, gRPC servers and consumers drop them.
+
     Raises:
         FlowInputError: the value is invalid; the message names the flow, the parameter and the
             reason.

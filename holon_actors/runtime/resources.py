@@ -34,6 +34,20 @@ class ResourceLimits:
     - `cpu_time`: the CPU time that one execution in a worker process may use, in seconds or as a
       string such as "5s".
     - `sample_interval`: the time between measurements; each can take some milliseconds.
+
+    The engine applies them as follows:
+
+    - While the whole process tree exceeds `memory` or `cpu`, the engine starts no *new* executions.
+      This is called admission control. If nothing is running, the engine still starts one
+      execution.
+    - `cpu` is a fraction of the CPUs that the process is allowed to use. In a container, the CPU
+      quota is taken into account.
+    - With `isolation="process"`, the engine also enforces `memory` and `cpu_time` for each
+      execution. An execution that exceeds them fails with `MemoryLimitExceeded` or
+      `CpuTimeExceeded`.
+    - The memory limit applies to resident memory, not to memory that is only reserved. An
+      execution's memory is measured every 20 ms and when the flow finishes, so a flow can exceed
+      the limit briefly.
     """
 
     cpu: float | None = None

@@ -32,11 +32,15 @@ class Debugger:
     `step`, `step_into`, `step_out`, `resume` and `run_to` take effect immediately. They return an
     awaitable that resolves to the state when the flow next pauses or finishes.
 
+    If several branches are paused, each command applies to the one in `state`, and `resume` also
+    resumes those that a step has paused. Values are not copied: if a node modifies its input,
+    `history` and recordings show the modified value.
+
     Args:
         flow: The flow to debug.
         history_limit: The number of node runs that `history` keeps; older ones are dropped.
 
-    Raises `WrongIsolation` for a flow with isolation "process".
+    A flow or stage with isolation "process" runs in a thread.
     """
 
     def __init__(self, flow: Flow[Any, Any], *, history_limit: int = 10_000) -> None:
