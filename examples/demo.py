@@ -200,7 +200,7 @@ def show(directory: Path) -> None:
         _, hits = server.request("GET", f"/search?{urlencode({'text': QUERY})}")
     best = Path(hits[0]["name"]).relative_to(directory / "files" / "ada")
     print(f"   {best}: {shorten(hits[0]['text'], 70, placeholder=' ...')}")
-    print("docs/tutorial.md builds this application step by step.")
+    print("docs/tutorial.md builds a job like this step by step.")
 
 
 def main() -> None:
