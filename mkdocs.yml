@@ -51,6 +51,7 @@ nav:
       - APIs:
           - how-to/add-routes.md
           - how-to/authenticate.md
+          - how-to/use-a-database.md
           - how-to/set-headers-and-cookies.md
           - how-to/mount-in-fastapi.md
           - every-call.md
@@ -65,6 +66,7 @@ nav:
           - how-to/managing-jobs.md
           - how-to/customer-schedules.md
       - Scale:
+          - how-to/cpu-bound-work.md
           - how-to/spread-a-map.md
           - how-to/add-a-machine.md
           - how-to/replicate-coordinators.md
@@ -72,16 +74,22 @@ nav:
       - Test:
           - how-to/testing-jobs.md
           - how-to/crash-testing.md
+          - how-to/simulate-faults.md
+          - how-to/debug-a-flow.md
       - Operate:
           - how-to/deploy.md
           - how-to/monitor.md
+          - how-to/sentry.md
           - how-to/change-raft-members.md
           - how-to/upgrade-raft.md
           - how-to/recover-raft.md
   - Concepts:
+      - concepts/overview.md
+      - concepts/retries.md
       - concepts/actors.md
       - concepts/clusters.md
       - concepts/security.md
+      - concepts/glossary.md
   - Reference:
       - Flows:
           - Flows: flows.md
