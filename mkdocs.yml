@@ -56,7 +56,13 @@ nav:
           - how-to/mount-in-fastapi.md
           - every-call.md
       - Jobs:
+          - how-to/enqueue.md
           - how-to/sqlalchemy.md
+          - how-to/approval.md
+          - how-to/schedule.md
+          - how-to/charge-once.md
+          - how-to/change-code.md
+          - how-to/resume.md
           - how-to/compensation.md
           - how-to/tenants.md
           - how-to/ordering.md
@@ -65,6 +71,8 @@ nav:
           - how-to/streaming.md
           - how-to/managing-jobs.md
           - how-to/customer-schedules.md
+          - how-to/state-per-key.md
+          - how-to/reminders.md
       - Scale:
           - how-to/cpu-bound-work.md
           - how-to/spread-a-map.md
@@ -83,8 +91,10 @@ nav:
           - how-to/change-raft-members.md
           - how-to/upgrade-raft.md
           - how-to/recover-raft.md
+          - how-to/back-up.md
   - Concepts:
       - concepts/overview.md
+      - concepts/replay.md
       - concepts/retries.md
       - concepts/actors.md
       - concepts/clusters.md

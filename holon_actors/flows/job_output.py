@@ -32,6 +32,13 @@ def emit(value: object) -> None:
     it. The value is stored within 0.5 s, and no later than the result of its step. Only a thread or
     a process that is 8 MB ahead of the store has to wait.
 
+    The value is stored as it is at the call. A class that no type hint names is read back as a
+    dict. In a durable function, the output has the `step` None and the `attempt` 1. Nothing is
+    stored while a step blocks the engine's event loop or holds its GIL.
+
+    A thread that a step starts needs `contextvars.copy_context()`. The call does nothing in a
+    `batch` of several jobs, or in a thread that has outlived its step or lost to a timeout.
+
     Raises:
         CodecError: the value cannot be serialized.
         ValueTooLarge: it takes more than 64 KB, or the job has 1,000,000 values or 256 MB.

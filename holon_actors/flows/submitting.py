@@ -32,6 +32,11 @@ async def submit(
     The job is submitted exactly once, whatever crashes, retries and resumes follow. It is no child:
     it inherits no key, tags or priority, and continues if its submitter is cancelled or deleted.
 
+    The call is a step named `submit(FLOW)`. Once started, it finishes even if the submitter is
+    cancelled. It is not repeated if the new job has been deleted, but another flow, input, `id` or
+    `key` makes it another call. The job inherits the caller, the context and the trace, and stays
+    queued until an engine has its flow.
+
     Raises:
         ConfigError: an option is invalid, or the caller is not a durable function in a job.
         FlowInputError: the input is not valid for the flow.

@@ -93,22 +93,37 @@ class Entity(Generic[S]):
 
         A plain `def` runs on the event loop and must not block. It takes the next message while the
         previous turn is being committed.
+
+        A context variable that you set lasts until the turn returns. A turn sees none from its
+        caller, an earlier turn or `started`. A task that outlives its turn gets `NotInHandler` from
+        methods such as `send`.
         """
         raise MessageUnhandled(self.ref(self.key)._name, type(message).__name__)
 
     def started(self) -> Any:
         """Called before the first turn of this instance. May be `async`, and may have parameters
         with `needs(...)`. It cannot change the state.
+
+        The hooks are not turns: methods such as `send` raise `NotInHandler`, and a change of the
+        state is undone with a warning. Resources must have engine scope, also in `receive`.
         """
 
     def stopped(self) -> Any:
         """Called when the entity is passivated or deleted, and after a failed turn, but not after
         a crash. May be `async`. It cannot change the state.
+
+        It follows each `started` that has returned, before the next instance starts, and has 10 s.
+        If these hooks of one host ask each other in a cycle, one gets `AskDeadlock`.
         """
 
     @classmethod
     def upgrade(cls, state: dict[str, Any], version: int) -> dict[str, Any]:
-        """Return a stored state of `version`, as plain values, in the form of `version + 1`."""
+        """Return a stored state of `version`, as plain values, in the form of `version + 1`.
+
+        It gets dicts in place of your classes. A value that it leaves alone or only renames keeps
+        its classes. Holon calls it as often as needed at activation, and writes the result with the
+        entity's next change.
+        """
         raise NotImplementedError
 
     # --- committed with the turn ---
@@ -153,6 +168,9 @@ class Entity(Generic[S]):
         """Start a durable job exactly once, and return its id. With `notify`, this entity receives
         a `JobUpdate` when the job finishes or pauses. If the id belongs to another job, the request
         becomes a dead letter.
+
+        Another job is one with another flow or input, or an unfinished one that would not notify
+        this entity. Submitting the id of a finished job again repeats its update.
         """
         return self._turn("submit").submit(flow, data, id, notify=notify)
 
