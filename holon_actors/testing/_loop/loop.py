@@ -267,6 +267,8 @@ class SimLoop(VirtualTimeLoop):
         context: contextvars.Context | None = None,
         **options: Any,
     ) -> asyncio.Task[T]:
+        if self.is_closed():  # a `finally` block of a crashed node, after the run
+            coro.close()
         self._check_closed()  # type: ignore[attr-defined]
         self._task_number += 1
         # The default names of asyncio contain a process-wide counter.
