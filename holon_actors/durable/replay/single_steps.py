@@ -19,10 +19,8 @@ __all__ = ["SingleStep", "single_step_of"]
 
 _ABSENT: Any = None  # the program, and the future for which its code waits
 _CACHE = "_single_step"  # in a flow
-_BUILT_IN = (
-    *(Any, object, None, NoneType, ..., Union, UnionType),
-    *(bool, int, float, str, bytes, list, tuple, set, dict),
-)
+_TYPES = (object, NoneType, bool, int, float, str, bytes, list, tuple, set, dict)
+_BUILT_IN = (Any, None, ..., Union, UnionType, *_TYPES)
 
 
 class SingleStep(NamedTuple):
