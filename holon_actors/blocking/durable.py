@@ -10,6 +10,8 @@ from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, Unpack, overload
 
+from holon_transports.codec.django_values import without_django_values
+
 from holon_actors import blocking, durable
 from holon_actors.actors import SystemNotRunning
 from holon_actors.blocking._loop import Loop, client_loop
@@ -191,7 +193,7 @@ class DurableEngine:
         `holon_actors.durable.DurableEngine.submit` for arguments and errors.
         """
         connection = options.pop("connection", None)
-        engine = self._engine
+        engine, data = self._engine, without_django_values(data)
         if connection is None and engine._own_loop is None and engine._driver is None:
             loop = self._loop
             loop.check_may_block()
@@ -314,6 +316,7 @@ class DurableEngine:
         """Send an event to a job. Returns True once it is stored, and False if the job has
         finished.
         """
+        value = without_django_values(value)
         return self._call_with(connection, partial(self._engine.send_event, id, name, value, key))
 
     def resume(self, id: str, force: bool = False) -> DurableJob[Any]:  # noqa: A002

@@ -9,6 +9,8 @@ from contextvars import Context
 from functools import partial
 from typing import Any, TypeVar, overload
 
+from holon_transports.codec.django_values import without_django_values
+
 from holon_actors import durable
 from holon_actors.actors import ActorSystem, Request
 from holon_actors.blocking._loop import BlockedLoop, Loop, client_loop
@@ -94,6 +96,7 @@ class EntityRef(durable.EntityRef):
         id: str | None = None,  # noqa: A002
     ) -> Any:
         """Have the entity handle a message, and return its reply once the turn is durable."""
+        message = without_django_values(message)
         return self._blocking(self._run(lambda: durable.EntityRef.ask(self, message, timeout, id)))
 
     def send(  # type: ignore[override]
@@ -106,6 +109,7 @@ class EntityRef(durable.EntityRef):
         """Store a message for the entity, and return once it is durable, or a part of the
         transaction of `connection`.
         """
+        message = without_django_values(message)
         if connection is not None and self._engine._driver is None:
             stage = partial(self._stage, message, id)
             call_with(connection, stage, lambda work: self._run(lambda: work), None)

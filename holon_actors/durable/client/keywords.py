@@ -8,6 +8,8 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Any, NamedTuple, TypedDict
 
+from holon_transports.codec.django_values import without_django_values
+
 from holon_actors.durable.client.job_lists import JobFilter
 from holon_actors.durable.client.new_jobs import NewJob, new_job
 from holon_actors.durable.client.submit_options import (
@@ -117,7 +119,7 @@ def many_inputs(inputs: Any, options: Mapping[str, Any]) -> ManyInputs:
     jobs = []
     for at, data in enumerate(inputs):
         try:
-            jobs.append((data, *_options_of(data, shared, functions)))
+            jobs.append((without_django_values(data), *_options_of(data, shared, functions)))
         except Exception as error:
             _note_index(error, at)
             raise

@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from holon_transports import CodecError
+from holon_transports.codec.django_values import without_django_values
 
 from holon_actors.durable.codec import values
 from holon_actors.durable.codec.digests import input_digest, value_digest
@@ -35,6 +36,7 @@ def encode_input(
 
     Raises `FlowInputError` and `CodecError`.
     """
+    given = given if is_valid else without_django_values(given)
     if flow is None:
         data = values.dump_input(given, validated=False)
         return EncodedInput(data, [value_digest(values.plain_of_dumped(given, data))])

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator, MappingView
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from holon_actors.util.lazy_items import is_lazy
-from holon_transports.codec import _arrays, _zones
+from holon_transports.codec import _arrays, _zones, django_values
 from holon_transports.codec._checks import LEAVES
 from holon_transports.codec._marks import PACKED, Code
 from holon_transports.codec.adapters import LIBRARIES, adapter_for
@@ -177,6 +177,9 @@ def lowerer_for(cls: type, reference: tuple[type, Callable[[Any], str]] | None) 
         return _refuse_class
     if is_lazy(cls):
         raise LazyItemsFound
+    if django_values.is_django_string(cls):
+        return lambda encoder, value, left: django_values.plain_string(value)
+    django_values.reject_model(cls)
     raise CodecError(_reason_against(cls))
 
 
