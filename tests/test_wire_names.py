@@ -35,7 +35,7 @@ def classes():
             if re.search(r"wire_named|message\(|\n *class .*Error\)", path.read_text()):
                 name = ".".join(path.relative_to(package.parent).with_suffix("").parts)
                 values = vars(importlib.import_module(name.removesuffix(".__init__"))).values()
-                found |= {value for value in values if isinstance(value, type)}
+                found |= {value for value in values if issubclass(type(value), type)}
     return [cls for cls in found if cls.__module__.startswith("holon_")]
 
 

@@ -56,6 +56,7 @@ EXTRAS = {
     "kafka": {"aiokafka": "aiokafka", "cramjam": "cramjam"},
     "redis": {"redis": "redis"},
     "postgres": {"psycopg": "psycopg"},
+    "django": {"django": "django"},
     "viz": {
         "aiohttp": "aiohttp",
         "graphviz": "graphviz",
@@ -84,6 +85,7 @@ USES = {
     "kafka": "flows on Kafka topics",
     "redis": "flows on Redis streams, and state shared between replicas",
     "postgres": "durable flows with their store in PostgreSQL",
+    "django": "jobs in a Django project",
     "viz": "`holon top`, `holon dashboard`, traces for OpenTelemetry",
     "yaml": "input in YAML",
     "testing": "strategies and stateful tests for Hypothesis",

@@ -1,1 +1,1 @@
-"""Integrations with other systems: HTTP, gRPC, Kafka and Redis."""
+"""Integrations with other systems: HTTP, gRPC, Kafka, Redis and Django."""

@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import sys
+from collections.abc import Callable, Iterable
 from datetime import datetime
 from types import TracebackType
 from typing import Any
 
 from holon_actors.blocking._loop import Loop
 from holon_actors.blocking.durable import DurableEngine
+from holon_actors.durable import Entity, Schedule
 from holon_actors.durable.testing import Call, DrivenEngine, WaitingThread
 from holon_actors.flows.durations import Duration
+from holon_actors.serving.catalog import Flows
+from holon_actors.util.libraries import has_django
 
 __all__ = ["BlockingTestEngine", "TestEngine", "add_timeline"]
+
+_DJANGO = "holon_actors.integrations.django"
 
 
 class TestEngine(DrivenEngine):
@@ -28,13 +34,31 @@ class TestEngine(DrivenEngine):
     client. An exception that leaves its block gets the `timeline` as a note.
 
     Args:
-        flows, schedules, entities: as for `DurableEngine`.
+        flows, schedules, entities: as for `DurableEngine`. Without flows and entities, it has those
+            of a Django project that uses Holon's app.
         start: when its clock begins, with a time zone. By default that is now.
         settings: further arguments of `DurableEngine`. `lease` and `isolation` have no effect.
     """
 
     __test__ = False
     _blocking: BlockingTestEngine
+
+    def __init__(
+        self,
+        flows: Flows = (),
+        schedules: Schedule | Iterable[Schedule] = (),
+        *,
+        entities: Iterable[type[Entity[Any]]] = (),
+        start: datetime | None = None,
+        **settings: Any,
+    ) -> None:
+        if flows in ((), []) and entities in ((), []) and has_django() and _DJANGO in sys.modules:
+            from holon_actors.integrations.django.project import load_project  # noqa: PLC0415
+
+            project = load_project()
+            flows, entities = project.flows, project.entities
+            settings.setdefault("resources", project.resources)
+        super().__init__(flows, schedules, entities=entities, start=start, **settings)
 
     async def __aexit__(
         self,

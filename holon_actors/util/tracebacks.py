@@ -9,10 +9,18 @@ from typing import Any
 
 from holon_actors.util.secret_errors import without_secrets
 
-__all__ = ["TRACEBACK_TITLE", "application_frames", "exc_info_of", "traceback_text"]
+__all__ = [
+    "TRACEBACK_TITLE",
+    "application_frames",
+    "exc_info_of",
+    "is_logged",
+    "mark_as_logged",
+    "traceback_text",
+]
 
 TRACEBACK_TITLE = "Traceback (most recent call last):"
 
+_LOGGED = "_holon_logged"
 _OWN = os.path.dirname(os.path.dirname(__file__)) + os.sep  # noqa: PTH120  # pathlib is slow to import
 # The standard library's part in running a flow.
 _RUNNERS = ("asyncio", "concurrent", "contextlib", "threading")
@@ -51,3 +59,13 @@ def exc_info_of(error: BaseException | None) -> Any:
 def traceback_text(error: BaseException) -> str:
     """Return an error with its causes as Python prints it, from the application's first frame."""
     return "".join(traceback.format_exception(*exc_info_of(error)))
+
+
+def mark_as_logged(error: BaseException, job_id: str) -> None:
+    """Note that a framework has logged the error with which a job fails."""
+    vars(error)[_LOGGED] = job_id
+
+
+def is_logged(error: BaseException, job_id: str) -> bool:
+    """Return whether an error, or its cause, has that mark for this job."""
+    return any(vars(each).get(_LOGGED) == job_id for each in (error, error.__cause__ or error))

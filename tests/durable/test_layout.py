@@ -17,6 +17,7 @@ ALLOWED = {
     "": {DURABLE},
     "blocking": FOR_TOOLS,
     "cli": FOR_TOOLS | {f"{DURABLE}.testing"},
+    "integrations": FOR_TOOLS,
     "viz": FOR_TOOLS,
     "testing": FOR_TOOLS | {f"{DURABLE}.connection", f"{DURABLE}.testing"},
     "serving": {DURABLE, f"{DURABLE}.served"},

@@ -36,6 +36,7 @@ PAGES = {
     "grpc": ("gRPC", "integrations.grpc"),
     "kafka": ("Kafka", "integrations.kafka"),
     "redis": ("Redis", "integrations.redis"),
+    "django": ("Django", "integrations.django"),
     "mesh": ("Service mesh", "mesh"),
     "distributed": ("Coordinators and workers", "distributed"),
     "consensus": ("Raft", "distributed.consensus"),

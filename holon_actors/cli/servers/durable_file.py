@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, cast
 
-from holon_actors.cli.input.loading import autouse_resources
+from holon_actors.cli.input.loading import autouse_resources, load_public
 from holon_actors.cli.servers.served_flows import (
     flows_of_worker,
     loaded_entities,
@@ -30,6 +30,7 @@ class DurableFile:
     schedules: list[Schedule]
     entities: list[type[Entity[Any]]]
     resources: tuple[Resource[Any], ...] = ()  # with `autouse`
+    concurrency: int | None = None  # in place of the engine's default
 
     @classmethod
     def of(
@@ -43,6 +44,8 @@ class DurableFile:
 
     def engine(self, **settings: Any) -> DurableEngine:
         """Return an engine for the file, not yet started. Raises `ConfigError`."""
+        if self.concurrency is not None:
+            settings.setdefault("max_concurrency", self.concurrency)
         return DurableEngine(
             flows=self.flows,
             schedules=self.schedules,
@@ -55,7 +58,11 @@ class DurableFile:
 def load_durable(target: str | None, packages: Sequence[str] = ()) -> DurableFile:
     """Load `FILE[:FLOW]` and packages. Raises FlowLoadError, and `ConfigError` if nothing in them
     can run as a job.
+
+    The file of an integration has a function `holon_durable_file`, which takes the packages.
     """
+    if target is not None and (load := load_public(target).get("holon_durable_file")):
+        return cast("DurableFile", load(packages))
     flows = flows_of_worker(target, packages, has_store=True)
     file = DurableFile.of(target, flows, packages)
     if not (file.flows or file.schedules or file.entities):

@@ -129,7 +129,10 @@ class DurableJob(Generic[T]):
         return self._result().__await__()
 
     async def _result(self) -> Any:
-        self._head, outcome = await self._client._final_state_of(self._id)
+        return self._result_in(await self._client._final_state_of(self._id))
+
+    def _result_in(self, state: FinalState) -> Any:
+        self._head, outcome = state
         head = self._head
         if outcome is None:
             raise JobPaused(head.id, head.pause_reason or "", head.step, head.error)

@@ -14,7 +14,7 @@ from holon_actors.errors import Rejected
 from holon_actors.flows import Flow
 from holon_actors.runtime.scoped_calls import sentry_scope_of
 from holon_actors.serving.catalog import module_of
-from holon_actors.util.tracebacks import exc_info_of
+from holon_actors.util.tracebacks import exc_info_of, is_logged
 
 __all__ = ["Report"]
 
@@ -56,7 +56,7 @@ class Report:
             error = load_error(outcome.data)
         message = "job %r of flow %r has failed: %r", head.id, head.flow, head.error
         with sentry_scope_of(error, head.flow, head.id):
-            if isinstance(error, Rejected):
+            if isinstance(error, Rejected) or is_logged(error, head.id):
                 _log.info(*message)
             else:
                 _log.error(*message, exc_info=exc_info_of(error))

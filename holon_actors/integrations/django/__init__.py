@@ -1,0 +1,20 @@
+"""A Django app: jobs in the project's database, a worker, and a backend for `django.tasks`.
+
+`jobs` is a `blocking.DurableEngine` that is a client of the project's store. In an `atomic()`
+block, its submits, events and sends take effect with the commit. `atomic` is such a block as a
+resource, for `@flow(transaction=atomic)`. Its value is Django's connection.
+"""
+
+from typing import TYPE_CHECKING
+
+# Django imports this package at every start, and only `Backend` needs `django.tasks`.
+if TYPE_CHECKING:
+    from holon_actors.integrations.django.backend import Backend as Backend
+    from holon_actors.integrations.django.client import atomic as atomic
+    from holon_actors.integrations.django.client import jobs as jobs
+else:
+
+    def __getattr__(name: str) -> object:
+        from holon_actors.util.lazy_names import load  # noqa: PLC0415
+
+        return load(__name__, name)

@@ -1,0 +1,44 @@
+"""The app's system check, and its part in `migrate`."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from django.apps import AppConfig
+from django.core import checks
+from django.db.models.signals import post_migrate
+
+from holon_actors.errors import HolonError
+from holon_actors.integrations.django.store_settings import project_store
+from holon_actors.storage.addresses import store_at
+
+__all__ = ["HolonConfig"]
+
+
+class HolonConfig(AppConfig):
+    """The app with the label "holon"."""
+
+    name = "holon_actors.integrations.django"
+    label = "holon"
+
+    def ready(self) -> None:
+        """Connect to Django, but not yet to the store."""
+        checks.register(_check_settings)
+        post_migrate.connect(_create_store, sender=self)
+
+
+def _check_settings(**_: Any) -> list[checks.Error]:
+    try:
+        store_at(project_store().address)
+    except HolonError as error:
+        return [checks.Error(str(error), id="holon.E001")]
+    return []
+
+
+def _create_store(using: str, **_: Any) -> None:
+    from holon_actors.blocking import DurableEngine  # noqa: PLC0415  # slow to import
+
+    store = project_store()
+    if using == store.alias:
+        with DurableEngine(store.address) as client:
+            client.suspended()  # any first use creates the tables

@@ -1,0 +1,123 @@
+"""The backend of Django's task framework."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from datetime import UTC
+from typing import Any
+
+from holon_actors.durable import DurableJobDetails
+from holon_actors.durable.client import open_driver
+from holon_actors.errors import ConfigError
+from holon_actors.flows import Flow
+from holon_actors.integrations.django import task_flows
+from holon_actors.integrations.django.client import jobs
+from holon_actors.integrations.django.tasks_api import (
+    BaseTaskBackend,
+    base,
+    exceptions,
+    signals,
+    task_backends,
+)
+from holon_actors.jobs import FINISHED, JobNotFound
+from holon_actors.runtime import FlowExited
+
+__all__ = ["Backend", "flows_of_tasks"]
+
+
+class Backend(BaseTaskBackend):
+    """A `BACKEND` for the setting `TASKS`. It stores each call of a `@task` as a job, which
+    `manage.py holon_worker` runs.
+    """
+
+    supports_async_task = True
+    supports_defer = True
+    supports_get_result = True
+    supports_priority = True
+
+    def validate_task(self, task: Any) -> None:
+        """Check a task, and remember it for the worker. Django calls this for each new one."""
+        super().validate_task(task)
+        task_flows.note_task(task)
+
+    def enqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
+        """Submit a job as `jobs.submit` does, and return its `TaskResult`."""
+        task = task.using(backend=self.alias)  # which validates it
+        call = task_flows.call_of(task, args, kwargs)
+        queue = call["queue_name"]
+        if not self.queues and open_driver() is not None and queue not in _all_queues():
+            queue = base.DEFAULT_TASK_QUEUE_NAME  # no test engine can have every possible queue
+        job = jobs.submit(
+            task_flows.flow_name(task, queue),
+            call,
+            priority=call["priority"],
+            delay=0 if task.run_after is None else task.run_after.astimezone(UTC),
+        )
+        result = task_flows.result_of(task, job.id, call)
+        signals.task_enqueued.send(type(self), task_result=result)
+        return result
+
+    def get_result(self, result_id: str) -> Any:
+        """Return the `TaskResult` of a job. Raises `TaskResultDoesNotExist` if the id is unknown or
+        has expired, or its job is of no task that the project defines.
+        """
+        try:
+            details, outcome = jobs._read(lambda: _read_job(str(result_id)))
+        except JobNotFound:
+            raise exceptions.TaskResultDoesNotExist(result_id) from None
+        info, call = details.info, details.input
+        task = task_flows.is_call(call) and task_flows.find_task(info.flow.partition("@")[0])
+        if not task:
+            raise exceptions.TaskResultDoesNotExist(
+                f"the job {result_id!r} of {info.flow!r} is not from a @task of this project"
+            )
+        attempts = sum(step.attempts for step in details.steps)
+        started_at = details.steps[0].started_at if details.steps else None
+        result = task_flows.result_of(task, info.id, call, attempts, started_at)
+        finished_at = task_flows.datetime_of(info.finished_at)
+        if isinstance(outcome, Exception):
+            if isinstance(outcome, FlowExited):  # stands for the `SystemExit` of the task
+                outcome = SystemExit()
+            errors = [task_flows.error_of(outcome, details.traceback)]
+            task_flows.update(result, "FAILED", finished_at=finished_at, errors=errors)
+        elif info.status == "done":
+            task_flows.update(result, "SUCCESSFUL", finished_at=finished_at, _return_value=outcome)
+        elif info.status == "running":
+            task_flows.update(result, "RUNNING")
+        return result
+
+
+async def _read_job(job_id: str) -> tuple[DurableJobDetails, Any]:
+    """Return a job with its result or error, if it has one. It never waits for the job."""
+    client = jobs._engine
+    while True:  # again if the job is resumed between the two reads
+        details = await client.describe(job_id)
+        if details.info.status not in (*FINISHED, "paused"):
+            return details, None
+        if (state := await client._jobs.outcomes.read_final(job_id)) is not None:
+            try:
+                return details, client.job(job_id)._result_in(state)
+            except Exception as error:  # noqa: BLE001  # the outcome of the job
+                return details, error
+
+
+def _backends() -> list[Backend]:
+    return [each for each in task_backends.all() if isinstance(each, Backend)]
+
+
+def _all_queues() -> set[str]:
+    declared = (queue for backend in _backends() for queue in backend.queues)
+    used = (task.queue_name for task in task_flows.defined_tasks().values())
+    return {base.DEFAULT_TASK_QUEUE_NAME, *map(str, declared), *map(str, used)}
+
+
+def flows_of_tasks(queues: Collection[str] | None) -> list[Flow[Any, Any]]:
+    """Return the flows of all tasks in these queues, or with None in all queues. Raises
+    `ConfigError` for a queue that no backend accepts.
+    """
+    backends, known = _backends(), sorted(_all_queues())
+    for queue in queues or ():
+        if queue not in known and all(backend.queues for backend in backends):
+            raise ConfigError(f"--queue {queue}: the setting TASKS has only {', '.join(known)}")
+    tasks = task_flows.defined_tasks().values() if backends else ()
+    return [task_flows.flow_of(task, queue) for task in tasks for queue in queues or known]

@@ -1,0 +1,104 @@
+"""The client of the project's store, whose calls follow Django's transactions."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine, Iterator
+from functools import cache
+from typing import Any, TypeVar
+
+from django.db import DEFAULT_DB_ALIAS, connections, transaction
+
+from holon_actors import blocking, durable
+from holon_actors.blocking.transactions import AfterCommit
+from holon_actors.flows import resource
+from holon_actors.integrations.django.store_settings import project_store
+
+__all__ = ["atomic", "jobs"]
+
+T = TypeVar("T")
+
+
+@resource(scope="call")
+def atomic() -> Iterator[Any]:
+    """An `atomic()` block of the store's database, or else of `default`, for
+    `@flow(transaction=atomic)`. Its value is Django's connection.
+    """
+    alias = project_store().alias
+    with transaction.atomic(using=alias):
+        yield connections[alias]
+
+
+def _or_current(connection: Any) -> Any:
+    """Return the `connection=` of a call: the given one, or that of the open transaction."""
+    if connection is not None:
+        return connection
+    store = project_store()
+    own = connections[store.alias]
+    if store.is_in_database and own.connection is not None and not own.autocommit:
+        return own
+    for database in (own, connections[DEFAULT_DB_ALIAS]):
+        if database.in_atomic_block:
+            return AfterCommit(database.on_commit)
+    return None
+
+
+@cache
+def _client_of(address: str) -> durable.DurableEngine:
+    return durable.DurableEngine(address)
+
+
+class _ProjectRef(blocking.EntityRef):
+    """A reference whose sends follow the transaction, as do those of the ones in its replies."""
+
+    __wire_name__ = "holon.EntityRef"
+
+    @property
+    def _engine(self) -> durable.DurableEngine:
+        return jobs._engine
+
+    def _blocking(self, value: T) -> T:
+        for ref in durable.refs_in(value):
+            object.__setattr__(ref, "__class__", _ProjectRef)
+        return value
+
+    def send(  # type: ignore[override]
+        self,
+        message: object,
+        id: str | None = None,  # noqa: A002
+        *,
+        connection: Any = None,
+    ) -> None:
+        super().send(message, id, connection=_or_current(connection))
+
+
+class _DirectClient(blocking.DurableEngine):
+    """Looks up the store at each call: it is imported before the test environment is set up."""
+
+    def __init__(self) -> None:
+        self._given_loop = self._own_loop = None
+
+    @property
+    def _engine(self) -> durable.DurableEngine:  # type: ignore[override]
+        return _client_of(project_store().address)
+
+
+class _ProjectClient(_DirectClient):
+    """A `blocking.DurableEngine` that is a client of the project's store. In an `atomic()` block,
+    its submits, events and sends take effect with the commit. `execute` and `ask` never wait for
+    one.
+    """
+
+    def _call_with(self, connection: Any, call: Callable[..., Coroutine[Any, Any, T]]) -> T:
+        return super()._call_with(_or_current(connection), call)
+
+    def execute(self, flow_or_name: Any, data: Any = None, **options: Any) -> Any:
+        return _DirectClient().execute(flow_or_name, data, **options)
+
+    def ref(self, entity: type[durable.Entity[Any]] | str, key: str) -> blocking.EntityRef:
+        return _ProjectRef.of(self._engine.ref(entity, key))
+
+    def __repr__(self) -> str:
+        return "<client of the project's store>"
+
+
+jobs: blocking.DurableEngine = _ProjectClient()

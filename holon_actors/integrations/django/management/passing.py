@@ -1,0 +1,77 @@
+"""Passes the arguments of a command of `manage.py` on to `holon`."""
+
+from __future__ import annotations
+
+import os
+import sys
+from argparse import Namespace
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, redirect_stderr, redirect_stdout
+from typing import Any
+
+from django.core.management.base import BaseCommand, CommandError
+from django.db import connections
+
+from holon_actors.cli.main import main
+from holon_actors.errors import HolonError
+from holon_actors.integrations.django.store_settings import project_store
+
+__all__ = ["PassingCommand"]
+
+
+class PassingCommand(BaseCommand):
+    """Its `handle` gets all arguments that Django does not know, including `--help`."""
+
+    def create_parser(self, prog_name: str, subcommand: str, **kwargs: Any) -> Any:
+        """See `BaseCommand`."""
+        parser = super().create_parser(
+            prog_name, subcommand, add_help=False, allow_abbrev=False, **kwargs
+        )
+
+        def parse_args(args: Sequence[str]) -> Namespace:
+            known, others = parser.parse_known_args(args)
+            return Namespace(**vars(known), args=others)
+
+        parser.parse_args = parse_args
+        return parser
+
+    def run_holon(
+        self, arguments: Sequence[str], options: Mapping[str, Any], **variables: str
+    ) -> None:
+        """Run `holon` with the project's store. Raises `SystemExit` if it fails."""
+        try:
+            variables |= {"HOLON_STORE": project_store().address, "HOLON_STORE_FILE": ""}
+        except HolonError as error:
+            raise CommandError(str(error), returncode=2) from None
+        connections.close_all()  # those of the system checks would stay open
+        with (
+            _as_process(arguments, variables | {"PYTHONPATH": _project_path()}),
+            redirect_stdout(options.get("stdout") or sys.stdout),
+            redirect_stderr(options.get("stderr") or sys.stderr),
+        ):
+            try:
+                main()
+            except SystemExit as request:
+                if request.code:
+                    raise
+
+
+def _project_path() -> str:
+    """Return what `manage.py`, `--pythonpath` and the like have added to `sys.path`."""
+    installed = tuple(f"{prefix}{os.sep}lib" for prefix in (sys.prefix, sys.base_prefix))
+    return os.pathsep.join(each for each in map(str, sys.path) if not each.startswith(installed))
+
+
+@contextmanager
+def _as_process(arguments: Sequence[str], variables: Mapping[str, str]) -> Iterator[None]:
+    """`--processes` and `--reload` start `holon` with the arguments and variables of this one."""
+    argv, earlier = sys.argv, {name: os.environ[name] for name in variables if name in os.environ}
+    sys.argv = [argv[0], *arguments]
+    os.environ.update(variables)
+    try:
+        yield
+    finally:
+        sys.argv = argv
+        for name in variables:
+            os.environ.pop(name, None)
+        os.environ.update(earlier)

@@ -1,0 +1,58 @@
+"""Finds what the workers of a project run."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from importlib.util import find_spec
+from typing import Any
+
+from django.apps import apps
+from django.conf import settings
+from django.utils.module_loading import module_has_submodule
+
+from holon_actors.cli.input.loading import public_values
+from holon_actors.cli.servers.durable_file import DurableFile
+from holon_actors.cli.servers.served_flows import flows_of_packages
+from holon_actors.durable import Schedule
+from holon_actors.errors import ConfigError
+from holon_actors.flows import Flow
+from holon_actors.flows.loading_errors import NoFlows
+
+__all__ = ["CONCURRENCY", "DEFAULT_QUEUE", "load_project"]
+
+CONCURRENCY = 16  # each call may hold a connection, and PostgreSQL allows 100 by default
+DEFAULT_QUEUE = "default"
+
+
+def load_project(
+    queues: Collection[str] | None = None, packages: Sequence[str] = ()
+) -> DurableFile:
+    """Import the `tasks.py` of all apps and further packages, and return what belongs to these
+    queues, by default to any. Raises FlowLoadError, and `ConfigError` for an unknown queue.
+    """
+    configs = apps.get_app_configs()
+    modules = [f"{app.name}.tasks" for app in configs if module_has_submodule(app.module, "tasks")]
+    modules = list(dict.fromkeys([*modules, *packages]))
+    flows = []
+    for module in modules:
+        with suppress(NoFlows):
+            flows += flows_of_packages([module])
+    flows = [*{(each.meta.name, each.meta.version, each.body): each for each in flows}.values()]
+    file = replace(DurableFile.of(None, flows, modules), concurrency=CONCURRENCY)
+    tasks = _flows_of_tasks(queues)
+    if queues is not None and DEFAULT_QUEUE not in queues:
+        return replace(file, flows=tasks, entities=[])
+    schedules = (each for each in public_values(None, modules) if issubclass(type(each), Schedule))
+    return replace(file, flows=file.flows + tasks, schedules=list(dict.fromkeys(schedules)))
+
+
+def _flows_of_tasks(queues: Collection[str] | None) -> list[Flow[Any, Any]]:
+    if hasattr(settings, "TASKS") and (find_spec("django.tasks") or find_spec("django_tasks")):
+        from holon_actors.integrations.django.backend import flows_of_tasks  # noqa: PLC0415
+
+        return flows_of_tasks(queues)
+    for queue in set(queues or ()) - {DEFAULT_QUEUE}:
+        raise ConfigError(f"--queue {queue}: only a @task has a queue, and the project has none")
+    return []

@@ -1,0 +1,136 @@
+"""Finds the store of a project in its settings."""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import cache
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote, unquote, urlencode, urlsplit
+
+from django.conf import settings
+from django.core.exceptions import ImproperlyConfigured
+from django.core.signals import setting_changed
+from django.db import DEFAULT_DB_ALIAS, connections
+
+from holon_actors.errors import ConfigError, MissingExtra
+from holon_actors.util.wire_names import wire_named
+
+__all__ = ["ProjectStore", "project_store"]
+
+_LOGIN = {"NAME": "dbname", "USER": "user", "PASSWORD": "password", "HOST": "host", "PORT": "port"}
+_CHOICES = 'HOLON = {"DATABASE": alias} or {"STORE": address}'
+
+
+@wire_named("holon.InvalidDjangoSettings")
+class InvalidSettings(ConfigError, ImproperlyConfigured):
+    """The settings of the project name no usable store."""
+
+
+@dataclass(frozen=True)
+class ProjectStore:
+    """A store, and the database whose transactions it follows."""
+
+    address: str = field(repr=False)  # it may have a password
+    alias: str = DEFAULT_DB_ALIAS
+    is_in_database: bool = False  # so it can join those transactions
+
+
+def project_store() -> ProjectStore:
+    """Return the store that counts now. Raises `ConfigError` and `MissingExtra`."""
+    # Django has no public sign of `setup_test_environment`: `mail.outbox` also exists without it.
+    state = getattr(sys.modules.get("django.test.utils"), "_TestState", None)
+    return _store(is_test=hasattr(state, "saved_data"))
+
+
+def _forget_store(setting: str, **_: Any) -> None:
+    if setting == "HOLON":
+        _store.cache_clear()
+
+
+setting_changed.connect(_forget_store)
+
+
+@cache
+def _store(*, is_test: bool) -> ProjectStore:
+    chosen = _checked(getattr(settings, "HOLON", {}))
+    alias = chosen.get("DATABASE", DEFAULT_DB_ALIAS)
+    if is_test:
+        return ProjectStore(":memory:", alias)
+    if "STORE" in chosen:
+        return _store_at(os.fspath(chosen["STORE"]))
+    database = connections[alias]
+    if database.vendor == "postgresql":
+        return ProjectStore(_url_of(database.settings_dict), alias, is_in_database=True)
+    if database.vendor != "sqlite" or database.is_in_memory_db():
+        raise InvalidSettings(
+            f"the database {alias!r} is neither PostgreSQL nor a SQLite file, so Holon needs"
+            f" another store: set {_CHOICES}"
+        )
+    name = os.fspath(database.settings_dict["NAME"])
+    file = Path(unquote(urlsplit(name).path) if name.startswith("file:") else name)
+    return ProjectStore(str(file.absolute().with_name("holon.db")), alias)
+
+
+def _checked(chosen: object) -> Mapping[str, Any]:
+    if not isinstance(chosen, Mapping):
+        raise InvalidSettings(f"HOLON is a {type(chosen).__name__}: expected {_CHOICES}")
+    if list(chosen) not in ([], ["DATABASE"], ["STORE"]):
+        raise InvalidSettings(f"HOLON has the keys {list(chosen)}: expected {_CHOICES}")
+    if not isinstance(chosen.get("STORE", ""), str | os.PathLike):
+        raise InvalidSettings('HOLON["STORE"]: expected a path or "postgresql://..."')
+    if chosen.get("DATABASE", DEFAULT_DB_ALIAS) not in (aliases := list(connections)):
+        raise InvalidSettings(
+            f'HOLON["DATABASE"] is {chosen["DATABASE"]!r}, but DATABASES has only {aliases}'
+        )
+    return chosen
+
+
+def _store_at(address: str) -> ProjectStore:
+    """An address may name one of the project's databases."""
+    for database in connections.all():
+        if database.vendor == "postgresql" and (place := _place_of(address)) is not None:
+            own = database.settings_dict
+            if place == (own["HOST"], str(own["PORT"] or 5432), own["NAME"]):
+                return ProjectStore(address, database.alias, is_in_database=True)
+    return ProjectStore(address)
+
+
+def _place_of(address: str) -> tuple[str, str, str] | None:
+    with suppress(ValueError):  # opening the store reports it
+        url = urlsplit(address)
+        if url.hostname:
+            return url.hostname, str(url.port or 5432), unquote(url.path[1:])
+    return None
+
+
+def _url_of(database: Mapping[str, Any]) -> str:
+    options = _libpq_options(database["OPTIONS"])
+    options |= {name: str(database[key]) for key, name in _LOGIN.items() if database[key]}
+    place = f"{quote(options.pop('user'), safe='')}@" if "user" in options else ""
+    if re.fullmatch(r"[\w.-]+", options.get("host", "")):  # no socket, IPv6 address or list
+        place += options.pop("host") + (f":{options.pop('port')}" if "port" in options else "")
+    name = quote(options.pop("dbname", ""), safe="")
+    return f"postgresql://{place}/{name}?{urlencode(options, quote_via=quote)}".removesuffix("?")
+
+
+def _libpq_options(given: Mapping[str, Any]) -> dict[str, str]:
+    """Return `OPTIONS` without those of Django and of its driver, such as "pool"."""
+    if find_spec("psycopg") is None:
+        raise MissingExtra("postgres", "a store in PostgreSQL")
+    from psycopg.pq import Conninfo  # noqa: PLC0415  # an extra
+
+    known = {each.keyword.decode() for each in Conninfo.get_defaults()}
+    options = {
+        key: str(value) for key, value in given.items() if key in known and value is not None
+    }
+    if role := given.get("assume_role"):  # the application has to be able to write to the tables
+        escaped = re.sub(r"[\\\s]", r"\\\g<0>", role)
+        options["options"] = f"{options.get('options', '')} -c role={escaped}".lstrip()
+    return options

@@ -1,0 +1,226 @@
+"""Runs a `@task` as a flow of one function.
+
+Each queue has its own flow for a task, so a worker claims only the jobs of its queues. The input of
+a job is a `TaskCall`.
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+from datetime import UTC, datetime
+from functools import partial
+from importlib import import_module
+from inspect import iscoroutinefunction
+from traceback import format_exception
+from typing import Any, TypedDict
+
+from asgiref.sync import sync_to_async
+from django.conf import settings
+from django.utils.module_loading import autodiscover_modules
+
+from holon_actors.errors import ConfigError
+from holon_actors.flows import Flow, current_call, flow, now
+from holon_actors.integrations.django.tasks_api import base, normalize_json, signals
+from holon_actors.util.tracebacks import mark_as_logged
+
+__all__ = [
+    "TaskCall",
+    "call_of",
+    "datetime_of",
+    "defined_tasks",
+    "error_of",
+    "find_task",
+    "flow_name",
+    "flow_of",
+    "is_call",
+    "note_task",
+    "result_of",
+    "update",
+]
+
+FORMAT = 1
+_WORKER_ID = "holon"  # a store does not keep the engines of past attempts
+
+_tasks: dict[str, Any] = {}  # by `module_path`
+
+
+class TaskCall(TypedDict):
+    """What `enqueue` was called with."""
+
+    args: list[Any]
+    kwargs: dict[str, Any]
+    backend: str
+    queue_name: str
+    priority: int
+    run_after: float | None
+    enqueued_at: float
+    task_format: int
+
+
+def note_task(task: Any) -> None:
+    """Remember a task as it was defined. `using` makes copies of it."""
+    known = _tasks.get(task.module_path)
+    if known is None or known.func is not task.func:
+        _tasks[task.module_path] = task
+
+
+def defined_tasks() -> dict[str, Any]:
+    """Import the `tasks.py` of all apps, and return the tasks by their paths. Those of other
+    backends count too, because of `using(backend=...)`.
+    """
+    autodiscover_modules("tasks")
+    for name, module in tuple(sys.modules.items()):
+        for each in tuple(getattr(module, "__dict__", {}).values()) if ".tasks" in name else ():
+            if issubclass(type(each), base.Task):
+                note_task(each)
+    return _tasks
+
+
+def find_task(path: str) -> Any:
+    """Return a task, or None. A path from a store causes no import of its own."""
+    return _tasks.get(path) or defined_tasks().get(path)
+
+
+def flow_name(task: Any, queue: str) -> str:
+    """Return the name of the jobs of a task in a queue."""
+    path: str = task.module_path
+    return path if queue == base.DEFAULT_TASK_QUEUE_NAME else f"{path}@{queue}"
+
+
+def flow_of(task: Any, queue: str) -> Flow[Any, Any]:
+    """Return the flow that runs those jobs."""
+    run = _run_async if iscoroutinefunction(task.func) else _run
+    function = partial(run, task.func.__module__, task.module_path)
+    made: Flow[Any, Any] = flow(function, name=flow_name(task, queue))
+    return made
+
+
+def call_of(task: Any, args: Any, kwargs: Any) -> TaskCall:
+    """Return the input of a job. Raises as Django does for arguments that are not JSON."""
+    return TaskCall(
+        args=_as_json(args),
+        kwargs=_as_json(kwargs),
+        backend=task.backend,
+        queue_name=_as_json(task.queue_name),
+        priority=int(task.priority),
+        run_after=None if task.run_after is None else task.run_after.timestamp(),
+        enqueued_at=now().timestamp(),
+        task_format=FORMAT,
+    )
+
+
+def is_call(value: object) -> bool:
+    """Return whether the input of a job is a `TaskCall` that this version can read."""
+    return isinstance(value, dict) and value.get("task_format") == FORMAT
+
+
+def _as_json(value: Any) -> Any:
+    return json.loads(json.dumps(normalize_json(value)))  # which leaves subclasses, such as choices
+
+
+def datetime_of(timestamp: float | None) -> datetime | None:
+    """Return a time as `timezone.now()` would."""
+    zone = UTC if settings.USE_TZ else None
+    return None if timestamp is None else datetime.fromtimestamp(timestamp, zone)
+
+
+def result_of(
+    task: Any, job_id: str, call: TaskCall, attempts: int = 0, started_at: float | None = None
+) -> Any:
+    """Return the `TaskResult` of a job, with the status READY."""
+    return base.TaskResult(
+        task=task.using(
+            backend=call["backend"],
+            queue_name=call["queue_name"],
+            priority=call["priority"],
+            run_after=datetime_of(call["run_after"]),
+        ),
+        id=job_id,
+        status=base.TaskResultStatus.READY,
+        enqueued_at=datetime_of(call["enqueued_at"]),
+        started_at=datetime_of(started_at),
+        last_attempted_at=datetime_of(started_at),
+        finished_at=None,
+        args=call["args"],
+        kwargs=call["kwargs"],
+        backend=call["backend"],
+        errors=[],
+        worker_ids=[_WORKER_ID] * attempts,
+    )
+
+
+def update(result: Any, status: str, **fields: Any) -> None:
+    """Change a `TaskResult`. It is frozen for all but its backend."""
+    for name, value in {"status": base.TaskResultStatus[status], **fields}.items():
+        object.__setattr__(result, name, value)
+
+
+def error_of(error: BaseException, traceback: str = "") -> Any:
+    """Return the `TaskError` of an exception."""
+    return base.TaskError(
+        exception_class_path=f"{type(error).__module__}.{type(error).__qualname__}",
+        traceback=traceback or "".join(format_exception(error)),
+    )
+
+
+class _Attempt:
+    """One run of a task, with its signals."""
+
+    def __init__(self, module: str, path: str, call: Any) -> None:
+        if not is_call(call):
+            raise ConfigError(
+                f"{path} is a @task, and this job is not from its enqueue(), or from a newer Holon"
+            )
+        import_module(module)  # in a worker process
+        running = current_call()
+        self._result = result_of(
+            find_task(path), running.job_id or "", call, running.attempt, now().timestamp()
+        )
+        self._sender = type(self._result.task.get_backend())
+
+    def start(self) -> None:
+        update(self._result, "RUNNING")
+        signals.task_started.send(self._sender, task_result=self._result)
+
+    def call(self) -> Any:
+        result = self._result
+        context = [base.TaskContext(task_result=result)] if result.task.takes_context else []
+        return result.task.func(*context, *result.args, **result.kwargs)
+
+    def succeed(self, value: Any) -> None:
+        self._finish("SUCCESSFUL", _return_value=value)
+
+    def fail(self, error: BaseException) -> None:
+        """For an `except` block: Django logs the exception that is being handled."""
+        self._finish("FAILED", errors=[error_of(error)])
+        mark_as_logged(error, self._result.id)
+
+    def _finish(self, status: str, **fields: Any) -> None:
+        update(self._result, status, finished_at=datetime_of(now().timestamp()), **fields)
+        # The error of a receiver is logged, and does not change the outcome.
+        signals.task_finished.send_robust(self._sender, task_result=self._result)
+
+
+def _run(module: str, path: str, call: Any) -> Any:
+    attempt = _Attempt(module, path, call)
+    try:
+        attempt.start()
+        value = _as_json(attempt.call())
+    except (Exception, SystemExit) as error:
+        attempt.fail(error)
+        raise
+    attempt.succeed(value)
+    return value
+
+
+async def _run_async(module: str, path: str, call: Any) -> Any:
+    attempt = _Attempt(module, path, call)
+    try:
+        await sync_to_async(attempt.start)()
+        value = _as_json(await attempt.call())
+    except (Exception, SystemExit) as error:
+        await sync_to_async(attempt.fail)(error)
+        raise
+    await sync_to_async(attempt.succeed)(value)
+    return value

@@ -1,0 +1,29 @@
+"""The FILE of `holon worker` for `manage.py holon_worker`, and for the processes that it starts."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Sequence
+
+import django
+from django.apps import apps
+from django.db import connections
+
+from holon_actors.cli.servers.durable_file import DurableFile
+from holon_actors.errors import ConfigError
+from holon_actors.integrations.django.project import load_project
+
+
+def holon_durable_file(packages: Sequence[str]) -> DurableFile:
+    """See `load_durable`."""
+    if not apps.ready:
+        django.setup()
+    project = load_project(json.loads(os.environ["HOLON_DJANGO_QUEUES"]), packages)
+    if not (project.flows or project.schedules or project.entities):
+        raise ConfigError(
+            "nothing to run: no installed app has a tasks.py with a flow, an entity, or a @task and"
+            " Holon's backend in the setting TASKS"
+        )
+    connections.close_all()  # of queries during an import
+    return project
