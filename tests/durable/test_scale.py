@@ -97,14 +97,14 @@ async def test_an_idle_engine_reads_a_few_times_a_second_however_many_jobs_sleep
 @simulated
 async def test_jobs_that_sleep_for_long_leave_the_memory(world):
     await world.start(flow(flows.sleep(600) | add, name="job"))
-    before = sum(isinstance(each, JobRun) for each in gc.get_objects()) if SOAK else 0
+    before = sum(type(each) is JobRun for each in gc.get_objects()) if SOAK else 0
     jobs = await asyncio.gather(*(world.client.submit("job", n) for n in range(30)))
     await asyncio.sleep(5)
     assert {await world.status(job) for job in jobs} == {"waiting"}
     assert not world.engines["node-0"]._runner.runs
     if SOAK:
         gc.collect()
-        assert sum(isinstance(each, JobRun) for each in gc.get_objects()) <= before
+        assert sum(type(each) is JobRun for each in gc.get_objects()) <= before
 
 
 async def test_jobs_that_wake_together_are_claimed_only_for_free_slots(tmp_path):

@@ -14,7 +14,7 @@ import pytest
 
 from holon_actors import blocking
 from tests.integrations.django.kit import Project
-from tests.support.soak import SOAK, runs
+from tests.support.soak import SOAK
 
 pytestmark = [pytest.mark.services("postgres"), pytest.mark.timeout(7_200 if SOAK else 300)]
 
@@ -98,7 +98,7 @@ def test_orders_jobs_and_sums_agree_although_processes_are_killed(
     with gunicorn(project, "--workers=3", "--preload") as (web, client):
         client.get("/order/0")
         with customers(client) as confirmed, ThreadPoolExecutor(2) as pool:
-            killers = [pool.submit(kill_workers, runs(30, quick=2)) for _ in range(2)]
+            killers = [pool.submit(kill_workers, 30 if SOAK else 2) for _ in range(2)]
             while wait(killers, timeout=1).not_done:
                 with suppress(psutil.NoSuchProcess, IndexError):
                     web.children()[0].kill()
