@@ -57,7 +57,9 @@ nav:
           - every-call.md
       - Jobs:
           - how-to/enqueue.md
+          - how-to/django.md
           - how-to/sqlalchemy.md
+          - how-to/celery.md
           - how-to/approval.md
           - how-to/schedule.md
           - how-to/charge-once.md
@@ -113,6 +115,7 @@ nav:
           - Durable flows: durable.md
           - Entities: entities.md
           - Transactions: transactions.md
+          - Django's tasks: django-tasks.md
           - Operating the store: store.md
       - Serving:
           - HTTP and gRPC: serving.md
@@ -152,6 +155,7 @@ nav:
           - gRPC: reference/grpc.md
           - Kafka: reference/kafka.md
           - Redis: reference/redis.md
+          - Django: reference/django.md
           - Service mesh: reference/mesh.md
           - Jobs: reference/jobs.md
           - Coordinators and workers: reference/distributed.md

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Iterator
 from functools import cache
 from typing import Any, TypeVar
 
@@ -88,8 +88,14 @@ class _ProjectClient(_DirectClient):
     one.
     """
 
-    def _call_with(self, connection: Any, call: Callable[..., Coroutine[Any, Any, T]]) -> T:
-        return super()._call_with(_or_current(connection), call)
+    def submit(self, *args: Any, connection: Any = None, **options: Any) -> Any:
+        return super().submit(*args, connection=_or_current(connection), **options)
+
+    def submit_many(self, *args: Any, connection: Any = None, **options: Any) -> Any:
+        return super().submit_many(*args, connection=_or_current(connection), **options)
+
+    def send_event(self, *args: Any, connection: Any = None, **options: Any) -> bool:
+        return super().send_event(*args, connection=_or_current(connection), **options)
 
     def execute(self, flow_or_name: Any, data: Any = None, **options: Any) -> Any:
         return _DirectClient().execute(flow_or_name, data, **options)
