@@ -67,8 +67,9 @@ types: $(VENV)/.installed-dev ## check the types, strictly
 imports: $(VENV)/.installed-dev ## check that imports point one way
 	$(BIN)/lint-imports
 
+# Not --quiet: MkDocs would then ignore its warnings, such as a broken link.
 docs: $(VENV)/.installed-dev ## build the manual as a site, in build/site
-	$(BIN)/mkdocs build --quiet
+	$(BIN)/mkdocs build
 
 snippets: $(VENV)/.installed-dev ## run what the manual shows
 	$(BIN)/python -m pytest -q tests/examples

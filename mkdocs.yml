@@ -5,14 +5,32 @@ site_dir: build/site
 strict: true
 
 theme:
-  name: readthedocs
-  navigation_depth: 3
+  name: materialx  # the maintained fork of Material for MkDocs, whose support ends in May 2027
+  font: false  # the reader's own fonts, so that nothing is loaded from another host
+  features:
+    - content.code.copy
+    - navigation.footer
+    - navigation.tabs
+  palette:
+    - media: "(prefers-color-scheme)"
+      toggle: {icon: material/brightness-auto, name: Switch to light mode}
+    - media: "(prefers-color-scheme: light)"
+      scheme: default
+      toggle: {icon: material/weather-night, name: Switch to dark mode}
+    - media: "(prefers-color-scheme: dark)"
+      scheme: slate
+      toggle: {icon: material/weather-sunny, name: Follow the system}
 
 extra_css:
   - site.css
 
 plugins:
-  - search
+  - search:
+      provider: lunr
+      lunr:
+        # Readers type whole questions, and parts of names such as `flows.retry`.
+        separator: '[\s\-,:;!?=\[\]()"`/]+|\.(?!\d)'
+        pipeline: [stopWordFilter]
 
 hooks:
   - docs/site_hooks.py
@@ -20,6 +38,8 @@ hooks:
 markdown_extensions:
   - toc:
       permalink: true
+  - pymdownx.highlight
+  - pymdownx.superfences
 
 exclude_docs: |
   /site_hooks.py

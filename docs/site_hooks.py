@@ -1,7 +1,7 @@
 """Hooks for MkDocs, so that the pages read the same in the repository and on the site.
 
 The README becomes the home page. A file or directory of the repository that a page links to becomes
-a page below `repository/`.
+a page below `repository/`. The old address of a page that has moved leads to the new one.
 """
 
 from __future__ import annotations
@@ -11,8 +11,10 @@ import re
 from pathlib import Path
 
 from mkdocs.config.defaults import MkDocsConfig
+from mkdocs.exceptions import PluginError
 from mkdocs.structure.files import File, Files
 from mkdocs.structure.pages import Page
+from pymdownx.slugs import slugify
 
 ROOT = Path(__file__).resolve().parents[1]
 DOCS = ROOT / "docs"
@@ -20,6 +22,21 @@ DOCS = ROOT / "docs"
 _LINK = re.compile(r"(?<=\]\()(?![a-z]+:)[^)#\s]+")
 _IMAGE = re.compile(r'(?:(?<= src=")|(?<= srcset="))[^"]+')
 _LANGUAGES = {".py": "python", ".json": "json", ".yaml": "yaml", ".service": "ini"}
+# By directory: the search prefers the page for a task or an idea to signatures and source files.
+_BOOSTS = {"how-to": 2, "concepts": 2, "reference": 0.5, "repository": 0.25}
+_REDIRECT = """<!doctype html>
+<html lang="en">
+<title>This page has moved</title>
+<script>location.replace("{url}" + location.hash)</script>
+<noscript><meta http-equiv="refresh" content="0; url={url}"></noscript>
+<a href="{url}">This page has moved.</a>
+</html>
+"""
+
+
+def on_config(config: MkDocsConfig) -> None:
+    """Give headings the anchors that they have on GitHub."""
+    config.mdx_configs["toc"]["slugify"] = slugify(case="lower")
 
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
@@ -36,11 +53,16 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
             file.content_string = text
         pending += [each for each in targets - seen if _uri(each).startswith("repository/")]
         seen |= targets
+    for old, new in (config.extra.get("redirects") or {}).items():
+        files.append(_redirect(old, new, files, config))
     return files
 
 
 def on_page_markdown(markdown: str, page: Page, files: Files, **_: object) -> str:
-    """Adjust the paths of images in HTML, as MkDocs does only for those in Markdown."""
+    """Weight a page for the search, and adjust the paths of its images in HTML, as MkDocs does
+    only for those in Markdown.
+    """
+    page.meta["search"] = {"boost": _BOOSTS.get(page.file.src_uri.partition("/")[0], 1)}
 
     def relink(path: re.Match[str]) -> str:
         uri = posixpath.normpath(posixpath.join(posixpath.dirname(page.file.src_uri), path[0]))
@@ -48,6 +70,18 @@ def on_page_markdown(markdown: str, page: Page, files: Files, **_: object) -> st
         return path[0] if image is None else image.url_relative_to(page.file)
 
     return _IMAGE.sub(relink, markdown)
+
+
+def _redirect(old: str, new: str, files: Files, config: MkDocsConfig) -> File:
+    """Return a file at the address of the page `old` that sends the browser to the page `new`."""
+    target = files.get_file_from_path(new)
+    if target is None:
+        raise PluginError(f"{old} redirects to {new}, which does not exist")
+    if files.get_file_from_path(old) is not None:
+        raise PluginError(f"{old} has a redirect, but still exists")
+    moved = File.generated(config, old, content="")
+    content = _REDIRECT.format(url=target.url_relative_to(moved))
+    return File.generated(config, moved.dest_uri, content=content)
 
 
 def _uri(path: Path) -> str:

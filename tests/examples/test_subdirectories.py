@@ -122,7 +122,7 @@ def test_make_pages_writes_into_each_page_its_own_output(root):
 
 
 def test_the_site_needs_the_page_in_its_navigation_and_resolves_its_links(root):
-    settings = (REPOSITORY / "mkdocs.yml").read_text().partition("\nnav:")[0]
+    settings = (REPOSITORY / "mkdocs.yml").read_text().partition("\nextra:")[0]
     navigation = "\nnav:\n  - index.md\n  - greet.md\n"
     (root / "mkdocs.yml").write_text(settings + navigation)
     built = run(root, "mkdocs", "build")
