@@ -30,7 +30,7 @@ plugins:
       lunr:
         # Readers type whole questions, and parts of names such as `flows.retry`.
         separator: '[\s\-,:;!?=\[\]()"`/]+|\.(?!\d)'
-        pipeline: [stopWordFilter]
+        pipeline: []  # keeps words such as "why" and "after"
 
 hooks:
   - docs/site_hooks.py
