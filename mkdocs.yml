@@ -19,6 +19,8 @@ theme:
       toggle: {icon: material/weather-night, name: Switch to dark mode}
     - media: "(prefers-color-scheme: dark)"
       scheme: slate
+      primary: light blue
+      accent: light blue
       toggle: {icon: material/weather-sunny, name: Follow the system}
 
 extra_css:
