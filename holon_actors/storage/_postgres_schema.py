@@ -25,6 +25,8 @@ __all__ = [
     "LISTEN",
     "LOCATE",
     "NOTIFY",
+    "PREPARE",
+    "PREPARED_CREATE",
     "READ",
     "READ_FORMAT",
     "SIZES",
@@ -38,6 +40,24 @@ COMMIT = "SELECT holon_commit_1($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)"
 COMMIT_MANY = "SELECT holon_commit_many_1($1, $2, $3, $4, $5, $6, $7)"
 HAS_COMMIT_MANY = "SELECT has_function_privilege(to_regproc('holon_commit_many_1'), 'execute')"
 COMMIT_WITH_TIME = f"{COMMIT}, (date_part('epoch', clock_timestamp()) * 1e6)::bigint"
+# The same for a write that only creates rows. It is prepared, so it needs a direct connection.
+_CREATE_WITH_TIME = """
+WITH guard AS (
+    INSERT INTO holon_rows VALUES ($1, $2, $3) ON CONFLICT DO NOTHING RETURNING stamp
+), others AS (
+    INSERT INTO holon_rows SELECT unnest($4::bytea[]), stamp, unnest($5::bytea[]) FROM guard
+    ON CONFLICT (key) DO UPDATE SET stamp = excluded.stamp, value = excluded.value
+)
+SELECT CASE WHEN EXISTS (SELECT FROM guard) THEN 't' ELSE 'f' END,
+    (date_part('epoch', clock_timestamp()) * 1e6)::bigint,
+    CASE current_setting('synchronous_commit')
+        WHEN 'off' THEN set_config('synchronous_commit', 'on', true) END
+"""
+PREPARED_CREATE = "holon_create"
+PREPARE = f"""
+SET lock_timeout = '8s';
+PREPARE {PREPARED_CREATE} AS {_CREATE_WITH_TIME}
+"""
 # In a transaction of its own: within a commit, its lock would be held during the sync.
 NOTIFY = "NOTIFY holon_1, '{signals:d}'"
 LISTEN = "LISTEN holon_1"

@@ -28,7 +28,7 @@ from holon_actors.storage._store_threads import TIMEOUT_S, ThreadedStore, check_
 from holon_actors.storage.app_connections import address_of
 from holon_actors.storage.copy_support import STAMP_MODULUS, Format, Totals
 from holon_actors.storage.shared_table import SharedTable
-from holon_actors.storage.store import Range, Row, Snapshot, StoreFailure, Write
+from holon_actors.storage.store import ABSENT, Range, Row, Snapshot, StoreFailure, Write
 
 __all__ = ["PostgresStore"]
 
@@ -260,9 +260,31 @@ class _Connection:
             (is_allowed,) = _cells(self._execute(schema.HAS_COMMIT_MANY), 0)
         return is_allowed == b"t"
 
+    def _is_direct(self) -> bool:
+        """Return False for a pooler, which makes up the process id that it tells its clients."""
+        (process,) = _cells(self._execute("SELECT pg_backend_pid()"), 0)
+        return int(process) == self._libpq.backend_pid
+
+    @cached_property
+    def _has_prepared(self) -> bool:
+        return self._is_direct() and self._execute(schema.PREPARE) is not None
+
     def commit_one(self, write: Write) -> tuple[bool, float]:
-        parameters = _commit_parameters([write], [write.key])
-        flag, now = _cells(self._execute(schema.COMMIT_WITH_TIME, *parameters), 0)
+        only_creates = write.expected == ABSENT and not (write.deletes or write.clears)
+        if only_creates and self._has_prepared:
+            result = self._execute(
+                schema.PREPARED_CREATE,
+                write.key,
+                write.stamp.to_bytes(8),
+                write.value or b"",
+                _bytea_array([key for key, _ in write.puts]),
+                _bytea_array([value for _, value in write.puts]),
+            )
+        else:
+            result = self._execute(
+                schema.COMMIT_WITH_TIME, *_commit_parameters([write], [write.key])
+            )
+        flag, now, *_ = _cells(result, 0)
         return flag == b"t", int.from_bytes(now) / 1e6
 
     def notify(self, signals: int) -> None:
@@ -270,13 +292,14 @@ class _Connection:
 
     def listening(self) -> _Connection | None:
         """Return it as a `Channel`, or close it if it leads to a pooler, which would drop the
-        notifications. A pooler makes up the process id that it tells its clients.
+        notifications.
         """
         with ExitStack() as stack:
             stack.callback(self.close)
-            (process,) = _cells(self._execute("SELECT pg_backend_pid()"), 0)
-            is_direct = int(process) == self._libpq.backend_pid
-            if not is_direct or self._execute(schema.LISTEN, ignored=_CANNOT_NOTIFY) is None:
+            if (
+                not self._is_direct()
+                or self._execute(schema.LISTEN, ignored=_CANNOT_NOTIFY) is None
+            ):
                 return None
             stack.pop_all()
         return self
@@ -354,8 +377,10 @@ class _Connection:
         timeout_s: float | None,
     ) -> PGresult:
         libpq = self._libpq
-        if parameters:
-            formats = [pq.Format.BINARY] * len(parameters)
+        formats = [pq.Format.BINARY] * len(parameters)
+        if statement == schema.PREPARED_CREATE:
+            libpq.send_query_prepared(statement.encode(), parameters, formats, pq.Format.BINARY)
+        elif parameters:
             libpq.send_query_params(statement.encode(), parameters, None, formats, pq.Format.BINARY)
         else:
             libpq.send_query(statement.encode())

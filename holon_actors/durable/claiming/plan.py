@@ -86,7 +86,7 @@ def plan_claims(
             waiting = [source for source in waiting if plan.claims[source] < source.jobs]
     planned = Counter(load)
     planned.update({(each.priority, each.queue): jobs for each, jobs in plan.claims.items()})
-    unreserved = _RESERVATIONS_MAX
+    unreserved = _RESERVATIONS_MAX if turn == 1 else 0  # quick jobs free their slots anyway
     for source in ranked[:_RESERVATIONS_MAX]:
         if (left := min(source.jobs - plan.claims[source], unreserved)) > 0:
             reserved = min(left, slots_due(planned, source.priority, source.queue, slots))

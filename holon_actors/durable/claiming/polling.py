@@ -16,7 +16,7 @@ from holon_actors.durable.claiming.next_jobs import NextJobs
 from holon_actors.durable.claiming.stopping_jobs import StoppingJobs
 from holon_actors.durable.claiming.takeover import Takeover
 from holon_actors.durable.claiming.timers import Timers
-from holon_actors.durable.connection import POLL_S, Idle, StoreConnection
+from holon_actors.durable.connection import POLL_S, Idle, PeriodicTask, StoreConnection
 from holon_actors.durable.rows import keys, staged_rows
 from holon_actors.storage.store import Range, Row
 
@@ -24,6 +24,7 @@ __all__ = ["IDLE_POLL_S", "Poller"]
 
 IDLE_POLL_S = 0.9  # below the second in which a suspension takes effect
 
+_ASLEEP_S = 5.0
 _TIMED = (keys.TIMERS, keys.TIMED_NOTICES)
 _TIMER_MIN_S = 0.01  # between polls for timers, so that many of them share one
 _LEASES = keys.under(keys.LEASES)
@@ -53,9 +54,10 @@ class _Upkeep:
     timers: Sequence[bytes] = ()
 
     def __init__(
-        self, connection: StoreConnection, work: Work, wanted: Callable[[], list[Range]]
+        self, name: str, connection: StoreConnection, work: Work, wanted: Callable[[], list[Range]]
     ) -> None:
         self._connection = connection
+        self.task = PeriodicTask(name, self._run)
         self._work = work
         self._wanted = wanted
         self._read_at = -math.inf
@@ -67,14 +69,16 @@ class _Upkeep:
     def note_rows(self, rows: Sequence[Sequence[Row]]) -> None:
         if rows:
             self._read_at = self._connection.local_time()
+            if self._is_empty and any(rows):
+                self.task.trigger()
             self._is_empty = not any(rows)
 
     @property
     def _age_s(self) -> float:
         return abs(self._connection.local_time() - self._read_at)
 
-    async def run(self) -> float | Idle:
-        return 1.0 if self._is_empty and self._age_s < 1.0 else await self._work()
+    async def _run(self) -> float | Idle:
+        return _ASLEEP_S if self._is_empty and self._age_s < 1.0 else await self._work()
 
 
 class Poller:
@@ -97,11 +101,11 @@ class Poller:
         self._stopping_jobs = stopping_jobs
         self.watchers: list[Watcher] = []
 
-    def unless_empty(self, work: Work, wanted: Callable[[], list[Range]]) -> Work:
+    def upkeep(self, name: str, work: Work, wanted: Callable[[], list[Range]]) -> PeriodicTask:
         """Return periodic work that is skipped while polls find no row in some ranges."""
-        upkeep = _Upkeep(self._connection, work, wanted)
+        upkeep = _Upkeep(name, self._connection, work, wanted)
         self.watchers.append(upkeep)
-        return upkeep.run
+        return upkeep.task
 
     async def poll(self) -> float | Idle:
         """Poll once. Returns the seconds until the next poll."""

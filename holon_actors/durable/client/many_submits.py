@@ -4,17 +4,21 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from itertools import groupby
+from itertools import chain, groupby
 
 from holon_actors.durable.client.keyed_jobs import KeyedSubmits
 from holon_actors.durable.client.new_jobs import NewJob
 from holon_actors.durable.client.submit_options import SubmitOptions
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import Head, keys, schedule_of
+from holon_actors.storage.store import Write
 
 __all__ = ["ManySubmits", "distinct_jobs"]
 
 _COMMIT_JOBS = 1_000
+_COMMIT_JOBS_MIN = 250
+_COMMITS = 16  # over which the jobs are spread, within those limits
+_PREPARED_TOGETHER = 4  # commits; each is prepared while the one before it is in flight
 _COMMIT_BYTES = 4 << 20
 
 
@@ -47,9 +51,13 @@ class ManySubmits:
         for batch in _batches(distinct if has_own_ids else ()):
             stored.update(await self._find(batch))
         new = [job for job in distinct if job.head.id not in stored]
+        size = min(max(len(new) // _COMMITS, _COMMIT_JOBS_MIN), _COMMIT_JOBS)
         for is_reserved, run in groupby(new, lambda job: schedule_of(job.head.id) is not None):
-            for batch in _batches([*run]):
-                stored.update(await (self._store_each if is_reserved else self._store)(batch))
+            batches = [*_batches([*run], size)]
+            for at in range(0, len(batches), _PREPARED_TOGETHER):
+                some = batches[at : at + _PREPARED_TOGETHER]
+                work = self._store_each([*chain(*some)]) if is_reserved else self._store(some)
+                stored.update(await work)
         return [stored[job.head.id] for job in jobs]
 
     async def _find(self, jobs: Sequence[NewJob]) -> dict[str, Head]:
@@ -63,20 +71,36 @@ class ManySubmits:
                 found[head.id] = head
         return found
 
-    async def _store(self, jobs: Sequence[NewJob]) -> dict[str, Head]:
+    async def _store(self, batches: Sequence[Sequence[NewJob]]) -> dict[str, Head]:
         connection = self._connection
+        jobs = [*chain(*batches)]
         async with connection.time_limit():
-            times = await self._keyed.next_times([job.head for job in jobs])
-            for job, now in zip(jobs, times, strict=True):
-                job.schedule_as(self._options, now, connection)
-            writes = [each.write(connection.new_row_version()) for each in jobs]
-            applied = await connection.commit_now(writes)
+            times = iter(await self._keyed.next_times([job.head for job in jobs]))
+        applied: list[bool] = []
+        writes = [self._write_of(job, next(times)) for job in batches[0]]
+        for following in batches[1:]:
+            committing = connection.loop.create_task(self._commit(writes))
+            try:
+                await asyncio.sleep(0)
+                writes = [self._write_of(job, next(times)) for job in following]
+                applied += await committing
+            finally:
+                committing.cancel()
+        applied += await self._commit(writes)
         stored = {each.head.id: each.head for each in jobs}
         # Their ids are taken, perhaps by an attempt of this commit that got no response.
         others = [job for job, is_applied in zip(jobs, applied, strict=True) if not is_applied]
         found = await self._find(others)
         missing = [job for job in others if job.head.id not in found]
         return stored | found | await self._store_each(missing)
+
+    def _write_of(self, job: NewJob, now: float) -> Write:
+        job.schedule_as(self._options, now, self._connection)
+        return job.write(self._connection.new_row_version())
+
+    async def _commit(self, writes: Sequence[Write]) -> Sequence[bool]:
+        async with self._connection.time_limit():
+            return await self._connection.commit_now(writes)
 
     async def _store_each(self, jobs: Sequence[NewJob]) -> dict[str, Head]:
         return {job.head.id: await self._submit(job, self._options) for job in jobs}
@@ -106,13 +130,13 @@ def distinct_jobs(jobs: Sequence[NewJob]) -> list[NewJob]:
     return [*first.values()]
 
 
-def _batches(jobs: Sequence[NewJob]) -> Iterator[list[NewJob]]:
+def _batches(jobs: Sequence[NewJob], jobs_max: int = _COMMIT_JOBS) -> Iterator[list[NewJob]]:
     batch: list[NewJob] = []
     size = 0
     for job in jobs:
         batch.append(job)
         size += len(job.given.value) + len(job.given.context or b"")
-        if len(batch) == _COMMIT_JOBS or size >= _COMMIT_BYTES:
+        if len(batch) == jobs_max or size >= _COMMIT_BYTES:
             yield batch
             batch = []
             size = 0

@@ -166,18 +166,15 @@ class JobRunner:
             claim=self.claim,
         )
         self._polling = PeriodicTask("poller", self.poller.poll, topics.JOBS)
-        unless_empty = self.poller.unless_empty
+        upkeep = self.poller.upkeep
         retention = partial(delete_expired, connection, unreadable)
-        changed = self.changed_jobs
         self.periodic_tasks = [
             leases.renewal,
             self._polling,
-            PeriodicTask(
-                "retention", unless_empty(retention, lambda: [expired_range(connection, 1)])
-            ),
-            PeriodicTask("paused-jobs", unless_empty(changed.retry, changed.ranges)),
+            upkeep("retention", retention, lambda: [expired_range(connection, 1)]),
+            upkeep("paused-jobs", self.changed_jobs.retry, self.changed_jobs.ranges),
             PeriodicTask("ownership", takeover.recover_own),
-            PeriodicTask("children", unless_empty(children.check, children.ranges)),
+            upkeep("children", children.check, children.ranges),
         ]
 
     async def _unwind_on_loop_stop(self) -> None:

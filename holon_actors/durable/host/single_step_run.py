@@ -24,7 +24,6 @@ from holon_actors.durable.replay import Call
 from holon_actors.durable.rows import JobInput, JobRows, Outcome
 from holon_actors.flows import Flow
 from holon_actors.flows.job_output import current_sink
-from holon_actors.runtime.errors import EngineClosed
 from holon_actors.runtime.submission import submit_valid
 
 __all__ = ["SingleStepRun"]
@@ -92,12 +91,11 @@ class SingleStepRun:
         self._output = JobOutput(
             self.head.id, written.get_loop(), services.context, self._on_output
         )
-        if not (self._is_released or self._markers):
-            with suppress(EngineClosed):
-                self._submit()
-        if self._state == "starting":
+        if self._is_released or self._markers or services.steps.engine.state != "running":
             services.context.copy().run(self._hand_over_unstarted)
-        elif self._step.execution.done():
+            return
+        self._submit()
+        if self._step.execution.done():
             self._take_result()
         else:
             self._step.execution.add_done_callback(self._take_result, context=services.context)
@@ -136,6 +134,7 @@ class SingleStepRun:
         record = self._record
         self._state = "finishing"
         self._output.close()
+        self._step.output.call = None  # or they would be left to the garbage collector
         self._free_slot()
         services.capacity.note_use(head, 0)
         services.leases.finished_steps.add(record.name)
