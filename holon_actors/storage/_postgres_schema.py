@@ -19,6 +19,7 @@ __all__ = [
     "CREATE_COMMIT_MANY",
     "CREATE_FUNCTIONS",
     "CREATE_TABLES",
+    "CREATE_WITH_TIME",
     "HAS_COMMIT_MANY",
     "IDENTITY",
     "INSPECT",
@@ -26,7 +27,7 @@ __all__ = [
     "LOCATE",
     "NOTIFY",
     "PREPARE",
-    "PREPARED_CREATE",
+    "PREPARED",
     "READ",
     "READ_FORMAT",
     "SIZES",
@@ -40,8 +41,8 @@ COMMIT = "SELECT holon_commit_1($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)"
 COMMIT_MANY = "SELECT holon_commit_many_1($1, $2, $3, $4, $5, $6, $7)"
 HAS_COMMIT_MANY = "SELECT has_function_privilege(to_regproc('holon_commit_many_1'), 'execute')"
 COMMIT_WITH_TIME = f"{COMMIT}, (date_part('epoch', clock_timestamp()) * 1e6)::bigint"
-# The same for a write that only creates rows. It is prepared, so it needs a direct connection.
-_CREATE_WITH_TIME = """
+# The same for a write that only creates rows. It is faster if it is prepared.
+CREATE_WITH_TIME = """
 WITH guard AS (
     INSERT INTO holon_rows VALUES ($1, $2, $3) ON CONFLICT DO NOTHING RETURNING stamp
 ), others AS (
@@ -53,11 +54,11 @@ SELECT CASE WHEN EXISTS (SELECT FROM guard) THEN 't' ELSE 'f' END,
     CASE current_setting('synchronous_commit')
         WHEN 'off' THEN set_config('synchronous_commit', 'on', true) END
 """
-PREPARED_CREATE = "holon_create"
-PREPARE = f"""
-SET lock_timeout = '8s';
-PREPARE {PREPARED_CREATE} AS {_CREATE_WITH_TIME}
-"""
+# By their text. Only a connection that does not lead to a pooler prepares them.
+PREPARED = {READ: "holon_read", COMMIT: "holon_commit", CREATE_WITH_TIME: "holon_create"}
+PREPARE = "SET lock_timeout = '8s';" + "".join(
+    f"PREPARE {name} AS {statement};" for statement, name in PREPARED.items()
+)
 # In a transaction of its own: within a commit, its lock would be held during the sync.
 NOTIFY = "NOTIFY holon_1, '{signals:d}'"
 LISTEN = "LISTEN holon_1"
@@ -114,10 +115,12 @@ SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
 SET plan_cache_mode = force_generic_plan SET lock_timeout = '8s'
 """
 
-_APPLY_GUARDS = """
+_SYNC = """
     IF current_setting('synchronous_commit') = 'off' THEN
         PERFORM set_config('synchronous_commit', 'on', true);
     END IF;
+"""
+_APPLY_GUARDS = """
     FOR g IN SELECT * FROM unnest(guards, expected, stamps, guard_values) u (k, was, s, v) LOOP
         IF g.v IS NULL THEN
             DELETE FROM holon_rows WHERE key = g.k AND stamp = g.was;
@@ -175,6 +178,7 @@ DECLARE
     g record;
     c record;
 BEGIN
+{_SYNC}
 {_APPLY_GUARDS}
     IF cardinality(clear_owners) > 0 THEN
         FOR c IN SELECT * FROM unnest(clear_owners, clear_starts, clear_ends) u (n, low, high) LOOP
@@ -206,8 +210,21 @@ CREATE FUNCTION holon_commit_many_1(
 DECLARE
     applied boolean[] := ARRAY[]::boolean[];
     g record;
+    created bytea[];
 BEGIN
+{_SYNC}
+    IF 0 = ALL (expected) THEN
+        WITH inserted AS (
+            INSERT INTO holon_rows SELECT * FROM unnest(guards, stamps, guard_values)
+            ON CONFLICT DO NOTHING RETURNING key
+        ) SELECT coalesce(array_agg(key), ARRAY[]::bytea[]) INTO created FROM inserted;
+        applied := ARRAY(
+            SELECT cardinality(created) = cardinality(guards) OR k = ANY (created)
+            FROM unnest(guards) k
+        );
+    ELSE
 {_APPLY_GUARDS}
+    END IF;
     DELETE FROM holon_rows WHERE key = ANY (ARRAY(
         SELECT k FROM unnest(change_owners, change_keys, change_values) u (n, k, v)
         WHERE v IS NULL AND applied[n]

@@ -42,12 +42,15 @@ _KEEPALIVE = {"keepalives_idle": 3, "keepalives_interval": 1, "keepalives_count"
 _TOTALS_S = 3_600.0  # for a statement that reads all rows
 _BYTEA, _BIGINT = 17, 20  # the ids of these types
 _NULL = struct.pack("!i", -1)
+_pack_length = struct.Struct("!i").pack
 _pack_bigint = struct.Struct("!iq").pack
 _COUNTED = 2  # the kind of a range; 0 is forwards, and 1 in reverse
 
 # Error codes, or their prefixes.
 _CONFLICTS = ("40P01", "40001")  # a deadlock, or a serialization failure: nothing was applied
 _EXISTS = ("23505", "42P07", "42710", "42723")
+_IS_PREPARED = ("42P05",)
+_NOT_PREPARED = "26000"
 _NOT_ALLOWED = "42501"
 _CANNOT_NOTIFY = ("0A000", "54000")  # it is not supported, or the queue is full
 _PERMANENT = ("28", "3D", "3F", "42501", "42703", "42809", "54", "XX001", "XX002")
@@ -157,6 +160,7 @@ class _Connection:
         self._name = name
         self._is_copy_target = is_copy_target
         self._is_closing = is_closing
+        self._has_prepared = False
         failed = None
         try:
             self._owner = psycopg.connect(autocommit=True, **options)
@@ -170,6 +174,8 @@ class _Connection:
         self._poll.register(self._libpq.socket, select.POLLIN)
         try:
             self._open(create)
+            if self._is_direct():
+                self._has_prepared = self._execute(schema.PREPARE, ignored=_IS_PREPARED) is not None
         except BaseException:
             self.close()
             raise
@@ -265,15 +271,11 @@ class _Connection:
         (process,) = _cells(self._execute("SELECT pg_backend_pid()"), 0)
         return int(process) == self._libpq.backend_pid
 
-    @cached_property
-    def _has_prepared(self) -> bool:
-        return self._is_direct() and self._execute(schema.PREPARE) is not None
-
     def commit_one(self, write: Write) -> tuple[bool, float]:
         only_creates = write.expected == ABSENT and not (write.deletes or write.clears)
         if only_creates and self._has_prepared:
             result = self._execute(
-                schema.PREPARED_CREATE,
+                schema.CREATE_WITH_TIME,
                 write.key,
                 write.stamp.to_bytes(8),
                 write.value or b"",
@@ -297,7 +299,7 @@ class _Connection:
         with ExitStack() as stack:
             stack.callback(self.close)
             if (
-                not self._is_direct()
+                not self._has_prepared
                 or self._execute(schema.LISTEN, ignored=_CANNOT_NOTIFY) is None
             ):
                 return None
@@ -366,7 +368,9 @@ class _Connection:
                 failed = _Failed(error.code, str(error))
             if failed.code in ignored:
                 return None
-            if failed.code not in _CONFLICTS or time.monotonic() > ends:
+            if failed.code == _NOT_PREPARED and self._has_prepared:  # it is a pooler after all
+                self._has_prepared = False
+            elif failed.code not in _CONFLICTS or time.monotonic() > ends:
                 raise self._error(failed)
 
     def _round_trip(
@@ -378,8 +382,8 @@ class _Connection:
     ) -> PGresult:
         libpq = self._libpq
         formats = [pq.Format.BINARY] * len(parameters)
-        if statement == schema.PREPARED_CREATE:
-            libpq.send_query_prepared(statement.encode(), parameters, formats, pq.Format.BINARY)
+        if self._has_prepared and (name := schema.PREPARED.get(statement)):
+            libpq.send_query_prepared(name.encode(), parameters, formats, pq.Format.BINARY)
         elif parameters:
             libpq.send_query_params(statement.encode(), parameters, None, formats, pq.Format.BINARY)
         else:
@@ -448,8 +452,10 @@ def _commit_parameters(writes: Sequence[Write], kept: Sequence[bytes]) -> list[b
     clears = []
     for owner, write in enumerate(writes, 1):
         changes += [(key, owner, value) for key, value in write.puts]
-        changes += [(key, owner, None) for key in write.deletes]
-        clears += [(owner, start, end) for start, end in write.clears]
+        if write.deletes:
+            changes += [(key, owner, None) for key in write.deletes]
+        if write.clears:
+            clears += [(owner, start, end) for start, end in write.clears]
     changes.sort(key=itemgetter(0))  # one order of locks avoids most deadlocks
     return [
         _bytea_array([write.key for write in writes]),
@@ -467,10 +473,8 @@ def _commit_parameters(writes: Sequence[Write], kept: Sequence[bytes]) -> list[b
 
 
 def _bytea_array(items: Sequence[bytes | None]) -> bytes:
-    parts = [_array_header(_BYTEA, len(items))]
-    for item in items:
-        parts += (_NULL,) if item is None else (len(item).to_bytes(4), item)
-    return b"".join(parts)
+    parts = [_NULL if item is None else _pack_length(len(item)) + item for item in items]
+    return b"".join([_array_header(_BYTEA, len(items)), *parts])
 
 
 def _bigint_array(items: Sequence[int | None]) -> bytes:

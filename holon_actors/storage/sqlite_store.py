@@ -32,7 +32,9 @@ from holon_actors.storage.store import FORMAT, Range, Row, Snapshot, StoreFailur
 
 __all__ = ["SqliteStore"]
 
-_ROWS_MAX = 128  # of one statement
+# Of one statement. Above the first they are a multiple of it, so that few statements are cached.
+_ROWS_STEP = 128
+_ROWS_MAX = 512 if sqlite3.sqlite_version_info >= (3, 32) else 256  # older ones take 999 values
 _SMALL_BYTES = 1024  # larger values are read one by one
 _LARGE_BYTES = 16 * 1024  # written one by one, as each cached statement keeps its last parameters
 _MAINTAIN_S = 0.05  # from a commit to a check of the files' sizes
@@ -56,6 +58,8 @@ COMMIT;
 _SETTINGS = f"""
 PRAGMA synchronous = FULL;
 PRAGMA fullfsync = ON;
+PRAGMA temp_store = MEMORY;
+PRAGMA cache_size = -8192;
 PRAGMA journal_size_limit = {_WAL_BYTES_MAX};
 """
 
@@ -408,8 +412,11 @@ class _Connection:
     def _query(self, statement: str, rows: Sequence[tuple[Any, ...]], *last: object) -> list[str]:
         """Run a statement for all `rows`, and return the items of its `group_concat`, if any."""
         items: list[str] = []
-        for first in range(0, len(rows), _ROWS_MAX):
-            part = rows[first : first + _ROWS_MAX]
+        first = 0
+        while (left := len(rows) - first) > 0:
+            size = left if left < _ROWS_STEP else min(left - left % _ROWS_STEP, _ROWS_MAX)
+            part = rows[first : first + size]
+            first += size
             marks = ",".join([f"({','.join('?' * len(part[0]))})"] * len(part))
             parameters = (*chain.from_iterable(part), *last)
             for (text,) in self._db.execute(statement.replace("{rows}", marks), parameters):

@@ -84,5 +84,5 @@ class Capacity:
         elif was_blocked and not is_blocked:
             self._blocked.remove(job.id)
             self._blocked_by_flow[job.flow] -= 1
-        if self.has_backlog and self.free_slots > 0 and (freed > 0 or was_blocked > is_blocked):
+        if self.has_backlog and (freed > 0 or was_blocked > is_blocked) and self.free_slots > 0:
             self._on_free()

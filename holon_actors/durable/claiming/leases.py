@@ -88,7 +88,10 @@ class Leases:
     @property
     def is_held(self) -> bool:
         """False while other engines would take back a job that this one claims."""
-        return not self._is_missing and self._age_s() < self.lease_s
+        if self._is_missing:
+            return False
+        is_renewed = self._connection.local_time() - self._renewed_at < self.lease_s
+        return is_renewed or self._keeper.since_extension_s < self.lease_s
 
     def _age_s(self) -> float:
         age_s = self._connection.local_time() - self._renewed_at

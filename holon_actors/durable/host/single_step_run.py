@@ -150,6 +150,7 @@ class SingleStepRun:
         self._rows.take_due_span()
         count_job(services.steps.engine, head, [record], None, now, self._call.value)
         self._write().add_done_callback(self._unload, context=services.context)
+        del self._step, self._call, self._output, self._given  # while it waits for the commit
 
     def _unload(self, written: asyncio.Future[bool]) -> None:
         if self._state != "finishing":

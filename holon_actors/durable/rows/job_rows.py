@@ -70,11 +70,16 @@ def _index_rows(head: Head) -> dict[bytes, bytes]:
             rows[keys.paused_in(head.tree) + head.nonce] = reference
     else:
         rows.update(_waiting_rows(head))
-        times = (head.wake_at, None if head.stopping else head.deadline)
-        if (due := min((at for at in times if at is not None), default=None)) is not None:
+        if (due := _due_at(head)) is not None:
             # A little later, so that the rounding of the key cannot make it early.
             rows[keys.TIMERS + keys.time(max(due, 0) + 2e-6) + name] = reference
     return rows
+
+
+def _due_at(head: Head) -> float | None:
+    if head.deadline is None or head.stopping:
+        return head.wake_at
+    return head.deadline if head.wake_at is None else min(head.wake_at, head.deadline)
 
 
 def _waiting_rows(head: Head) -> dict[bytes, bytes]:
@@ -190,8 +195,12 @@ class JobRows:
             before = self._indexed
             self._indexed = _index_rows(self.head)
             self._indexed_state = state
-            rows.update({key: None for key in before if key not in self._indexed})
-            rows.update({key: new for key, new in self._indexed.items() if before.get(key) != new})
+            for key in before:
+                if key not in self._indexed:
+                    rows[key] = None
+            for key, new in self._indexed.items():
+                if before.get(key) != new:
+                    rows[key] = new  # faster than `update` for a few rows
             if self.head.key is not None:
                 self._update_key_queue(self.head.key, before, rows, row_version)
         self.is_changed = False
