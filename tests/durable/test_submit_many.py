@@ -16,13 +16,13 @@ def double(number: int) -> int:
     return 2 * number
 
 
-async def test_each_commit_has_a_thousand_jobs_or_a_few_megabytes():
+async def test_each_commit_has_hundreds_of_jobs_or_a_few_megabytes():
     store = CountingStore()
     client = DurableEngine(store)
     jobs = await client.submit_many(double, iter(range(2_500)), id=str, key=lambda n: f"{n % 7}")
-    assert (store.commits, [job.id for job in jobs]) == (3, [*map(str, range(2_500))])
+    assert (store.commits, [job.id for job in jobs]) == (10, [*map(str, range(2_500))])
     await client.submit_many("large", [bytes(3 << 20)] * 4)
-    assert store.commits == 5
+    assert store.commits == 12
     assert await client.submit_many(double, []) == []
 
 

@@ -19,6 +19,7 @@ from holon_actors.durable.claiming.timers import Timers
 from holon_actors.durable.connection import POLL_S, Idle, PeriodicTask, StoreConnection
 from holon_actors.durable.rows import keys, staged_rows
 from holon_actors.storage.store import Range, Row
+from holon_actors.util.loop_clock import is_simulated
 
 __all__ = ["IDLE_POLL_S", "Poller"]
 
@@ -78,7 +79,10 @@ class _Upkeep:
         return abs(self._connection.local_time() - self._read_at)
 
     async def _run(self) -> float | Idle:
-        return _ASLEEP_S if self._is_empty and self._age_s < 1.0 else await self._work()
+        if not self._is_empty or self._age_s >= 1.0:
+            return await self._work()
+        # A simulation skips the idle polls that would trigger it.
+        return 1.0 if is_simulated(self._connection.loop) else _ASLEEP_S
 
 
 class Poller:
