@@ -211,19 +211,18 @@ class _Worker:
 
     def run_here(self, run: Callable[[Connection], T]) -> T | None:
         """See `ThreadedStore.run_here`."""
-        if self.is_closing or not self.requests.empty() or not self.in_use.acquire(blocking=False):
+        if self.is_closing or not self.requests.empty() or self.in_use.locked():
             return None
-        try:
+        with self.in_use:  # a Ctrl-C between an `acquire` and a `try` would leave it locked
             self._was_lent = True
             connection = self._connection
-            return run(connection) if connection is not None and connection.is_usable() else None
-        except BaseException as error:  # a Ctrl-C may leave it in the middle of a statement
-            self.disconnect()
-            if isinstance(error, StoreFailure | ConfigError):
-                return None
-            raise
-        finally:
-            self.in_use.release()
+            try:
+                return run(connection) if connection and connection.is_usable() else None
+            except BaseException as error:  # a Ctrl-C may leave it in the middle of a statement
+                self.disconnect()
+                if isinstance(error, StoreFailure | ConfigError):
+                    return None
+                raise
 
     def _run(self) -> None:
         while (request := self._next_request()) is not None:

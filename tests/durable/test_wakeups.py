@@ -1,8 +1,11 @@
 """Notifications, which save the wait for a poll, and what an engine and a submit cost without."""
 
 import asyncio
+import sys
 import threading
+import time
 from dataclasses import dataclass
+from itertools import count
 
 import pytest
 import sqlalchemy.orm
@@ -222,3 +225,47 @@ def test_a_blocking_client_submits_through_a_restart_with_a_role_that_creates_no
         for number in range(3):
             jobs.submit(double, number)
         assert jobs.count() == 23
+
+
+async def test_a_ctrl_c_at_any_moment_of_a_blocking_submit_frees_the_connection(tmp_path):
+    store = store_at(tmp_path / "jobs.db")
+
+    def is_interrupted_after(calls):
+        returns = count()
+
+        def interrupt(frame, event, argument):
+            if event == "c_return" and next(returns) == calls:
+                raise KeyboardInterrupt
+
+        try:
+            sys.setprofile(interrupt)
+            store.run_here(lambda connection: connection.read([], []))
+        except KeyboardInterrupt:
+            return True
+        finally:
+            sys.setprofile(None)
+        return False
+
+    for calls in count():
+        await store.commit([])
+        await until(lambda: store.run_here(bool))
+        if not is_interrupted_after(calls):
+            break
+        await until(lambda: not store._workers["writer"].in_use.locked())
+    store.close()
+
+
+def test_after_a_slow_commit_a_blocking_submit_keeps_its_place_in_the_queue(tmp_path):
+    with blocking.DurableEngine(tmp_path / "jobs.db") as jobs:
+        jobs.submit(double, 0)
+        direct = jobs._engine._direct_submits
+        now = time.time()
+        direct._read_at = time.monotonic()
+        direct._clock.observe(direct._read_at - 8, direct._read_at, now)
+
+        ids = []
+        while not direct._last:  # the thread of the store may still be using its connection
+            ids.append(jobs.submit(double, 1).id)
+        (last,) = jobs.submit_many(double, [2])
+
+        assert [info.id for info in jobs.jobs(2)] == [last.id, ids[-1]]

@@ -61,7 +61,7 @@ class DirectSubmits:
         local = self._local_time()
         has_timer = options.delay_s or options.start_at is not None or options.timeout_s
         if head.key is None and not has_timer and local - self._read_at < _CLOCK_VALID_S:
-            return (self._clock.earliest(local) + self._clock.latest(local)) / 2
+            return self._clock.earliest(local)  # after a slow commit, `latest` is far ahead
         ranges = [] if head.key is None else [last_in_queue(head)]
         snapshot = connection.read(ranges, ())
         self._clock.observe(local, self._local_time(), snapshot.now)
