@@ -16,6 +16,7 @@ from holon_actors.durable.host import job_run, job_runner
 from holon_actors.durable.rows import Head, keys
 from holon_actors.errors import OutcomeUnknown
 from holon_actors.jobs import JobCancelled
+from holon_actors.runtime.errors import WrongIsolation
 from holon_actors.storage.memory_store import MemoryStore
 from holon_actors.testing import SimulationFailure, explore
 from tests.durable.kit import CountingStore, simulated
@@ -161,6 +162,18 @@ async def test_a_shutdown_during_the_claim_leaves_the_step_unstarted(world):
     assert (world.ran, await world.steps(job)) == ([], [])
     await world.start(once)
     assert await job == 5
+
+
+@simulated
+async def test_a_step_with_an_impossible_isolation_fails_and_holds_up_no_other_job(world):
+    wrong, right = flow(take_last, name="wrong", isolation="inline"), flow(take_last)
+    first, second = [await world.client.submit(each, [1]) for each in (wrong, right)]
+    await world.start(wrong, right, max_concurrency=1)
+
+    async with asyncio.timeout(10):
+        assert await second == 0
+        with pytest.raises(WrongIsolation):
+            await first
 
 
 async def random_batches(sim):

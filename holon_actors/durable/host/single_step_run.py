@@ -24,6 +24,7 @@ from holon_actors.durable.replay import Call
 from holon_actors.durable.rows import JobInput, JobRows, Outcome
 from holon_actors.flows import Flow
 from holon_actors.flows.job_output import current_sink
+from holon_actors.runtime.errors import WrongIsolation
 from holon_actors.runtime.submission import submit_valid
 
 __all__ = ["SingleStepRun"]
@@ -94,7 +95,11 @@ class SingleStepRun:
         if self._is_released or self._markers or services.steps.engine.state != "running":
             services.context.copy().run(self._hand_over_unstarted)
             return
-        self._submit()
+        try:
+            self._submit()
+        except WrongIsolation:
+            services.context.copy().run(self._hand_over_unstarted)
+            return
         if self._step.execution.done():
             self._take_result()
         else:

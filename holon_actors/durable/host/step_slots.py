@@ -9,6 +9,7 @@ from holon_actors.durable.connection import BackgroundTasks, StoreConnection
 from holon_actors.durable.replay import Call, Step
 from holon_actors.durable.rows import Head
 from holon_actors.runtime import Engine
+from holon_actors.runtime.errors import WrongIsolation
 from holon_actors.runtime.execution import Execution
 
 __all__ = ["StepSlots"]
@@ -39,6 +40,8 @@ class StepSlots:
 
     def is_in_process(self, step: Step) -> bool:
         """Return whether a step runs in a worker process."""
-        return (
-            self.engine._isolations.placement_of(step.flow, step.isolation).isolation == "process"
-        )
+        try:
+            placement = self.engine._isolations.placement_of(step.flow, step.isolation)
+        except WrongIsolation:  # the step fails with it when it is called
+            return False
+        return placement.isolation == "process"
