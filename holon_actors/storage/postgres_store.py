@@ -52,6 +52,7 @@ _EXISTS = ("23505", "42P07", "42710", "42723")
 _IS_PREPARED = ("42P05",)
 _NOT_PREPARED = "26000"
 _NOT_ALLOWED = "42501"
+_READ_ONLY = "25006"
 _CANNOT_NOTIFY = ("0A000", "54000")  # it is not supported, or the queue is full
 _PERMANENT = ("28", "3D", "3F", "42501", "42703", "42809", "54", "XX001", "XX002")
 # libpq has no codes for failed connections, and PgBouncer has one code for all its errors.
@@ -368,6 +369,8 @@ class _Connection:
                 failed = _Failed(error.code, str(error))
             if failed.code in ignored:
                 return None
+            if failed.code == _READ_ONLY and statement == schema.COMMIT_IF_PRESENT:
+                failed.code = _NOT_ALLOWED  # a reader tries it too, and must not keep retrying
             if failed.code == _NOT_PREPARED and self._has_prepared:  # it is a pooler after all
                 self._has_prepared = False
             elif failed.code not in _CONFLICTS or time.monotonic() > ends:

@@ -109,6 +109,7 @@ async def _unfinished(jobs: JobStore) -> AsyncGenerator[list[Head], None]:
     """
     connection = jobs.connection
     async with connection.time_limit():
+        await connection.catch_up()
         lists = await jobs.lists(_UNFINISHED)
     starts = [keys.listed(status) for status in _UNFINISHED]
     names = {each[len(start) :] for each in lists for start in starts if each.startswith(start)}

@@ -13,6 +13,8 @@ import sqlalchemy
 from holon_actors import ConfigError, blocking, flow, flows
 from holon_actors.blocking.transactions import AfterCommit
 from holon_actors.durable import DurableEngine, Entity
+from holon_actors.durable.admin import job_views
+from holon_actors.durable.admin.job_search import Search, find_jobs
 from holon_actors.flows import FlowInputError
 from holon_actors.jobs import JobNotFound
 from holon_actors.storage import app_connections
@@ -137,6 +139,26 @@ def test_each_reader_finds_a_committed_job_while_no_engine_runs(read, jobs, post
     with psycopg.connect(postgres_url, autocommit=True) as own:
         jobs.submit(double, 1, id="new", tags="a", connection=own)
         assert read(jobs, tmp_path / "job.json")
+
+
+async def test_each_view_of_the_dashboard_has_a_committed_job(jobs, postgres_url):
+    store = jobs._engine._jobs
+    with psycopg.connect(postgres_url, autocommit=True) as own:
+        jobs.submit(double, 1, connection=own)
+        assert await job_views.flows(store) == {"flows": ["double"]}
+        jobs.submit(double, 2, connection=own)
+        assert (await job_views.summary(store))["counts"]["queued"] == 2
+        jobs.submit(double, 3, id="order-3", connection=own)
+        found = await find_jobs(store, Search(prefix="order"))
+        assert [head.id for head in found.heads] == ["order-3"]
+
+
+def test_a_client_with_read_only_transactions_leaves_the_calls_to_others(jobs, postgres_url):
+    with psycopg.connect(postgres_url) as own:
+        jobs.submit(double, 1, connection=own)
+    url = f"{postgres_url}?options=-cdefault_transaction_read_only%3Don"
+    with blocking.DurableEngine(url) as reader:
+        assert [reader.count(), jobs.count(), reader.count()] == [0, 1, 1]
 
 
 @pytest.mark.parametrize("level", list(psycopg.IsolationLevel)[1:])
