@@ -59,6 +59,7 @@ validation:
 extra:
   # Pages that have moved, as `old.md: how-to/new.md`. The old address leads to the new one.
   redirects:
+    every-call.md: how-to/every-call.md
     ordering.md: how-to/ordering.md
     tenants.md: how-to/tenants.md
     compensation.md: how-to/compensation.md
@@ -76,7 +77,7 @@ nav:
           - how-to/use-a-database.md
           - how-to/set-headers-and-cookies.md
           - how-to/mount-in-fastapi.md
-          - every-call.md
+          - how-to/every-call.md
       - Jobs:
           - how-to/enqueue.md
           - how-to/django.md
