@@ -123,7 +123,7 @@ class StoredJobs:
             if head.flow in await self.engine.suspended():
                 note(f"warning: flow {head.flow!r} is suspended, so the job does not start yet")
             if is_by_name and (reason := (await self.store.peers()).why_queued(head)):
-                note(f"warning: {reason}")
+                note(f"warning: the job is waiting for a worker: {reason}")
 
     async def result(self, job_id: str, patience_s: float | None) -> None:
         """Wait for a job and print its result. Raises its error, or `JobPaused`."""

@@ -170,6 +170,18 @@ def test_a_caller_who_waits_for_a_job_that_no_engine_has_is_told_once(caplog):
     assert caplog.text.count("flow 'missing' is not registered") == 1
 
 
+def test_a_caller_of_an_old_job_gives_a_worker_time_to_start_before_it_warns(caplog):
+    async def main():
+        job = await DurableEngine(":memory:").submit("missing")
+        await asyncio.sleep(60)
+        for warnings in (0, 1):
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(job, 4)
+            assert caplog.text.count("is not registered") == warnings
+
+    run_virtual(main())
+
+
 @simulated
 async def test_a_damaged_row_is_one_clear_error_and_hides_no_other_job(world):
     for job_id in ("damaged", "intact"):

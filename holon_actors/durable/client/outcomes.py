@@ -43,6 +43,7 @@ class Outcomes:
         self._waiting: dict[str, list[asyncio.Future[FinalState]]] = {}
         self._poller: asyncio.Task[None] | None = None
         self._sleeper = Sleeper(connection, topics.RESULTS)
+        self._first_seen: dict[str, float] = {}  # by flow: when a caller first waited for a claim
         self._checked: set[str] = set()  # the flows of jobs that were queued for long
         self.is_local: Callable[[str], bool] = lambda job_id: False
 
@@ -140,17 +141,19 @@ class Outcomes:
                 await self._warn_if_unclaimed(state[0])
 
     async def _warn_if_unclaimed(self, head: Head) -> None:
-        """Log once per flow why a caller may wait for ever."""
-        is_late = (
-            head.ready_at is not None and self._connection.now() - head.ready_at > _UNCLAIMED_S
-        )
-        if not is_late or head.flow in self._checked or head.parent is not None:
+        """Log once per flow why a caller may wait for ever. Even for an old job that takes a
+        while, as its worker may have been started just before the caller.
+        """
+        if head.ready_at is None or head.flow in self._checked or head.parent is not None:
+            return
+        now = self._connection.now()
+        if now - max(head.ready_at, self._first_seen.setdefault(head.flow, now)) <= _UNCLAIMED_S:
             return
         self._checked.add(head.flow)
         with suppress(ConfigError):
             snapshot = await self._connection.read([keys.under(keys.LEASES)])
             if why := Peers.of(snapshot.rows[0], snapshot.now).why_queued(head):
-                _log.warning("job %r is awaited, but stays queued: %s", head.id, why)
+                _log.warning("job %r is waiting for a worker: %s", head.id, why)
 
     async def _read(self, job_ids: list[str]) -> list[FinalState | Exception]:
         """Return the rows of jobs, each with its outcome from the same snapshot."""
