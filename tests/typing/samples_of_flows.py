@@ -224,3 +224,24 @@ async def waits() -> None:
     reveal_type(await flows.step(add, 1, y=2))  # T: int
     reveal_type(await flows.step(fetch, 1))  # T: str
     await flows.child(add)(1, y="2")  # E: arg-type
+
+
+def deliver(url: str, tries: int) -> bool:
+    return len(url) > tries
+
+
+async def deliver_async(url: str, tries: int) -> bool:
+    return len(url) > tries
+
+
+async def plain_functions_keep_several_parameters() -> None:
+    webhook = flow(flows.retry(deliver, 10, max_delay="1h"), name="webhook")
+    reveal_type(webhook("a", tries=1))  # T: bool
+    webhook("a", "b")  # E: arg-type
+    reveal_type(await flows.retry(deliver_async)("a", 1))  # T: bool
+    reveal_type(flows.timeout(deliver, 1)("a", 1))  # T: bool
+    reveal_type(await flows.timeout(deliver_async, 1)("a", 1))  # T: bool
+    reveal_type(flows.memoize(deliver)("a", 1))  # T: bool
+    reveal_type(await flows.memoize(deliver_async)("a", 1))  # T: bool
+    reveal_type(await flows.rate_limit(deliver, "1/s")("a", 1))  # T: bool
+    reveal_type(await flows.rate_limit(deliver_async, "1/s")("a", 1))  # T: bool

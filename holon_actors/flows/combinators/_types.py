@@ -8,7 +8,7 @@ functions too.
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any, ParamSpec, TypeVar
 
 from holon_actors.flows.flow import Flow
 
@@ -17,7 +17,10 @@ B = TypeVar("B")
 C = TypeVar("C")
 D = TypeVar("D")
 F = TypeVar("F", bound=Flow[Any, Any])  # a flow; the combinator returns the same type
+P = ParamSpec("P")
 
 AsyncFunctionOf = Callable[[A], Coroutine[Any, Any, B]]
 FunctionOf = Callable[[A], B]
 """A plain function; listed after `AsyncFunctionOf`, which it would match too."""
+AsyncFunctionWith = Callable[P, Coroutine[Any, Any, B]]
+"""One with any parameters; listed after those with one, whose input type is known."""

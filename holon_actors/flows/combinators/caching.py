@@ -17,12 +17,20 @@ from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows._cache import MISSING, Cache, key_of, sets_cookies
 from holon_actors.flows._shared_error import SharedError
 from holon_actors.flows.clock import current_clock
-from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, F, FunctionOf
+from holon_actors.flows.combinators._types import (
+    A,
+    AsyncFunctionOf,
+    AsyncFunctionWith,
+    B,
+    F,
+    FunctionOf,
+    P,
+)
 from holon_actors.flows.combinators.sharing import ResultStore, StoredBody
-from holon_actors.flows.decorator import to_flow
+from holon_actors.flows.decorator import Several, to_flow
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import FlowInputError
-from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
+from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, SyncFlow, SyncFunction, build
 from holon_actors.flows.inputs import Parameters, bind_input, read_parameters
 from holon_actors.flows.resources import OVERRIDES
 from holon_actors.flows.running import current_caller, current_step, shared_step
@@ -234,6 +242,20 @@ def memoize(
     ttl: Duration | None = None,
     max_size: int | None = 1024,
 ) -> SyncFlow[A, B]: ...
+@overload
+def memoize(
+    f: AsyncFunctionWith[P, B],
+    key: Callable[..., Hashable] | None = None,
+    ttl: Duration | None = None,
+    max_size: int | None = 1024,
+) -> AsyncFunction[P, Several, B]: ...
+@overload
+def memoize(
+    f: Callable[P, B],
+    key: Callable[..., Hashable] | None = None,
+    ttl: Duration | None = None,
+    max_size: int | None = 1024,
+) -> SyncFunction[P, Several, B]: ...
 @overload
 def memoize(
     f: Callable[..., Any],

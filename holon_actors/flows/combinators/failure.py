@@ -16,11 +16,20 @@ from typing import Any, ClassVar, get_origin, overload
 from holon_actors.errors import is_retried
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows.clock import current_clock, unix_time
-from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, C, F, FunctionOf
-from holon_actors.flows.decorator import to_flow
+from holon_actors.flows.combinators._types import (
+    A,
+    AsyncFunctionOf,
+    AsyncFunctionWith,
+    B,
+    C,
+    F,
+    FunctionOf,
+    P,
+)
+from holon_actors.flows.decorator import Several, to_flow
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import FlowInputError
-from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
+from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, SyncFlow, SyncFunction, build
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.results import Err, Ok
 from holon_actors.flows.retrying import (
@@ -216,6 +225,28 @@ def retry(
     *,
     max_delay: Duration = _MAX_DELAY_S,
 ) -> SyncFlow[A, B]: ...
+@overload
+def retry(
+    f: AsyncFunctionWith[P, B],
+    max_retries: int = 3,
+    delay: Duration = 0.1,
+    backoff: Growth = "exponential",
+    jitter: bool = True,
+    retry_on: RetryOn = Exception,
+    *,
+    max_delay: Duration = _MAX_DELAY_S,
+) -> AsyncFunction[P, Several, B]: ...
+@overload
+def retry(
+    f: Callable[P, B],
+    max_retries: int = 3,
+    delay: Duration = 0.1,
+    backoff: Growth = "exponential",
+    jitter: bool = True,
+    retry_on: RetryOn = Exception,
+    *,
+    max_delay: Duration = _MAX_DELAY_S,
+) -> SyncFunction[P, Several, B]: ...
 def retry(
     f: Callable[..., Any],
     max_retries: int = 3,

@@ -14,10 +14,17 @@ from typing import TYPE_CHECKING, Any, ClassVar, Protocol, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, Wiring
 from holon_actors.flows._cache import sets_cookies
-from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
+from holon_actors.flows.combinators._types import (
+    A,
+    AsyncFunctionOf,
+    AsyncFunctionWith,
+    B,
+    FunctionOf,
+    P,
+)
 from holon_actors.flows.combinators.pacing import PacedBody, Turns, TurnStore
-from holon_actors.flows.decorator import to_flow
-from holon_actors.flows.flow import AsyncFlow, Flow, build
+from holon_actors.flows.decorator import Several, to_flow
+from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, build
 from holon_actors.flows.inputs import CallArguments, bind_input, read_parameters
 from holon_actors.flows.rates import parse_rate
 from holon_actors.flows.running import current_caller, current_step, shared_step
@@ -153,6 +160,14 @@ def rate_limit(
 def rate_limit(
     f: FunctionOf[A, B], rate: str, store: TurnStore | None = None
 ) -> AsyncFlow[A, B]: ...
+@overload
+def rate_limit(
+    f: AsyncFunctionWith[P, B], rate: str, store: TurnStore | None = None
+) -> AsyncFunction[P, Several, B]: ...
+@overload
+def rate_limit(
+    f: Callable[P, B], rate: str, store: TurnStore | None = None
+) -> AsyncFunction[P, Several, B]: ...
 def rate_limit(f: Callable[..., Any], rate: str, store: TurnStore | None = None) -> Any:
     """Start `f` no more often than `rate` allows. Calls that arrive too early wait. The flow is
     always async.

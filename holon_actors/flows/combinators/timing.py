@@ -11,11 +11,19 @@ from typing import Any, ClassVar, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows.clock import current_clock, time_limits
-from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, F, FunctionOf
-from holon_actors.flows.decorator import to_flow
+from holon_actors.flows.combinators._types import (
+    A,
+    AsyncFunctionOf,
+    AsyncFunctionWith,
+    B,
+    F,
+    FunctionOf,
+    P,
+)
+from holon_actors.flows.decorator import Several, to_flow
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import FlowTimeout
-from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
+from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, SyncFlow, SyncFunction, build
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -92,6 +100,10 @@ def timeout(f: F, seconds: Duration) -> F: ...
 def timeout(f: AsyncFunctionOf[A, B], seconds: Duration) -> AsyncFlow[A, B]: ...
 @overload
 def timeout(f: FunctionOf[A, B], seconds: Duration) -> SyncFlow[A, B]: ...
+@overload
+def timeout(f: AsyncFunctionWith[P, B], seconds: Duration) -> AsyncFunction[P, Several, B]: ...
+@overload
+def timeout(f: Callable[P, B], seconds: Duration) -> SyncFunction[P, Several, B]: ...
 def timeout(f: Callable[..., Any], seconds: Duration) -> Any:
     """Run `f`, and fail with `FlowTimeout` if it takes longer than `seconds`.
 
