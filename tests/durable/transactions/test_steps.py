@@ -113,6 +113,33 @@ async def test_a_commit_whose_response_is_lost_is_a_success(driver, entries, pos
     assert len(entries()) == 1
 
 
+@pytest.mark.parametrize("fault", [None, "before-commit", "after-commit"])
+def test_a_resource_of_the_engine_is_also_the_transaction_of_each_attempt(
+    fault, entries, postgres_url
+):
+    opened = []
+
+    @resource(scope="call")
+    def database():
+        with psycopg.connect(postgres_url) as connection:
+            opened.append(connection)
+            yield connection
+            if fault == "before-commit" and len(opened) == 1:
+                raise ConnectionError
+        if fault == "after-commit":
+            raise ConnectionError
+
+    @flow(transaction=database)
+    def credit(db=needs(database)):
+        db.execute(INSERT)
+        return len(opened)
+
+    job = flow(credit.retry(1, delay=0), name="job")
+    with blocking.DurableEngine(postgres_url, [job], resources=[database]) as engine:
+        assert engine.execute(job) == len(opened) == (2 if fault == "before-commit" else 1)
+    assert len(entries()) == 1
+
+
 @pytest.mark.parametrize("isolation", ["thread", "process"])
 def test_a_retry_around_it_does_not_repeat_it(isolation, entries, postgres_url):
     errors = [OSError(), OSError()]
