@@ -47,6 +47,7 @@ def consumed(monkeypatch, *args):
     """Return the consumer and the serving options that the command would run."""
     found = []
     monkeypatch.setattr(consume, "flow_to_call", lambda _target: flow(lambda x: x, name="same"))
+    monkeypatch.setattr(consume, "autouse_resources", lambda _target: [])
     monkeypatch.setattr(consume, "serve", lambda make, options, _: found.extend([make(), options]))
     words = ["flows.py", "--group=g", f"--redis={REDIS}", "--stream=s", *args]
     consume.command.main(words, standalone_mode=False)
