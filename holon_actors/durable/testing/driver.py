@@ -82,7 +82,7 @@ class RunningDriver:
         self._clock = clock
         self._steps = steps
         self._loop = jobs.connection.loop
-        self._work = Work(runner, entities.host, store, clock, self._note_change)
+        self._work = Work(runner, entities.host, store, clock, steps, self._note_change)
         self._waits: dict[_Wait, None] = {}
         self._passive: dict[_Wait, None] = {}  # of steps, while which the test continues
         self._asks = 0  # in flight

@@ -28,6 +28,7 @@ class Steps:
 
     def __init__(self, clock: VirtualClock, timeline: Timeline) -> None:
         self.fakes: dict[str, Callable[..., Any]] = {}  # by the name of a step
+        self.ended = 0  # attempts
         self.thread: WaitingThread | None = None
         self.keeps_isolation = False  # steps start at once, where a real engine would run them
         self.on_change: Callable[[], None] = lambda: None
@@ -56,6 +57,7 @@ class Steps:
 
     def _note_end(self, attempt: Attempt) -> None:
         del self._attempts[attempt]
+        self.ended += 1
         execution = attempt.execution
         if execution.cancelled():
             attempt.lose()  # its thread may be waiting

@@ -11,6 +11,7 @@ from holon_actors.durable.entities import EntityHost
 from holon_actors.durable.host import JobRunner
 from holon_actors.durable.rows import keys
 from holon_actors.durable.testing.clock import VirtualClock
+from holon_actors.durable.testing.steps import Steps
 from holon_actors.durable.testing.store import ObservedStore
 
 __all__ = ["Work"]
@@ -34,12 +35,14 @@ class Work:
         host: EntityHost | None,
         store: ObservedStore,
         clock: VirtualClock,
+        steps: Steps,
         on_due: Callable[[], None],
     ) -> None:
         self._runner = runner
         self._host = host
         self._store = store
         self._clock = clock
+        self._steps = steps
         self._tasks = [task for task in runner.periodic_tasks if task.name not in _NEVER]
         self._idle: dict[PeriodicTask, tuple[Idle, float]] = {}  # with the time of that result
         self._seen: tuple[int, float] | None = None  # commits and time, before the last round
@@ -67,12 +70,16 @@ class Work:
     async def _until_quiet(self) -> None:
         """Return when jobs only wait: for their steps, for the next round, or for the clock."""
         while True:
-            operations = self._store.operations
+            activity = self._activity()
             for _ in range(_QUIET_ITERATIONS):
                 await asyncio.sleep(0)
             runs = self._runner.programs
-            if operations == self._store.operations and not any(run.is_advancing for run in runs):
+            if activity == self._activity() and not any(run.is_advancing for run in runs):
                 return
+
+    def _activity(self) -> tuple[int, int, bool]:
+        """Return what changes when the store is used, or code ends whose result it will get."""
+        return self._store.operations, self._steps.ended, self.has_turns_in_flight
 
     @property
     def has_turns_in_flight(self) -> bool:

@@ -398,3 +398,18 @@ def test_invalid_times_are_rejected():
 async def test_an_engine_that_was_not_opened_raises_instead_of_waiting_forever():
     with pytest.raises(ConfigError, match="not open"):
         await TestEngine([approval]).execute(approval)
+
+
+async def test_it_is_not_idle_whenever_a_step_has_just_finished():
+    @flow
+    async def pause(iterations: int) -> int:
+        for _ in range(iterations):
+            await asyncio.sleep(0)
+        return 0
+
+    twice = flow(pause | pause, name="twice")
+    async with TestEngine([twice]) as engine:
+        for iterations in range(70):
+            job = await engine.submit(twice, iterations)
+            await engine.run_until_idle()
+            assert (await engine.describe(job.id)).info.status == "done"
