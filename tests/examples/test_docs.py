@@ -6,6 +6,7 @@ import ast
 import asyncio
 import inspect
 import itertools
+import logging
 import re
 import sys
 
@@ -23,6 +24,14 @@ SNIPPETS = [block for block in PYTHON if not block.source or block.saved_as]
 PROGRAMS = [block for block in PYTHON if not block.source]  # the commands run the saved ones
 OUTPUTS = [block for block in BLOCKS if block.output_of]
 SIMULATIONS = sorted((REPOSITORY / "examples" / "simulation").glob("*.py"))
+
+
+@pytest.fixture(autouse=True)
+def _keeps_the_log_level():
+    """Examples run in this process, and may set up logging."""
+    level = logging.root.level
+    yield
+    logging.root.setLevel(level)
 
 
 def named(block):
