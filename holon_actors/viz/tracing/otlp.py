@@ -124,6 +124,7 @@ class OtlpExporter:
         return self._resources[system]
 
     def _converted(self, span: SpanRecord) -> ReadableSpan:
+        from opentelemetry.attributes import BoundedAttributes  # noqa: PLC0415
         from opentelemetry.sdk.trace import ReadableSpan  # noqa: PLC0415
         from opentelemetry.trace import (  # noqa: PLC0415
             Link,
@@ -146,7 +147,8 @@ class OtlpExporter:
             parent=context(span.trace_id, span.parent_id) if span.parent_id else None,
             resource=self._resource_of(span.system),
             attributes=_encodable_values(attributes),
-            links=[Link(context(*each)) for each in span.links],
+            # The exporter of OpenTelemetry 1.24 fails on a link with other attributes than these.
+            links=[Link(context(*each), BoundedAttributes()) for each in span.links],
             kind=SpanKind[_KINDS.get(span.kind, "INTERNAL")],
             status=Status(StatusCode.ERROR, error) if error else Status(StatusCode.UNSET),
             start_time=int(span.start * 1e9),
