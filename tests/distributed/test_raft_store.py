@@ -128,12 +128,13 @@ def test_two_servers_run_a_call_with_a_key_once(in_simulation: Run) -> None:
 
 def test_another_server_replays_the_settings_of_a_response(in_simulation: Run) -> None:
     made = Response(1, status=201, headers={"Location": "/a"}, cookies=[Cookie("a", "1")])
-    results = [made]
+    results = []
 
     async def create() -> Response[int]:
         return results.pop()
 
     async def scenario(kv: KeyValueStore, _: Any) -> None:
+        results.append(made)  # a second run of the flow would fail
         async with Engine() as engine:
             for seed in range(2):
                 server = FlowServer(

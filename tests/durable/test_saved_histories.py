@@ -219,6 +219,11 @@ def test_long_retries_loops_submits_and_output_replay(file):
 )
 def test_random_jobs_under_faults_replay_from_any_moment(module, scenario, file, monkeypatch):
     clusters = []
+    children = {}  # engines run some of them without having them registered
+
+    def recorded_child(flow, child=flows.child):
+        children[flow.meta.name] = flow
+        return child(flow)
 
     class Recorded(module.Cluster):
         def __init__(self, sim, referee, registered, **options):
@@ -246,13 +251,15 @@ def test_random_jobs_under_faults_replay_from_any_moment(module, scenario, file,
             await exporter
 
     monkeypatch.setattr(module, "Cluster", Recorded)
+    monkeypatch.setattr(flows, "child", recorded_child)
     checked = 0
     for seed in range(runs(10, quick=3)):
         exported = []
         Simulation(seed=seed).run(with_exports)
         for each in exported:  # a simulation has no real files
             file.write_text("".join(saved_histories.history_text(each)), "utf-8")
-            check_replay(file, clusters[-1][1])
+            child = children.get(each.head.flow)
+            check_replay(file, clusters[-1][1] if child is None else [child])
             checked += 1
     assert checked
 
