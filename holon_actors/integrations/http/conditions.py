@@ -19,7 +19,8 @@ __all__ = ["READS", "allows_range", "unmet_condition"]
 READS = ("GET", "HEAD")
 # A tag may contain commas. One without quotes is invalid, but flows send such tags.
 _TAG = re.compile(r'(?:W/)?"[^"]*"|[^,\s]+')
-_OF_BODY = ("Content-Type", "Content-Length", "Content-Disposition", "Content-Encoding")
+# A 304 keeps its `Content-Type`, which existing clients may read.
+_OF_BODY = ("Content-Length", "Content-Disposition", "Content-Encoding")
 
 
 def unmet_condition(request: Request, response: Response) -> Response | None:

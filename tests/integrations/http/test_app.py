@@ -145,8 +145,8 @@ async def test_a_problem_points_to_each_place_that_does_not_fit(browser: Browser
 async def test_a_pure_flow_can_be_read_and_kept(browser: Browser) -> None:
     status, value, headers = await browser.send("GET", "/add?x=5&y=3")
     assert (status, value) == (200, 8)
-    status, value, _ = await browser.send("GET", "/add?x=5&y=3", if_none_match=headers["ETag"])
-    assert (status, value) == (304, b"")
+    status, value, kept = await browser.send("GET", "/add?x=5&y=3", if_none_match=headers["ETag"])
+    assert (status, value, kept["Content-Type"]) == (304, b"", "application/json")
 
 
 async def test_msgpack_is_answered_by_msgpack(browser: Browser) -> None:
