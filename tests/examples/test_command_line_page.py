@@ -37,6 +37,12 @@ def test_the_help_of_a_command_describes_its_json(name):
     assert f"JSON of `{name}" in EACH[name].epilog
 
 
+@pytest.mark.parametrize("name", COMMANDS)
+def test_the_text_after_the_options_has_a_heading_of_its_own(name):
+    printed = EACH[name].get_help(click.Context(EACH[name]))
+    assert "JSON of" in printed.partition("\nDetails:\n")[2]
+
+
 def test_the_page_has_what_only_the_prompt_knows():
     for verb in PROMPT_VERBS:
         assert re.search(rf"`{verb}[`\s]", SECTIONS["attach"])

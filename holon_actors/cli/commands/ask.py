@@ -8,12 +8,13 @@ from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.delivery import deliver, message_options, read_message
 from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.formats import Format
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.writing import render, terminal_width
 
 __all__ = ["command"]
 
 
-@click.command(name="ask", epilog="JSON of `ask`: the reply itself.")
+@click.command(name="ask", cls=DetailedCommand, epilog="JSON of `ask`: the reply itself.")
 @words_argument("[ENDPOINT] PATH MESSAGE")
 @message_options
 @access_options

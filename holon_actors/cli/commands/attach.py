@@ -14,6 +14,7 @@ from holon_actors.cli.attach.prompt_commands import PROMPT_VERBS
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import AttachTarget, Words, find_target, split_words
 from holon_actors.cli.attach.views import actors_text, age_text
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.reporting import note, printable
 from holon_actors.cli.settings import Settings
 from holon_actors.errors import HolonError
@@ -62,7 +63,12 @@ JSON of `attach statistics`: `actors`, `spawned`, `dead_letters`, `late_answers`
 """
 
 
-@click.command(name="attach", context_settings={"ignore_unknown_options": True}, epilog=_EPILOG)
+@click.command(
+    name="attach",
+    cls=DetailedCommand,
+    context_settings={"ignore_unknown_options": True},
+    epilog=_EPILOG,
+)
 @click.argument("words", nargs=-1, metavar="[ENDPOINT] [COMMAND ...]", type=click.UNPROCESSED)
 @node_options
 @click.pass_context

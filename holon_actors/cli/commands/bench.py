@@ -9,6 +9,7 @@ import click
 from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.measurements import WORKS, Measurement, measure
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import debug_option, json_option, timeout_option
 from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.output.progress import progress_bar
@@ -24,7 +25,7 @@ JSON of `bench`: a list of measurements with `name`, `per_second`, `limit_name`,
 """
 
 
-@click.command(name="bench", epilog=_EPILOG)
+@click.command(name="bench", cls=DetailedCommand, epilog=_EPILOG)
 @click.option(
     "--quick",
     is_flag=True,

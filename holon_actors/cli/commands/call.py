@@ -14,6 +14,7 @@ from holon_actors.cli.formats import Format
 from holon_actors.cli.input.run_input import untyped_input_of
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.mesh_client import call_flow, stream_flow
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import input_format_option, input_option, max_input_option
 from holon_actors.cli.output.writing import render, terminal_width
 from holon_actors.mesh.messages import CallFlow
@@ -33,7 +34,7 @@ JSON of `call`: the result itself.
 """
 
 
-@click.command(name="call", epilog=_EPILOG)
+@click.command(name="call", cls=DetailedCommand, epilog=_EPILOG)
 @click.argument("service")
 @input_option()
 @click.option(

@@ -9,6 +9,7 @@ from click.core import ParameterSource
 
 from holon_actors.cli.input.loading import autouse_resources
 from holon_actors.cli.options.brokers import consumer_options, source_of, source_options
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.configuration import option
 from holon_actors.cli.options.dashboard import dashboard_of, dashboard_options
 from holon_actors.cli.options.durable import engine_options, settings_of
@@ -24,7 +25,9 @@ __all__ = ["command"]
 
 
 @click.command(
-    name="consume", epilog="JSON of `consume`: once it has started, `flow`, `source`, `group`."
+    name="consume",
+    cls=DetailedCommand,
+    epilog="JSON of `consume`: once it has started, `flow`, `source`, `group`.",
 )
 @click.argument("target", metavar="FILE[:FLOW]")
 @source_options

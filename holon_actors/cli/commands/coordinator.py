@@ -13,6 +13,7 @@ from holon_actors.cli.options.cluster import (
     peer_arguments,
     peer_options,
 )
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.configuration import option
 from holon_actors.cli.options.dashboard import dashboard_of, dashboard_options
 from holon_actors.cli.options.workers import uvloop_option, wait_for_workers_option
@@ -27,7 +28,11 @@ __all__ = ["command"]
 _YOUNG_OBJECTS = 50_000
 
 
-@click.command(name="coordinator", epilog="JSON of `coordinator`: once it has started, `address`.")
+@click.command(
+    name="coordinator",
+    cls=DetailedCommand,
+    epilog="JSON of `coordinator`: once it has started, `address`.",
+)
 @option(
     "--bind",
     required=True,

@@ -10,6 +10,7 @@ import click
 
 from holon_actors.cli.attach.options import access_of, reach_options, words_argument
 from holon_actors.cli.attach.targets import no_more, split_words
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.configuration import option
 from holon_actors.cli.options.durable import KEY_OPTIONS, reject, store_option
 from holon_actors.cli.options.tokens import tokens_of
@@ -31,7 +32,7 @@ JSON of `dashboard`: once it has started, `address`, `system`.
 """
 
 
-@click.command(name="dashboard", epilog=_EPILOG)
+@click.command(name="dashboard", cls=DetailedCommand, epilog=_EPILOG)
 @words_argument("[ENDPOINT]")
 @click.option(
     "--port",

@@ -12,6 +12,7 @@ from holon_actors.cli.errors import InputMissing
 from holon_actors.cli.formats import Format
 from holon_actors.cli.input.loading import autouse_resources, load_one
 from holon_actors.cli.input.run_input import input_of
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import (
     debug_option,
     flow_argument,
@@ -37,7 +38,7 @@ JSON of `debug`: one line per response. A step prints `status`, plus `node`, `pa
 """
 
 
-@click.command(name="debug", epilog=_EPILOG)
+@click.command(name="debug", cls=DetailedCommand, epilog=_EPILOG)
 @flow_argument
 @input_option()
 @click.option(

@@ -13,6 +13,7 @@ import click
 from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options.brokers import BROKERS, source_of, source_options
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.configuration import strongest
 from holon_actors.cli.options.durable import store_option
 from holon_actors.cli.options.params import DURATION, debug_option, json_option
@@ -44,7 +45,7 @@ JSON of `dlq --store`: a list of dead letters with `id`, `time`, `type`, `key`, 
 """
 
 
-@click.command(name="dlq", epilog=_EPILOG)
+@click.command(name="dlq", cls=DetailedCommand, epilog=_EPILOG)
 @click.argument("words", nargs=-1, metavar=f"{'|'.join(VERBS)} [ID]...")
 @partial(source_options, required=False)
 @store_option

@@ -8,6 +8,7 @@ import click
 
 from holon_actors.cli.checks import Finding, run_checks
 from holon_actors.cli.exits import ExitCode
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import debug_option, json_option
 from holon_actors.cli.output.reporting import printable
 from holon_actors.cli.output.writing import data_only_stdout
@@ -20,6 +21,7 @@ MARKS = {"ok": "ok", "absent": "-", "broken": "BROKEN"}
 
 @click.command(
     name="doctor",
+    cls=DetailedCommand,
     epilog="JSON of `doctor`: `ok`, and `checks` with `name`, `status`, `detail`, `required`.",
 )
 @json_option

@@ -15,6 +15,7 @@ from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import split_words
 from holon_actors.cli.errors import OutputRejected
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.writing import check_writable, write_file
 from holon_actors.typed_values.to_json import dump_json
@@ -22,7 +23,9 @@ from holon_actors.typed_values.to_json import dump_json
 __all__ = ["command"]
 
 
-@click.command(name="dump", epilog="JSON of `dump`: `file`, `nodes`, `missing`.")
+@click.command(
+    name="dump", cls=DetailedCommand, epilog="JSON of `dump`: `file`, `nodes`, `missing`."
+)
 @words_argument("[ENDPOINT] FILE")
 @click.option("--alone", is_flag=True, help="Dump only this node, not the other cluster members.")
 @access_options

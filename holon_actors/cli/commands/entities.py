@@ -11,6 +11,7 @@ from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.delivery import message_options, message_text
 from holon_actors.cli.attach.options import access_options
 from holon_actors.cli.interrupts import run_interruptible
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.configuration import strongest
 from holon_actors.cli.options.durable import KEY_OPTIONS, reject, store_option
 from holon_actors.cli.output.logs import readable_logs
@@ -84,7 +85,7 @@ is `unreadable` (a state), `unreadable-reminder`, `unreadable-message` or `type-
 """
 
 
-@click.command(name="entities", epilog=_EPILOG)
+@click.command(name="entities", cls=DetailedCommand, epilog=_EPILOG)
 @click.argument("words", nargs=-1, metavar="[VERB ARGUMENTS]")
 @store_option
 @click.option(

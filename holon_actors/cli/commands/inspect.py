@@ -8,6 +8,7 @@ from typing import Any
 import click
 
 from holon_actors.cli.input.loading import load_all
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import debug_option, flow_argument, json_option
 from holon_actors.cli.output.inspection import Inspection, inspect_flow
 from holon_actors.cli.output.reporting import printable
@@ -26,7 +27,7 @@ JSON of `inspect`: `target`, and `flows` with `name`, `flow_name`, `description`
 """
 
 
-@click.command(name="inspect", epilog=_EPILOG)
+@click.command(name="inspect", cls=DetailedCommand, epilog=_EPILOG)
 @flow_argument
 @json_option
 @debug_option

@@ -21,6 +21,7 @@ from holon_actors.cli.exits import exit_code_of
 from holon_actors.cli.input.arguments import data_of
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options.cluster import on_option
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.durable import (
     KEY_OPTIONS,
     NEEDS_STORE,
@@ -174,7 +175,7 @@ same.
 """
 
 
-@click.command(name="jobs", epilog=_EPILOG)
+@click.command(name="jobs", cls=DetailedCommand, epilog=_EPILOG)
 @click.argument("words", nargs=-1, metavar="[VERB ARGUMENTS]")
 @partial(on_option, required=False)
 @store_option

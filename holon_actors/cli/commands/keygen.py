@@ -8,6 +8,7 @@ import socket
 import click
 from holon_transports.keys import KeyPairFiles, write_key_pair
 
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import debug_option, json_option
 from holon_actors.cli.output.reporting import note
 from holon_actors.typed_values.to_json import dump_json
@@ -16,7 +17,9 @@ __all__ = ["command"]
 
 
 @click.command(
-    name="keygen", epilog="JSON of `keygen`: `name`, `public_key`, `public_path`, `secret_path`."
+    name="keygen",
+    cls=DetailedCommand,
+    epilog="JSON of `keygen`: `name`, `public_key`, `public_path`, `secret_path`.",
 )
 @click.argument("folder", metavar="DIR")
 @click.option("--name", help="Name of the system that will use the keys.  [default: the host name]")

@@ -22,6 +22,7 @@ from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import AttachTarget, no_more, split_words
 from holon_actors.cli.attach.views import as_data
 from holon_actors.cli.interrupts import run_interruptible
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.reporting import note, visible
 from holon_actors.cli.output.table import table_text
 from holon_actors.errors import HolonError
@@ -47,7 +48,7 @@ JSON of `ls --systems`: a list of systems with `name`, `pid`, `endpoint`, `socke
 """
 
 
-@click.command(name="ls", epilog=_EPILOG)
+@click.command(name="ls", cls=DetailedCommand, epilog=_EPILOG)
 @words_argument("[ENDPOINT] [PATH]")
 @click.option(
     "--systems", is_flag=True, help="List the systems running on this machine instead of actors."

@@ -15,6 +15,7 @@ from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.options import access_options
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.mesh_client import describe
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import interval_option
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import terminal_width
@@ -29,7 +30,7 @@ JSON of `mesh`: `node`, `instance`, `ready`, `flows`, and `services` with `name`
 """
 
 
-@click.command(name="mesh", epilog=_EPILOG)
+@click.command(name="mesh", cls=DetailedCommand, epilog=_EPILOG)
 @click.option(
     "--on", "endpoint", required=True, metavar="ADDRESS", help="Address of any node in the mesh."
 )

@@ -13,6 +13,7 @@ import click
 from holon_actors.actors import ActorSystem, InvalidAddress
 from holon_actors.cli.input.loading import autouse_resources
 from holon_actors.cli.options.cluster import naming_key_options
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.configuration import strongest
 from holon_actors.cli.options.durable import StoreSettings, engine_options, settings_of
 from holon_actors.cli.options.idempotency_store import store_of
@@ -45,7 +46,7 @@ __all__ = [
 ]
 
 
-@click.command(name="node", epilog="JSON of `node`: as for `holon serve`.")
+@click.command(name="node", cls=DetailedCommand, epilog="JSON of `node`: as for `holon serve`.")
 @click.argument("target", metavar="FILE[:FLOW]")
 @click.option(
     "--port",

@@ -12,6 +12,7 @@ from holon_actors.cli.attach.options import access_options, sort_option, words_a
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
 from holon_actors.cli.attach.views import as_data, blocked_text, detail_text, row_cells, stack_text
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.reporting import note, visible
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import terminal_width
@@ -48,7 +49,7 @@ JSON of `ps PATH`: a list with that actor and those below it. That actor also ha
 """
 
 
-@click.command(name="ps", epilog=_EPILOG)
+@click.command(name="ps", cls=DetailedCommand, epilog=_EPILOG)
 @words_argument("[ENDPOINT] [PATH]")
 @sort_option(SORTS, default="path")
 @click.option(

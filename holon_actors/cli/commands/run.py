@@ -15,6 +15,7 @@ from holon_actors.cli.input.loading import autouse_resources, load_one
 from holon_actors.cli.input.run_input import input_of
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options.cluster import JobTarget, check_each, each_options, elsewhere_options
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import (
     debug_option,
     flow_argument,
@@ -96,7 +97,7 @@ JSON of `run`: the result itself. With --trace, the node timings go to stderr as
 """
 
 
-@click.command(name="run", epilog=_EPILOG)
+@click.command(name="run", cls=DetailedCommand, epilog=_EPILOG)
 @flow_argument
 @input_option(
     "Input for the flow: a file, - for stdin, NAME=VALUE for a parameter (repeatable), JSON or "

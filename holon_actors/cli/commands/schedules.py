@@ -9,6 +9,7 @@ import click
 from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.input.run_input import input_of, untyped_input_of
 from holon_actors.cli.interrupts import run_interruptible
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.durable import reject, store_option
 from holon_actors.cli.options.params import (
     DURATION,
@@ -45,7 +46,7 @@ JSON of `schedules list`: as for `holon jobs schedules`.
 """
 
 
-@click.command(name="schedules", epilog=_EPILOG)
+@click.command(name="schedules", cls=DetailedCommand, epilog=_EPILOG)
 @click.argument("words", nargs=-1, metavar="[VERB ARGUMENTS]")
 @store_option
 @click.option("--limit", type=click.IntRange(min=1), metavar="N", help="List at most N schedules.")

@@ -23,6 +23,7 @@ from holon_actors.cli.commands.node import (
     service_name,
 )
 from holon_actors.cli.options.cluster import peer_arguments
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.configuration import strongest
 from holon_actors.cli.options.dashboard import dashboard_of, dashboard_options
 from holon_actors.cli.options.durable import StoreSettings, engine_options, settings_of
@@ -64,7 +65,7 @@ or --grpc, `serve` adds the address of each protocol as `http`, `grpc` and `mesh
 """
 
 
-@click.command(name="serve", epilog=_EPILOG)
+@click.command(name="serve", cls=DetailedCommand, epilog=_EPILOG)
 @click.argument("target", metavar="FILE[:FLOW]")
 @protocol_options
 @click.option(

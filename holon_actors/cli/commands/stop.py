@@ -10,6 +10,7 @@ from holon_actors.cli.attach.connection import Access, Attached
 from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
@@ -17,7 +18,7 @@ __all__ = ["command"]
 TRANSIT_S = 2.0
 
 
-@click.command(name="stop", epilog="JSON of `stop`: `stopped`, with the path.")
+@click.command(name="stop", cls=DetailedCommand, epilog="JSON of `stop`: `stopped`, with the path.")
 @words_argument("[ENDPOINT] PATH")
 @click.option(
     "--kill", is_flag=True, help="Cancel the actor's current message instead of waiting for it."

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from holon_actors.cli.interrupts import run_interruptible
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import DURATION, debug_option, json_option
 from holon_actors.cli.output.progress import progress_bar
 from holon_actors.cli.output.reporting import visible
@@ -26,7 +27,11 @@ _HOW_TO_CONTINUE = (
 )
 
 
-@click.command(name="store", epilog="JSON of `store copy`: `source`, `target`, `rows`, `bytes`.")
+@click.command(
+    name="store",
+    cls=DetailedCommand,
+    epilog="JSON of `store copy`: `source`, `target`, `rows`, `bytes`.",
+)
 @click.argument("words", nargs=-1, metavar="copy SOURCE TARGET")
 @click.option("--restart", is_flag=True, help="Replace an incomplete copy in TARGET.")
 @click.option(

@@ -18,6 +18,7 @@ from holon_actors.cli.each import check_items
 from holon_actors.cli.input.run_input import input_of, untyped_input_of
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options.cluster import check_each, each_options, job_options, on_option
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.durable import (
     KEY_OPTIONS,
     NEEDS_STORE,
@@ -63,7 +64,7 @@ JSON of `submit`: `id`, or with --wait the result itself.
 """
 
 
-@click.command(name="submit", epilog=_EPILOG)
+@click.command(name="submit", cls=DetailedCommand, epilog=_EPILOG)
 @flow_argument
 @partial(on_option, required=False)
 @store_option

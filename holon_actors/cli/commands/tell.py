@@ -11,12 +11,13 @@ from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.delivery import deliver, message_options, read_message
 from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.formats import Format
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 
 
-@click.command(name="tell", epilog="JSON of `tell`: `told`, with the path.")
+@click.command(name="tell", cls=DetailedCommand, epilog="JSON of `tell`: `told`, with the path.")
 @words_argument("[ENDPOINT] PATH MESSAGE")
 @yes_option
 @message_options

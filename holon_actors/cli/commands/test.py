@@ -17,6 +17,7 @@ from holon_actors.cli.formats import Format
 from holon_actors.cli.input.documents import read_file
 from holon_actors.cli.input.loading import autouse_resources, load_for
 from holon_actors.cli.interrupts import run_interruptible
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import (
     DURATION,
     debug_option,
@@ -57,7 +58,7 @@ JSON of `test`: `passed`, `failed`, `skipped`, and `cases` with `name`, `flow`, 
 """
 
 
-@click.command(name="test", epilog=_EPILOG)
+@click.command(name="test", cls=DetailedCommand, epilog=_EPILOG)
 @flow_argument
 @click.option(
     "--test-cases", "cases_file", metavar="FILE", required=True, help="File with the test cases."

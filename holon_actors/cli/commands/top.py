@@ -13,6 +13,7 @@ from holon_actors.cli.attach.options import access_options, sort_option, words_a
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
 from holon_actors.cli.attach.views import as_data, row_cells
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import interval_option
 from holon_actors.cli.output.table import table_text
 from holon_actors.errors import MissingExtra
@@ -30,7 +31,7 @@ JSON of `top`: as for `holon ls`.
 """
 
 
-@click.command(name="top", epilog=_EPILOG)
+@click.command(name="top", cls=DetailedCommand, epilog=_EPILOG)
 @words_argument("[ENDPOINT] [PATH]")
 @sort_option(SORTS, default="depth")
 @interval_option

@@ -22,6 +22,7 @@ from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
 from holon_actors.cli.attach.views import actors_text, as_data, record_text
 from holon_actors.cli.deadline import time_limit
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import DURATION
 from holon_actors.cli.output.reporting import note
 from holon_actors.errors import HolonError
@@ -46,7 +47,7 @@ JSON of `trace`: one object per line, with `time`, `sender`, `recipient`, `verb`
 """
 
 
-@click.command(name="trace", epilog=_EPILOG)
+@click.command(name="trace", cls=DetailedCommand, epilog=_EPILOG)
 @words_argument("[ENDPOINT] [PATH]")
 @click.option("--count", type=click.IntRange(min=1), metavar="N", help="Exit after N messages.")
 @click.option("--for", "period", type=DURATION, metavar="DURATION", help="Exit after this long.")

@@ -10,13 +10,14 @@ from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
 from holon_actors.cli.attach.views import as_data, tree_text
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.reporting import note
 from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 
 
-@click.command(name="tree", epilog="JSON of `tree`: as for `holon ls`.")
+@click.command(name="tree", cls=DetailedCommand, epilog="JSON of `tree`: as for `holon ls`.")
 @words_argument("[ENDPOINT] [PATH]")
 @click.option("--levels", type=click.IntRange(min=0), metavar="N", help="Descend at most N levels.")
 @click.option(

@@ -10,6 +10,7 @@ import click
 from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.options import access_of, node_options
 from holon_actors.cli.input.loading import load_one
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import flow_argument, input_option
 from holon_actors.cli.output.writing import check_writable, emit
 from holon_actors.viz.graph import Format, render, visualize
@@ -25,7 +26,7 @@ and `raft status`.
 """
 
 
-@click.command(name="visualize", epilog=_EPILOG)
+@click.command(name="visualize", cls=DetailedCommand, epilog=_EPILOG)
 @flow_argument
 @click.option(
     "--format",

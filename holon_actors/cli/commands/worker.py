@@ -20,6 +20,7 @@ from holon_actors.cli.options.cluster import (
     peer_arguments,
     peer_options,
 )
+from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.configuration import option
 from holon_actors.cli.options.dashboard import dashboard_of, dashboard_options
 from holon_actors.cli.options.durable import (
@@ -71,7 +72,7 @@ adds `store`, `schedules` and `entities`, and with --processes their `pids`.
 """
 
 
-@click.command(name="worker", epilog=_EPILOG)
+@click.command(name="worker", cls=DetailedCommand, epilog=_EPILOG)
 @click.argument("target", metavar="[FILE[:FLOW]]", required=False)
 @option(
     "--bind",

@@ -1,15 +1,26 @@
-"""A command that has commands of its own."""
+"""The click classes of commands, and of groups of commands."""
 
 from __future__ import annotations
+
+import inspect
 
 import click
 
 from holon_actors.cli.errors import CommandMissing
 
-__all__ = ["CommandGroup"]
+__all__ = ["CommandGroup", "DetailedCommand"]
 
 
-class CommandGroup(click.Group):
+class DetailedCommand(click.Command):
+    """A command whose epilog has a heading, so that it does not read as more options."""
+
+    def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        if self.epilog:
+            with formatter.section("Details"):
+                formatter.write_text(inspect.cleandoc(self.epilog))
+
+
+class CommandGroup(DetailedCommand, click.Group):
     """A group whose help is an error if no command is given."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
