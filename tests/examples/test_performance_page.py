@@ -31,7 +31,7 @@ def test_a_command_runs_the_benchmarks_that_it_names(command, monkeypatch, tmp_p
     named = re.search(r"--only (\S+)", arguments)
     for work in WORKS:
         chosen = named is None or work.name in named[1].split(",")
-        assert (work.title in printed) == chosen
+        assert (f"{work.title} " in printed) == chosen  # another title may start with this one
 
 
 @pytest.mark.system
