@@ -137,6 +137,30 @@ async def test_a_child_inherits_the_key_and_shares_the_place_of_an_ancestor(worl
     assert await world.client.execute(tree, 2) is None
 
 
+@pytest.mark.parametrize("resumes_parent", [False, True])
+@simulated
+async def test_a_child_that_is_resumed_without_its_parent_waits_for_a_place(world, resumes_parent):
+    step = world.step("step", seconds=100, failures=1)
+
+    @flow(durable=True, key_concurrency=1)
+    async def tree(name):
+        return await (flows.child(tree)("child") if name == "parent" else step(name))
+
+    await world.start(tree)
+    parent, other = await world.client.submit_many(tree, ["parent", "other"], key="a")
+    await world.until_ran("step", 2)
+    (child,) = [each for each in await world.client.jobs(status="failed") if each.id != parent.id]
+    await world.client.resume(child.id)
+    if resumes_parent:  # it gets the place first, and then waits for the child
+        await world.client.resume(parent.id)
+    await asyncio.sleep(50)
+    assert inputs(world) == ["child", "other"]
+    await other
+    assert await world.client.job(parent.id if resumes_parent else child.id) == "child"
+    assert await world.client.execute(tree, "next", key="a") == "next"
+    assert inputs(world) == ["child", "other", "child", "next"]
+
+
 @flow(isolation="process")
 def key_in_a_process(_: None = None) -> str | None:
     return current_call().job_key

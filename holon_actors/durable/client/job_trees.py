@@ -19,6 +19,7 @@ from holon_actors.durable.rows import (
     decisions,
     keys,
     request_to,
+    share_places,
 )
 from holon_actors.jobs import FINISHED
 
@@ -123,15 +124,24 @@ async def plan_resume(
     connection: StoreConnection, job: JobRows, *, force: bool
 ) -> list[list[JobRows]]:
     """Return the changed jobs by their depth, without writing anything."""
+    if job.head.key is not None and job.head.parent is not None:
+        share_places(job.head, await _if_in_progress(connection, *job.head.parent))
     changed = []
     generation = [job]
     while generation:
         following = []
-        changed.append([each for each in generation if _has_stopped(each.head)])
+        changed.append([each for each in generation if _has_stopped(each.head) or each.needs_write])
         for each in generation:
             following += await _prepare_resume(connection, each, force=force)
         generation = following
     return changed
+
+
+async def _if_in_progress(connection: StoreConnection, job_id: str, nonce: bytes) -> Head | None:
+    (row,) = await connection.get([keys.head(job_id)])
+    if row is None or (head := Head.of(row.value)).nonce != nonce:
+        return None
+    return head if head.is_in_progress and head.status not in FINISHED else None
 
 
 async def _prepare_resume(
@@ -149,11 +159,13 @@ async def _prepare_resume(
     if _has_stopped(job.head):
         resumption = Resumption(job, records, force=force)
         failed = await _children_of(connection, resumption.failed_children)
-        following += [
-            child
-            for record, child in failed.items()
-            if child is not None and resumption.resumes_child(record, child.head)
-        ]
+        for record, child in failed.items():
+            if child is None:
+                continue
+            is_queued = child.head.starts_again and child.head.status == "queued"
+            if is_queued or resumption.resumes_child(record, child.head):
+                share_places(child.head, job.head)
+                following.append(child)
         heads = {record: child.head if child else None for record, child in failed.items()}
         resumption.apply(heads, connection.now())
         later = [each for each in records if each.resume_with_force is False]

@@ -74,7 +74,7 @@ class NewJob(JobRows):
         self.head.key = parent.key
         self.head.tags = parent.tags
         if parent.key is not None:
-            self.head.shared_places = sorted({parent.flow, *(parent.shared_places or ())})
+            self.head.shared_places = parent.places_for_children
 
     def is_same_as(self, other: Head) -> bool:
         """Return whether a stored job has the same flow, key and input."""

@@ -47,7 +47,7 @@ class SingleStep(NamedTuple):
             value = context.run(values.load_input, given.value, flow)
             context.run(enter_job, head, given)
             digest = input_digest(step.flow, value)
-        except BaseException:  # noqa: BLE001
+        except BaseException:  # noqa: BLE001  # a validator may even call `sys.exit`
             return None
         place = Place(_ABSENT, head.nonce.hex())
         has_effects = not step.flow.meta.pure

@@ -49,7 +49,7 @@ from holon_actors.durable.rows.layouts import (
 )
 from holon_actors.durable.rows.output_rows import OutputBuffer, OutputState, Source
 from holon_actors.durable.rows.peers import Peers
-from holon_actors.durable.rows.resuming import Exhaustion, Resumption, needs_force
+from holon_actors.durable.rows.resuming import Exhaustion, Resumption, needs_force, share_places
 from holon_actors.durable.rows.schedule_layouts import (
     SCHEDULING,
     ScheduleRow,
@@ -127,6 +127,7 @@ __all__ = [
     "schedule_key",
     "schedule_of",
     "schedule_rows",
+    "share_places",
     "staged_rows",
     "time_of",
     "topics",

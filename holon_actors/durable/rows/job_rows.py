@@ -243,7 +243,7 @@ class JobRows:
         head = self.head
         times = (head.ready_at, head.wake_at, head.deadline, head.expires_at, head.stopped_at)
         queue = (head.version, head.any_version, head.priority, head.held_by, head.tags)
-        return head.status, head.owner, head.stopping, queue, times
+        return head.status, head.owner, head.stopping, head.shared_places, queue, times
 
     # --- changes of state ---
 

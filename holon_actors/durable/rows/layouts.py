@@ -170,6 +170,11 @@ class Head(Layout):
         return self.flow not in (self.shared_places or ())
 
     @property
+    def places_for_children(self) -> list[str]:
+        """The `shared_places` of its children."""
+        return sorted({self.flow, *(self.shared_places or ())})
+
+    @property
     def queue(self) -> tuple[str, str] | None:
         """What the job shares its turns with: those of its flow and key, or all without a key."""
         return None if self.key is None else (self.flow, self.key)

@@ -10,7 +10,7 @@ from holon_actors.durable.rows.job_rows import CLOCKS_DIFFER_S, JobRows
 from holon_actors.durable.rows.layouts import Head, Record
 from holon_actors.errors import ConfigError
 
-__all__ = ["Exhaustion", "Resumption", "needs_force"]
+__all__ = ["Exhaustion", "Resumption", "needs_force", "share_places"]
 
 _TIME_LIMITS = ("timeout", "stop")
 
@@ -233,6 +233,18 @@ class Resumption:
             record.order = record.finished_at = record.due = None
             record.is_exempt = record.is_inserted = False
             self.job.save_result(record, b"")
+
+
+def share_places(child: Head, parent: Head | None) -> None:
+    """Let a resumed child share the places of a parent that waits for it. Without one, it needs a
+    place of its own in the queue of its key.
+    """
+    if child.key is None or not (child.status == "failed" or child.starts_again):
+        return
+    if parent is None:
+        child.shared_places = [flow for flow in child.shared_places or () if flow != child.flow]
+    else:
+        child.shared_places = parent.places_for_children
 
 
 def _will_report(record: Record, child: Head) -> bool:
