@@ -52,7 +52,7 @@ def _claiming(store: str, title: str) -> tuple[Work, ...]:
             worker="durable_claiming",
             size=size,
             options=(*options, *needs),
-            timeout_s=900.0,  # most of it fills the store
+            timeout_s=900.0,
         )
 
     return (

@@ -26,9 +26,7 @@ MEASURED = 5_000  # jobs
 
 async def _fill(url: str, jobs: int, key_of: Callable[[int], str | None]) -> None:
     async with DurableEngine(url) as client:
-        for start in range(0, jobs, 1_000):
-            numbers = range(start, min(start + 1_000, jobs))
-            await asyncio.gather(*(client.submit("work", at, key=key_of(at)) for at in numbers))
+        await client.submit_many("work", range(jobs), key=key_of)
 
 
 async def other_key(kind: str, jobs: int) -> float:

@@ -186,6 +186,19 @@ async def test_a_queue_that_is_held_back_costs_no_read_of_its_jobs(world):
     await world.until(jobs[2], "waiting")
 
 
+@pytest.mark.parametrize(("key_count", "places"), [(10, None), (1_500, None), (300, 1)])
+@simulated
+async def test_quick_jobs_of_short_or_limited_queues_fill_the_batches(world, key_count, places):
+    step = world.step("step", key_concurrency=places)
+    await world.client.submit_many(step, range(1_500), key=lambda number: str(number % key_count))
+    store, commits = world.sim.store(), []
+    commit = store.commit
+    store.commit = lambda writes: commits.append(len(writes)) or commit(writes)
+    await world.start(step)
+    await world.until_ran("step", 1_500)
+    assert len(commits) < 150
+
+
 async def rows_read_for_claims(key_count):
     """Return the rows that an engine reads for 100 of 1,000 jobs, once each queue has its turn."""
     store, has_turns, runs = CountingStore(), asyncio.Event(), asyncio.Queue()

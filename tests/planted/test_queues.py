@@ -15,8 +15,10 @@ def finds(message, program=random_queues):
 
 
 def with_limits(monkeypatch, change):
-    held_by = KeyQueue._held_by
-    monkeypatch.setattr(KeyQueue, "_held_by", lambda queue, limits: held_by(queue, change(limits)))
+    sections = KeyQueue._sections
+    monkeypatch.setattr(
+        KeyQueue, "_sections", lambda queue, limits: sections(queue, change(limits))
+    )
 
 
 def test_a_place_too_many_is_found(monkeypatch):
@@ -31,8 +33,8 @@ def test_a_rate_that_is_ignored_is_found(monkeypatch):
 
 def test_a_backlog_in_the_wrong_order_is_found(monkeypatch):
     def newest_first(*arguments):
-        *others, backlog, places = ranges(*arguments)
-        return [*others, backlog._replace(reverse=True), places]
+        own, continuing, sharing, new, *places = ranges(*arguments)
+        return [own, continuing, sharing, new._replace(reverse=True), *places]
 
     ranges = KeyQueue.ranges
     monkeypatch.setattr(KeyQueue, "ranges", staticmethod(newest_first))

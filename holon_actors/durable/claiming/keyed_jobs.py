@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
+from itertools import chain, islice
 from typing import NamedTuple
 
 from holon_actors.durable.claiming.leases import Leases
+from holon_actors.durable.claiming.plan import QUICK_TURN, next_quick_turn
 from holon_actors.durable.claiming.ready_jobs import ReadyJob
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.replay import Registry
@@ -35,11 +37,13 @@ class KeyedJobs:
     """The queues of the flows that this engine runs."""
 
     def __init__(self, connection: StoreConnection, registry: Registry, leases: Leases) -> None:
-        self.has_more = False  # the last read has not shown all notices
+        self.has_more = False  # the next poll may find further notices or turns
+        self.quick_turn = QUICK_TURN  # see `plan_claims`
         self._connection = connection
         self._registry = registry
         self._leases = leases
         self._starts = [keys.NOTICES, keys.TIMED_NOTICES]  # behind those that were read last
+        self._postponed: list[_Visit] = []  # to the `admit` of this poll
 
     def ranges(self) -> list[Range]:
         """Return the ranges of the notices that the next poll reads."""
@@ -58,21 +62,30 @@ class KeyedJobs:
         return KeyLimits(found.meta.key_concurrency, None if rate is None else parse_rate(rate))
 
     async def next_turns(
-        self, notices: Sequence[Sequence[Row]], turn_rows: Iterable[Row]
+        self, notices: Sequence[Sequence[Row]], turn_rows: Sequence[Row], *, is_quick: bool
     ) -> dict[Turn, Sequence[Row]]:
         """Act on the rows of `ranges`. Returns the turns among `turn_rows` and the new ones, each
         with the row that was read.
+
+        Among quick jobs, the notices share the read and the commit of `admit`, and their queues
+        get their turns in the next poll.
         """
         by_queue: dict[tuple[str, str], list[Row]] = {}
         for row in (row for rows in notices for row in rows):
             flow, key = unpack(row.value)[:2]
             by_queue.setdefault((flow, key), []).append(row)
         self._move_starts(*notices)
+        flows = {flow for flow, _ in by_queue}
+        limits_by_flow = {flow: self._limits_of(flow, _ANY_VERSION) for flow in flows}
         visits = [
             _Visit(flow, key, limits, rows)
             for (flow, key), rows in by_queue.items()
-            if (limits := self._limits_of(flow, _ANY_VERSION)) is not None
+            if (limits := limits_by_flow[flow]) is not None
         ]
+        self._postponed = []
+        if is_quick and turn_rows and visits:
+            self._postponed, visits = visits, []
+            self.has_more = True
         changed = {(queue.flow, queue.key): queue.turn for queue in await self._visit(visits)}
         turns: dict[Turn, Sequence[Row]] = {}
         for row in turn_rows:
@@ -80,7 +93,8 @@ class KeyedJobs:
             if (turn.flow, turn.key) not in changed:
                 turns[turn] = [row]
         turns.update((turn, ()) for turn in changed.values() if turn is not None)
-        return {turn: rows for turn, rows in turns.items() if self._limits_of(*turn[:2])}
+        own = {lane for lane in {turn[:2] for turn in turns} if self._limits_of(*lane)}
+        return {turn: rows for turn, rows in turns.items() if turn[:2] in own}
 
     def _move_starts(self, notices: Sequence[Row], timed: Sequence[Row]) -> None:
         """Continue behind the last queue that was read, so that its notices delay no other."""
@@ -97,17 +111,22 @@ class KeyedJobs:
         self, wanted: Mapping[Turn, int], turns: Mapping[Turn, Sequence[Row]]
     ) -> dict[tuple[str, str], list[ReadyJob]]:
         """Admit up to so many jobs of each queue, and return them by queue."""
-        visits = [
-            _Visit(turn.flow, turn.key, limits, turns[turn], jobs, turn.version)
-            for turn, jobs in wanted.items()
-            if (limits := self._limits_of(turn.flow, turn.version)) is not None
-        ]
+        visits = {(each.flow, each.key): each for each in self._postponed}
+        for turn, jobs in wanted.items():
+            if (limits := self._limits_of(turn.flow, turn.version)) is not None:
+                name = turn.flow, turn.key
+                notices = visits[name].seen if name in visits else ()
+                visits[name] = _Visit(*name, limits, [*notices, *turns[turn]], jobs, turn.version)
+        served = [queue for queue in await self._visit([*visits.values()]) if queue.admitted]
+        if served:
+            last_turns = [(len(queue.admitted), queue.turn is not None) for queue in served]
+            self.quick_turn = next_quick_turn(last_turns)
         return {
             (queue.flow, queue.key): [
                 ReadyJob(job.id, job.nonce, job.ready_key, None, (queue.flow, queue.key))
                 for job in queue.admitted
             ]
-            for queue in await self._visit(visits)
+            for queue in served
         }
 
     async def _visit(self, visits: Sequence[_Visit]) -> list[KeyQueue]:
@@ -115,16 +134,13 @@ class KeyedJobs:
         if not visits:
             return []
         connection = self._connection
-        ranges = [
-            wanted
-            for each in visits
-            for wanted in KeyQueue.ranges(each.flow, each.key, each.jobs, each.limits)
-        ]
-        snapshot = await connection.read(ranges, retry_config_errors=True)
+        ranges = [KeyQueue.ranges(each.flow, each.key, each.jobs, each.limits) for each in visits]
+        snapshot = await connection.read([*chain(*ranges)], retry_config_errors=True)
+        found = iter(snapshot.rows)
         queues = []
         applied = []
-        for at, visit in enumerate(visits):
-            rows = snapshot.rows[KeyQueue.RANGES * at : KeyQueue.RANGES * (at + 1)]
+        for visit, wanted in zip(visits, ranges, strict=True):
+            rows = [*islice(found, len(wanted))]
             queue = KeyQueue(visit.flow, visit.key, rows, snapshot.now)
             queue.admit(visit.jobs, visit.version, visit.limits)
             writes = queue.writes(visit.seen, connection.new_row_version())

@@ -28,7 +28,6 @@ from holon_actors.storage.store import Range, Row
 __all__ = ["NextJobs", "QueueRead"]
 
 _CLAIMS = 256  # in one poll
-_QUICK_TURN = 10  # jobs of one key, see `ClaimRate`
 _SHARES_MAX = 8
 _LANE_ROWS_MIN = 16  # so that a full engine sees the keys whose turn it is
 
@@ -42,7 +41,7 @@ class QueueRead(NamedTuple):
     notices: list[Range]
     lanes: list[Range]
     gaps: list[Range]  # the queues of the other flows
-    turn: int = 1  # see `plan_claims`
+    quick_turn: int | None = None  # see `plan_claims`
     share: tuple[int, int] = (0, 1)  # see `own_share_first`
 
     @property
@@ -107,10 +106,10 @@ class NextJobs:
         self._queues.set_flows(names)
         continuing = {flow: keys.in_progress(flow) for flow in suspended if flow in names}
         flows = self._queues.in_use | continuing
-        turn, engine, engines = 1, 0, 1
+        quick_turn, engine, engines = None, 0, 1
         now, free = self._connection.local_time(), self._capacity.free_slots
         if self._rate.are_quick(now, free=free, slots=self._engine_limit.size):
-            turn = _QUICK_TURN
+            quick_turn = self._keyed_jobs.quick_turn
             engine, engines = self._leases.peers.position_among(self._leases.engine_id, flows)
             engines = min(engines, _SHARES_MAX)
         return QueueRead(
@@ -120,7 +119,7 @@ class NextJobs:
             self._keyed_jobs.ranges(),
             self._lanes.ranges(max(limit, _LANE_ROWS_MIN)),
             self._queues.gaps(),
-            turn,
+            quick_turn,
             (engine % engines, engines),
         )
 
@@ -138,7 +137,7 @@ class NextJobs:
             offers, is_cut_off, has_more = await self._offers_in(read, own_rows, others)
         granted = self._reservations.take_granted()
         try:
-            chosen, is_left = await self._choose(offers, granted, read.turn)
+            chosen, is_left = await self._choose(offers, granted, read.quick_turn)
         finally:
             for release in (release for slots in granted.values() for release in slots):
                 release()
@@ -152,7 +151,7 @@ class NextJobs:
     # --- choosing ---
 
     async def _choose(
-        self, offers: _Offers, granted: dict[Reservation, list[Release]], turn_size: int
+        self, offers: _Offers, granted: dict[Reservation, list[Release]], quick_turn: int | None
     ) -> tuple[list[Chosen], bool]:
         """Return the jobs to claim, and whether others may be left. It takes slots out of
         `granted`, and waits for further ones.
@@ -165,7 +164,7 @@ class NextJobs:
         sources = [*offers.ready, *offers.turns]
         free = capacity.free_slots - len(chosen)
         plan = plan_claims(
-            sources, capacity.load, free=free, slots=self._engine_limit.size, turn=turn_size
+            sources, capacity.load, free=free, slots=self._engine_limit.size, quick_turn=quick_turn
         )
         slots = {each: granted.get(self._reservation_for(each), []) for each in sources}
         numbers = Counter({each: plan.claims[each] + len(slots[each]) for each in sources})
@@ -210,7 +209,9 @@ class NextJobs:
         lanes, has_more = self._lanes.take(read.lanes, rows[flows + len(read.notices) :])
         held = {lane: found for lane, found in lanes.items() if not keys.has_turns(lane)}
         seen = [row for lane, found in lanes.items() if lane not in held for row in found]
-        turn_rows = await self._keyed_jobs.next_turns(notices, seen)
+        turn_rows = await self._keyed_jobs.next_turns(
+            notices, seen, is_quick=read.quick_turn is not None
+        )
         turns = {
             (turn.flow, turn.key): turn
             for turn in turn_rows

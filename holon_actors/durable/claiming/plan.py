@@ -7,10 +7,22 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from itertools import groupby
 from typing import NamedTuple, TypeVar
 
-__all__ = ["ClaimRate", "Load", "Plan", "Source", "own_share_first", "plan_claims", "slots_due"]
+__all__ = [
+    "QUICK_TURN",
+    "ClaimRate",
+    "Load",
+    "Plan",
+    "Source",
+    "next_quick_turn",
+    "own_share_first",
+    "plan_claims",
+    "slots_due",
+]
 
 # The slots that the jobs of an engine use or wait for, by their priority and their queue.
 Load = Mapping[tuple[int, Hashable], int]
+
+QUICK_TURN = 10  # jobs of one key, at most; see `ClaimRate`
 
 _RESERVATIONS_MAX = 64  # in one plan
 _QUICK_JOBS = 128  # that have finished within `_QUICK_S`
@@ -57,6 +69,14 @@ class ClaimRate:
         return free >= _QUICK_FREE_MIN and finished >= _QUICK_JOBS
 
 
+def next_quick_turn(last_turns: Sequence[tuple[int, bool]]) -> int:
+    """Return the number of quick jobs to expect of a key, so that short queues fill a batch too.
+    `last_turns` has the jobs that each queue gave, and whether it could have given more.
+    """
+    jobs = sum(QUICK_TURN if has_more else min(given, QUICK_TURN) for given, has_more in last_turns)
+    return max(round(jobs / len(last_turns)), 1)
+
+
 def own_share_first(
     jobs: Sequence[T], number_of: Callable[[T], int], engine: int, engines: int
 ) -> list[T]:
@@ -67,18 +87,18 @@ def own_share_first(
 
 
 def plan_claims(
-    sources: Iterable[Source], load: Load, *, free: int, slots: int, turn: int = 1
+    sources: Iterable[Source], load: Load, *, free: int, slots: int, quick_turn: int | None = None
 ) -> Plan:
-    """Share the `free` ones of an engine's `slots` among sources: by priority, and then in turns
-    of at least `turn` jobs. Jobs that are left over get reservations if they outrank steps that the
-    engine has.
+    """Share the `free` ones of an engine's `slots` among sources: by priority, and then in turns,
+    which for quick jobs have at least `quick_turn` of them. Jobs that are left over get
+    reservations if they outrank steps that the engine has.
     """
     plan = Plan(Counter(), Counter())
     ranked = sorted(sources, key=lambda source: (-source.priority, source.turn_at))
     for _, equals in groupby(ranked, key=lambda source: source.priority):
         waiting = list(equals)
         while waiting and free > 0:
-            share = max(free // len(waiting), turn)
+            share = max(free // len(waiting), quick_turn or 1)
             for source in waiting:
                 taken = min(share, free, source.jobs - plan.claims[source])
                 plan.claims[source] += taken
@@ -86,7 +106,7 @@ def plan_claims(
             waiting = [source for source in waiting if plan.claims[source] < source.jobs]
     planned = Counter(load)
     planned.update({(each.priority, each.queue): jobs for each, jobs in plan.claims.items()})
-    unreserved = _RESERVATIONS_MAX if turn == 1 else 0  # quick jobs free their slots anyway
+    unreserved = 0 if quick_turn else _RESERVATIONS_MAX  # quick jobs free their slots anyway
     for source in ranked[:_RESERVATIONS_MAX]:
         if (left := min(source.jobs - plan.claims[source], unreserved)) > 0:
             reserved = min(left, slots_due(planned, source.priority, source.queue, slots))

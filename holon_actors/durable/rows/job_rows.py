@@ -111,6 +111,13 @@ def _waiting_rows(head: Head) -> dict[bytes, bytes]:
     return rows
 
 
+def _backlog_row_in(index: dict[bytes, bytes]) -> tuple[bytes, bytes] | None:
+    for key, value in index.items():
+        if key[:1] == keys.BACKLOGS:
+            return key, value
+    return None
+
+
 class JobRows:
     """A job's row, and the changes that its next write will have."""
 
@@ -217,15 +224,12 @@ class JobRows:
         """Add the changes that concern the queue of the job's key to the `rows` of a write."""
         head = self.head
         place = keys.places(head.flow, key) + head.nonce
-        was_due, is_due = (
-            {row: value for row, value in index.items() if row.startswith(keys.BACKLOGS)}
-            for index in (before, self._indexed)
-        )
-        if was_due != is_due:
-            for value in was_due.values():  # an admission has moved it without telling the job
-                rows.setdefault(DueJob(b"", *unpack(value)[:7]).ready_key, None)
-                if not head.has_place:
-                    rows[place] = None
+        was_due, is_due = _backlog_row_in(before), _backlog_row_in(self._indexed)
+        if was_due is not None and was_due != is_due:
+            # An admission may have moved it without telling the job.
+            rows.setdefault(DueJob(b"", *unpack(was_due[1])[:7]).ready_key, None)
+            if not head.has_place:
+                rows[place] = None
         has_left_place = place in before and not head.has_place
         if has_left_place or (was_due != is_due and head.owner is None):
             rows.update([notice_for(head.flow, key, version)])

@@ -14,7 +14,7 @@ from __future__ import annotations
 import math
 from collections import deque
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from holon_actors.durable.rows import keys
@@ -27,6 +27,7 @@ __all__ = ["DueJob", "KeyLimits", "KeyQueue", "QueueState", "Turn", "backlog_row
 # What the rows of a section start with. Those of the last one start with a priority.
 _CONTINUING = b"\x01"
 _SHARING = b"\x02"
+_NEW = b"\x03"  # or more
 
 
 class KeyLimits(NamedTuple):
@@ -86,35 +87,35 @@ class Turn(NamedTuple):
 class KeyQueue:
     """A queue as one snapshot shows it, and the changes that follow from that."""
 
-    RANGES = 5  # the length of `ranges`
-
     def __init__(self, flow: str, key: str, rows: Sequence[Sequence[Row]], now: float) -> None:
-        own, *sections, places = rows
+        own, sections, places = rows[0], rows[1:4], rows[4:]
         self.flow = flow
         self.key = key
         self.admitted: list[DueJob] = []
         self.turn: Turn | None = None
         self._row_version = own[0].stamp if own else ABSENT
-        self._before = QueueState.of(own[0].value) if own else QueueState()
-        self._state = replace(self._before)
+        self._state = QueueState.of(own[0].value) if own else QueueState()
+        self._next_row_before = self._state.next_row
         self._continuing, self._sharing, self._new = (
             deque(DueJob(row.key, *unpack(row.value)[:7]) for row in each) for each in sections
         )
         self._placed: list[DueJob] = []  # the admitted jobs that get a place
-        self._places = len(places)
+        self._places = sum(map(len, places))
         self._now = now
 
     @staticmethod
     def ranges(flow: str, key: str, jobs: int, limits: KeyLimits) -> list[Range]:
         """Return what to read in order to admit so many jobs."""
         backlog = keys.backlog(flow, key)
-        return [
+        wanted = [
             keys.only(keys.key_queue(flow, key)),
-            keys.under(backlog + _CONTINUING, jobs + 1),
-            keys.under(backlog + _SHARING, jobs + 1),
-            Range(keys.after(backlog + _SHARING), keys.after(backlog), jobs + 1),
-            keys.under(keys.places(flow, key), limits.places or 1),
+            Range(backlog + _CONTINUING, backlog + _SHARING, jobs + 1),
+            Range(backlog + _SHARING, backlog + _NEW, jobs + 1),
+            Range(backlog + _NEW, keys.after(backlog), jobs + 1),
         ]
+        if limits.places:
+            wanted.append(keys.under(keys.places(flow, key), limits.places))
+        return wanted
 
     def admit(self, jobs: int, version: bytes, limits: KeyLimits) -> None:
         """Admit up to so many of the first jobs, if they have a version and one priority."""
@@ -138,23 +139,20 @@ class KeyQueue:
 
     def _sections(self, limits: KeyLimits) -> list[tuple[deque[DueJob], str | None]]:
         """Return the sections that have jobs, each with the limit that holds it back."""
+        rate = limits.rate
+        is_early = rate is not None and self._state.paced_until - rate.burst_s > self._now
+        by_rate = "key_rate" if is_early else None
+        is_full = self._places >= (limits.places or math.inf)
         sections = (
-            (self._continuing, KeyLimits()),
-            (self._sharing, KeyLimits(rate=limits.rate)),
-            (self._new, limits),
+            (self._continuing, None),
+            (self._sharing, by_rate),
+            (self._new, "key_concurrency" if is_full else by_rate),
         )
-        return [(jobs, self._held_by(applying)) for jobs, applying in sections if jobs]
+        return [(jobs, held_by) for jobs, held_by in sections if jobs]
 
     def _next_section(self, limits: KeyLimits) -> deque[DueJob] | None:
         free = (jobs for jobs, held_by in self._sections(limits) if held_by is None)
         return max(free, key=lambda jobs: jobs[0].priority, default=None)
-
-    def _held_by(self, limits: KeyLimits) -> str | None:
-        if self._places >= (limits.places or math.inf):
-            return "key_concurrency"
-        if limits.rate is not None and self._state.paced_until - limits.rate.burst_s > self._now:
-            return "key_rate"
-        return None
 
     def _plan_next(self, limits: KeyLimits) -> None:
         state = self._state
@@ -187,7 +185,7 @@ class KeyQueue:
             puts.append((state.next_row, value))
         elif self._row_version == ABSENT:  # a late copy of this write would leave the row for ever
             puts.append(notice_for(self.flow, self.key, row_version))
-        outdated = {self._before.next_row, *(row.key for row in seen)} - {state.next_row}
+        outdated = {self._next_row_before, *(row.key for row in seen)} - {state.next_row}
         deletes = sorted(key for key in outdated if key is not None)
         puts += [(self.place_of(job), pack(job.id, job.nonce)) for job in self._placed]
         for job in self.admitted:

@@ -24,6 +24,9 @@ HOLON_VERSION = "holon"  # in `Lease.capabilities`; an engine of 0.2.0 has none
 
 _KEYED_FORMAT = 2
 _DAMAGED = "the store has a damaged row: restore it from a backup"
+_PACKER_BYTES = 4_096
+
+_idle_packers: list[msgpack.Packer] = []  # making one costs more than packing a small row
 
 
 def pack(*values: Any, format_number: int = FORMAT) -> bytes:
@@ -32,8 +35,13 @@ def pack(*values: Any, format_number: int = FORMAT) -> bytes:
 
 
 def _packed(items: tuple[Any, ...]) -> bytes:
-    packer = msgpack.Packer(unicode_errors="surrogatepass", buf_size=512)  # the default is large
+    try:
+        packer = _idle_packers.pop()
+    except IndexError:
+        packer = msgpack.Packer(unicode_errors="surrogatepass", buf_size=_PACKER_BYTES)
     packed: bytes = packer.pack(items)
+    if len(packed) <= _PACKER_BYTES:  # or its buffer has grown
+        _idle_packers.append(packer)
     return packed
 
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from holon_actors.durable.claiming.plan import ClaimRate
 from holon_actors.testing import Simulation, explore
 from tests.durable.simulation.changes import random_change
 from tests.durable.simulation.jobs import random_jobs, takeover
@@ -22,6 +23,11 @@ def test_random_compensations_keep_their_guarantees_when_jobs_are_stopped_and_re
 
 def test_jobs_with_keys_keep_their_limits_and_their_order_under_random_faults():
     explore(random_queues, seeds=runs(200, quick=8), **OPTIONS)
+
+
+def test_limits_and_order_also_hold_while_quick_jobs_are_claimed_in_batches(monkeypatch):
+    monkeypatch.setattr(ClaimRate, "are_quick", lambda self, now, *, free, slots: free > 0)
+    explore(random_queues, seeds=runs(100, quick=8), **OPTIONS)
 
 
 def test_no_job_waits_long_behind_the_backlog_of_another_queue():
