@@ -30,7 +30,7 @@ from holon_actors.util.watchdog_pipe import report_to_watchdog, watchdog_pipe
 
 __all__ = ["LeaseKeeper"]
 
-_CHECK_S = 1.0  # between two checks that the process runs
+_CHECK_S = 2.5  # between two checks that the process runs
 _RETRY_S = 60.0  # after it has failed
 _EXIT_S = 5.0  # for which the exit of a killed process is awaited
 _ROOT = str(Path(__file__).resolve().parents[3])

@@ -30,7 +30,7 @@ OUTAGE = 0.6  # of a lease without a renewal, after which others may have missed
 _LATE = 0.3  # of a lease. The engine renews after 0.25. Invariant: _LATE + OUTAGE < 1
 _SHORT_LEASE_S = 8.0  # a shorter one may not leave the time to import the store when it is needed
 _RETRY_S = 0.2
-_PARENT_CHECK_S = 0.5
+_PARENT_CHECK_S = 2.0
 
 # The places of the times in the shared memory, by `time.monotonic`. Each has one writer.
 ALIVE_AT = 0  # the engine: its event loop has got a response from the store
@@ -78,7 +78,7 @@ class Keeper:
         self._store: Store | None = None
 
     def run(self) -> None:
-        """Extend the lease whenever it is due."""
+        """Extend the lease whenever it is due, while the parent lives."""
         if self._lease_s < _SHORT_LEASE_S:
             self._opened_store()
         while True:
@@ -87,6 +87,8 @@ class Keeper:
             )
             if delay_s > 0:
                 time.sleep(min(delay_s, SILENCE_MAX_S))
+            elif os.getppid() != self._parent:
+                return
             elif self._is_parent_stopped() or not self._try_to_extend():
                 time.sleep(min(_RETRY_S, self._lease_s / 10))
 

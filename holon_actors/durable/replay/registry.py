@@ -41,6 +41,7 @@ class Registry:
         self.missing_labels: dict[str, list[str]] = {}
         self.on_change: Callable[[], None] = lambda: None
         self._runnable: dict[str, dict[str | None, AnyFlow]] = {}
+        self._runnable_names: tuple[str, ...] | None = None  # as each poll asks for them
         self._fallbacks: dict[str, dict[str | None, AnyFlow]] = {}
         self._known: dict[tuple[str, str | None], AnyFlow] = {}  # also those that lack labels
         self._children: dict[tuple[str, str | None], AnyFlow] = {}  # the first that a job started
@@ -73,6 +74,7 @@ class Registry:
         self._aliases[name] = None
         self.catalog.remove(name)
         self._runnable.pop(name, None)
+        self._runnable_names = None
         self.missing_labels.pop(name, None)
         self.on_change()
 
@@ -99,6 +101,7 @@ class Registry:
         self._known[name, flow.meta.version] = flow
         if self._may_run(flow):
             self._runnable.setdefault(name, {})[flow.meta.version] = flow
+            self._runnable_names = None
         else:
             self.missing_labels[name] = sorted(_own_labels(flow) - self.labels)
 
@@ -148,10 +151,12 @@ class Registry:
         """The names and versions for the engine's lease."""
         return [[name, each] for name, versions in self._runnable.items() for each in versions]
 
-    def names(self, peers: Peers) -> list[str]:
+    def names(self, peers: Peers) -> tuple[str, ...]:
         """Return the flows of which the engine may run jobs."""
-        spare = (name for name in self._fallbacks if not peers.has(name))
-        return list(dict.fromkeys((*self._runnable, *spare)))
+        if self._runnable_names is None:
+            self._runnable_names = tuple(self._runnable)
+        others = (name for name in self._fallbacks if name not in self._runnable)
+        return self._runnable_names + tuple(name for name in others if not peers.has(name))
 
     def is_unknown(self, name: str) -> bool:
         """Return whether no flow is registered under a name."""
