@@ -15,7 +15,8 @@ import time
 import weakref
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from typing import Any, NamedTuple, Protocol, TypeVar
+from dataclasses import dataclass
+from typing import Any, Protocol, TypeVar
 
 from holon_actors.errors import ConfigError
 from holon_actors.storage.copy_support import INCOMPLETE, CopyQueries
@@ -37,8 +38,6 @@ T = TypeVar("T")
 FORMAT_SINCE = "0.2.0"  # the first version of Holon that reads `FORMAT`
 TIMEOUT_S = 10.0  # without progress, after which an operation fails
 _IDLE_S = 60.0
-_LARGE_BATCH = 8  # writes
-_HEAD_START_S = 0.003  # for which the caller of a large commit leaves the GIL to the thread
 _CLOSE_S = 0.5  # the longest wait for a thread to end
 
 
@@ -64,8 +63,12 @@ class Connection(BlockingConnection, CopyQueries, Protocol):
 
     def close(self) -> None: ...
 
-    def commit(self, writes: Sequence[Write], on_wait: Callable[[], None]) -> Sequence[bool]:
-        """Commit, and call `on_wait` before waiting for a disk, a server or another process."""
+    def commit(self, writes: Sequence[Write]) -> Sequence[bool]: ...
+
+    def send_commit(self, writes: Sequence[Write]) -> Callable[[], Sequence[bool]] | None:
+        """Begin a commit if that needs no wait. Returns the function that completes it, which has
+        to be the next use of the connection.
+        """
         ...
 
     def is_usable(self) -> bool:
@@ -83,9 +86,11 @@ class Connection(BlockingConnection, CopyQueries, Protocol):
 Connect = Callable[[Callable[[], bool]], Connection]
 
 
-class _Request(NamedTuple):
+@dataclass(slots=True)
+class _Request:
     run: Callable[[Connection], Any]
     future: asyncio.Future[Any] | None  # None if nobody waits
+    number: int = 0  # of the requests that its worker got before it
 
 
 class ThreadedStore:
@@ -122,11 +127,9 @@ class ThreadedStore:
 
     async def commit(self, writes: Sequence[Write]) -> Sequence[bool]:
         """See `Store.commit`."""
-        is_waiting = threading.Event()
-        future = self._submit("writer", lambda on: on.commit(writes, is_waiting.set))
-        if len(writes) >= _LARGE_BATCH and not _process.is_green:
-            # Their event loop is busy, and would keep the GIL until it has nothing left to do.
-            is_waiting.wait(_HEAD_START_S)
+        future = asyncio.get_running_loop().create_future()
+        request = _Request(lambda on: on.commit(writes), future)
+        self._enqueue("writer", request).send_commit(request, writes)
         applied: Sequence[bool] = await future
         return applied
 
@@ -156,8 +159,10 @@ class ThreadedStore:
 
     def notify(self, signals: int) -> None:
         """See `NotifyingStore`."""
+        reader = self._workers.get("reader")  # so that the next commit need not wait for it
+        role = "reader" if reader is not None and reader.is_idle else "writer"
         with suppress(RuntimeError):  # no thread can start, as at the exit
-            self._enqueue("writer", _Request(lambda on: on.notify(signals), None))
+            self._enqueue(role, _Request(lambda on: on.notify(signals), None))
 
     def close(self) -> None:
         """See `Store.close`."""
@@ -170,7 +175,7 @@ class ThreadedStore:
         self._enqueue(role, _Request(run, future))
         return future
 
-    def _enqueue(self, role: str, request: _Request) -> None:
+    def _enqueue(self, role: str, request: _Request) -> _Worker:
         if _process.pid != os.getpid():  # forked by C code that runs no handlers, such as uWSGI
             _process.after_fork_in_child()
         if not _process.is_green and threads_are_green():  # patched after the import
@@ -182,7 +187,10 @@ class ThreadedStore:
                 worker.thread.start()
                 self._workers[role] = worker
                 _process.workers.add(worker)
+            request.number = worker.received
+            worker.received += 1
             worker.requests.put(request)
+        return worker
 
 
 class _Worker:
@@ -190,6 +198,7 @@ class _Worker:
 
     def __init__(self, role: str, connect: Connect, close_before_fork: bool) -> None:
         self.requests: queue.SimpleQueue[_Request | None] = queue.SimpleQueue()
+        self.received = 0  # requests
         self.is_closing = False
         self.in_use = threading.Lock()  # of the connection
         self.close_before_fork = close_before_fork
@@ -198,6 +207,13 @@ class _Worker:
         self._connection: Connection | None = None
         self._pid = os.getpid()
         self._was_lent = False
+        self._taken = 0  # requests; it changes only while the connection is `in_use`
+        self._complete_sent: Callable[[], Any] | None = None  # for the next request
+
+    @property
+    def is_idle(self) -> bool:
+        """True if it would begin a request at once."""
+        return not self.is_closing and self._taken == self.received and not self.in_use.locked()
 
     def stop(self) -> None:
         """End the thread after its requests. Takes no lock, as a finalizer may call it anywhere."""
@@ -211,11 +227,11 @@ class _Worker:
 
     def run_here(self, run: Callable[[Connection], T]) -> T | None:
         """See `ThreadedStore.run_here`."""
-        if self.is_closing or not self.requests.empty() or self.in_use.locked():
+        if not self.is_idle:
             return None
         with self.in_use:  # a Ctrl-C between an `acquire` and a `try` would leave it locked
             self._was_lent = True
-            connection = self._connection
+            connection = self._connection if self._complete_sent is None else None
             try:
                 return run(connection) if connection and connection.is_usable() else None
             except BaseException as error:  # a Ctrl-C may leave it in the middle of a statement
@@ -223,6 +239,23 @@ class _Worker:
                 if isinstance(error, StoreFailure | ConfigError):
                     return None
                 raise
+
+    def send_commit(self, request: _Request, writes: Sequence[Write]) -> None:
+        """Begin the commit of a request in the calling thread, if it is the next one. A busy event
+        loop keeps the GIL, so this worker would send it only when the loop has nothing left to do.
+        """
+        assert request.future is not None
+        if _process.is_green or not self.in_use.acquire(blocking=False):
+            return
+        try:
+            if request.number == self._taken and self._connection is not None:
+                self._complete_sent = self._connection.send_commit(writes)
+        except BaseException:
+            request.future.cancel()
+            self.disconnect()
+            raise
+        finally:
+            self.in_use.release()
 
     def _run(self) -> None:
         while (request := self._next_request()) is not None:
@@ -249,19 +282,21 @@ class _Worker:
                 halt_if_forked(self._pid)
 
     def _serve(self, request: _Request) -> None:
-        if request.future is not None and request.future.cancelled():
-            return
         began = time.monotonic()
         with self.in_use:
+            self._taken = request.number + 1
+            complete, self._complete_sent = self._complete_sent, None
+            if complete is None and request.future is not None and request.future.cancelled():
+                return
             try:
-                result = self._call(lambda: request.run(self._connected()))
+                result = self._call(complete or (lambda: request.run(self._connected())))
             except Exception as error:  # noqa: BLE001 - raised in the caller
                 self.disconnect()
                 _respond(request.future, None, error)
                 if isinstance(error, StoreFailure) and time.monotonic() - began > TIMEOUT_S / 4:
                     self._fail_queued(str(error))
-            else:
-                _respond(request.future, result, None)
+                return
+        _respond(request.future, result, None)  # only now can its caller use the connection
 
     def _call(self, function: Callable[[], T]) -> T:
         """Under gevent, SQLite would block all greenlets. A socket must stay in its thread."""
@@ -281,6 +316,7 @@ class _Worker:
             if request is None:
                 self.requests.put(None)
             else:
+                self._taken = request.number + 1
                 _respond(request.future, None, StoreFailure(message))
 
     def _maintain(self) -> float | None:

@@ -12,8 +12,7 @@ import struct
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, suppress
-from functools import cached_property
-from operator import itemgetter, methodcaller
+from operator import attrgetter, itemgetter, methodcaller
 from typing import Any
 from urllib.parse import unquote
 
@@ -34,6 +33,7 @@ __all__ = ["PostgresStore"]
 
 _VERSION_MIN = 12
 _STATEMENT_BYTES_MAX = 64 * 1024 * 1024  # a larger batch is split: a message has at most 1 GB
+_SENT_BYTES_MAX = 1024 * 1024  # of a batch that an event loop encodes and sends itself
 _BYTES_PER_S = 4 * 1024 * 1024  # the slowest rate at which a working server stores a statement
 _MANY = 8  # writes
 _POLL_MS = 200
@@ -162,6 +162,7 @@ class _Connection:
         self._is_copy_target = is_copy_target
         self._is_closing = is_closing
         self._has_prepared = False
+        self._has_commit_many: bool | None = None  # until the first large batch
         failed = None
         try:
             self._owner = psycopg.connect(autocommit=True, **options)
@@ -236,34 +237,55 @@ class _Connection:
         counts = [count.stamp for (count,) in places[1 + len(ranges) :]]
         return Snapshot(places[0][0].stamp / 1e6, rows, counts)
 
-    def commit(self, writes: Sequence[Write], on_wait: Callable[[], None]) -> Sequence[bool]:
+    def commit(self, writes: Sequence[Write]) -> Sequence[bool]:
+        if self._has_commit_many is None and len(writes) >= _MANY:
+            self._has_commit_many = self._find_commit_many()
         applied: dict[bytes, bool] = {}
         has_clears = any(write.clears for write in writes)
         kept = [write.key for write in writes]  # from those
-        for part in _statements(sorted(writes, key=lambda write: (write.requires, write.key))):
-            parameters = _commit_parameters(part, kept)
-            statement = schema.COMMIT
-            if part[0].requires:
-                statement = schema.COMMIT_IF_PRESENT
-                parameters.append(_bytea_array(part[0].requires))
-            elif (
-                len(part) >= _MANY and not any(each.clears for each in part) and self._commits_many
-            ):
-                statement = schema.COMMIT_MANY
-                del parameters[-4:]
-            (flags,) = _cells(self._execute(statement, *parameters, on_sent=on_wait), 0)
-            for write, flag in zip(part, flags.decode() or "f" * len(part), strict=True):
-                applied[write.key] = flag == "t"
-                if has_clears and flag == "t":
-                    kept += [key for key, _ in write.puts]
+        for part in _statements(writes, _STATEMENT_BYTES_MAX):
+            statement, parameters = self._commit_statement(part, kept)
+            applied |= _applied_by_key(part, self._execute(statement, *parameters))
+            if has_clears:
+                kept += [key for write in part if applied[write.key] for key, _ in write.puts]
         return [applied[write.key] for write in writes]
 
-    @cached_property
-    def _commits_many(self) -> bool:
-        """True if the store has the function for that, or this role can create it."""
+    def send_commit(self, writes: Sequence[Write]) -> Callable[[], Sequence[bool]] | None:
+        parts = [*_statements(writes, _SENT_BYTES_MAX)]
+        is_known = self._has_commit_many is not None or len(writes) < _MANY
+        is_small = len(parts) == 1 and _size_of(parts[0][0]) <= _SENT_BYTES_MAX
+        if not (is_known and is_small and self.is_usable()):
+            return None
+        statement, parameters = self._commit_statement(parts[0], [write.key for write in writes])
+
+        def complete() -> Sequence[bool]:
+            applied = _applied_by_key(parts[0], self._execute(statement, *parameters, is_sent=True))
+            return [applied[write.key] for write in writes]
+
+        try:
+            self._send(statement, parameters)
+        except psycopg.Error as error:
+            failed = _Failed("", str(error))
+        else:
+            return complete
+        raise self._error(failed)
+
+    def _commit_statement(
+        self, part: Sequence[Write], kept: Sequence[bytes]
+    ) -> tuple[str, list[bytes]]:
+        parameters = _commit_parameters(part, kept)
+        if part[0].requires:
+            return schema.COMMIT_IF_PRESENT, [*parameters, _bytea_array(part[0].requires)]
+        if self._has_commit_many and len(part) >= _MANY and not any(each.clears for each in part):
+            return schema.COMMIT_MANY, parameters[:-4]
+        return schema.COMMIT, parameters
+
+    def _find_commit_many(self) -> bool:
+        """Return whether the store has that function, or this role can create it."""
         (is_allowed,) = _cells(self._execute(schema.HAS_COMMIT_MANY), 0)
         if not is_allowed:
-            self._execute(schema.CREATE_COMMIT_MANY, ignored=(*_EXISTS, _NOT_ALLOWED))
+            ignored = (*_EXISTS, _NOT_ALLOWED, _READ_ONLY)
+            self._execute(schema.CREATE_COMMIT_MANY, ignored=ignored)
             (is_allowed,) = _cells(self._execute(schema.HAS_COMMIT_MANY), 0)
         return is_allowed == b"t"
 
@@ -353,16 +375,20 @@ class _Connection:
         statement: str,
         *parameters: bytes,
         ignored: tuple[str, ...] = (),
-        on_sent: Callable[[], None] = lambda: None,
+        is_sent: bool = False,
         timeout_s: float | None = None,
     ) -> Any:
         """Run one transaction, and return its last result, or None after an `ignored` error.
         Parameters and their results are binary.
         """
         ends = time.monotonic() + TIMEOUT_S
+        timeout_s = timeout_s or TIMEOUT_S + sum(map(len, parameters)) / _BYTES_PER_S
         while True:
             try:
-                return self._round_trip(statement, list(parameters), on_sent, timeout_s)
+                if not is_sent:
+                    self._send(statement, parameters)
+                is_sent = False  # for a retry
+                return self._receive(timeout_s)
             except psycopg.Error as error:
                 failed = _Failed("", str(error))
             except _Failed as error:
@@ -376,13 +402,8 @@ class _Connection:
             elif failed.code not in _CONFLICTS or time.monotonic() > ends:
                 raise self._error(failed)
 
-    def _round_trip(
-        self,
-        statement: str,
-        parameters: list[bytes],
-        on_sent: Callable[[], None],
-        timeout_s: float | None,
-    ) -> PGresult:
+    def _send(self, statement: str, parameters: Sequence[bytes]) -> None:
+        """Send as much of a statement as the socket takes without a wait."""
         libpq = self._libpq
         formats = [pq.Format.BINARY] * len(parameters)
         if self._has_prepared and (name := schema.PREPARED.get(statement)):
@@ -391,10 +412,11 @@ class _Connection:
             libpq.send_query_params(statement.encode(), parameters, None, formats, pq.Format.BINARY)
         else:
             libpq.send_query(statement.encode())
+
+    def _receive(self, timeout_s: float) -> PGresult:
+        libpq = self._libpq
         while libpq.flush():
             self._wait(select.POLLIN | select.POLLOUT, TIMEOUT_S)
-        on_sent()
-        timeout_s = timeout_s or TIMEOUT_S + sum(map(len, parameters)) / _BYTES_PER_S
         results: list[PGresult] = []
         try:
             while True:  # to the end, as the transaction is committed after its last result
@@ -435,12 +457,24 @@ def _cells(result: PGresult, row: int) -> list[bytes]:
     return [result.get_value(row, column) or b"" for column in range(result.nfields)]
 
 
-def _statements(writes: Sequence[Write]) -> Iterator[list[Write]]:
+def _applied_by_key(writes: Sequence[Write], result: PGresult) -> dict[bytes, bool]:
+    flags = _cells(result, 0)[0].decode() or "f" * len(writes)
+    return {write.key: flag == "t" for write, flag in zip(writes, flags, strict=True)}
+
+
+def _size_of(write: Write) -> int:
+    size = len(write.value or b"")
+    for key, value in write.puts:
+        size += len(key) + len(value)
+    return size
+
+
+def _statements(writes: Sequence[Write], bytes_max: int) -> Iterator[list[Write]]:
     part: list[Write] = []
     part_bytes = 0
-    for write in writes:
-        size = len(write.value or b"") + sum(len(key) + len(value) for key, value in write.puts)
-        is_full = part_bytes + size > _STATEMENT_BYTES_MAX
+    for write in sorted(writes, key=attrgetter("requires", "key")):
+        size = _size_of(write)
+        is_full = part_bytes + size > bytes_max
         if part and (is_full or write.requires != part[0].requires):
             yield part
             part, part_bytes = [], 0

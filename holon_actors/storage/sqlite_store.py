@@ -278,9 +278,9 @@ class _Connection:
 
     # Writing
 
-    def commit(self, writes: Sequence[Write], on_wait: Callable[[], None]) -> Sequence[bool]:
+    def commit(self, writes: Sequence[Write]) -> Sequence[bool]:
         guards = [(at, write.key, write.expected) for at, write in enumerate(writes)]
-        with self._translated(), self._write_lock(TIMEOUT_S, on_wait):
+        with self._translated(), self._write_lock(TIMEOUT_S):
             self._db.execute("BEGIN IMMEDIATE")
             failed = set(map(int, self._query(_FAILED_GUARDS, guards)))
             for required in {write.requires for write in writes if write.requires}:
@@ -290,14 +290,16 @@ class _Connection:
             for start, end in chain.from_iterable(write.clears for write in applied):
                 self._clear(start, end, writes)
             self._apply(applied)
-            on_wait()
             self._db.execute("COMMIT")
         if self._maintain_at is None:
             self._maintain_at = time.monotonic() + _MAINTAIN_S
         return [at not in failed for at in range(len(writes))]
 
+    def send_commit(self, writes: Sequence[Write]) -> None:
+        return None  # each statement may wait for the disk
+
     def commit_one(self, write: Write) -> tuple[bool, float]:
-        return self.commit([write], lambda: None)[0], time.time()
+        return self.commit([write])[0], time.time()
 
     def notify(self, signals: int) -> None:
         notify_through(f"{self._path}-lock", signals)
@@ -324,9 +326,7 @@ class _Connection:
         self._query(_PUT, puts)
 
     @contextmanager
-    def _write_lock(
-        self, timeout_s: float, on_wait: Callable[[], None] = lambda: None
-    ) -> Iterator[None]:
+    def _write_lock(self, timeout_s: float) -> Iterator[None]:
         """Exclude other writers and their checkpoints. Before SQLite 3.51.3, a checkpoint that is
         concurrent with a write can lose commits.
         """
@@ -337,7 +337,6 @@ class _Connection:
             self._lock_fd = os.open(f"{self._path}-lock", os.O_RDONLY | os.O_CREAT, 0o666)
         began = time.monotonic()
         while not _try_lock(self._lock_fd):
-            on_wait()
             waited_s = time.monotonic() - began
             if waited_s > timeout_s or (waited_s > 0.2 and self._is_closing()):
                 raise StoreFailure(

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from contextlib import ExitStack, contextmanager
+from operator import methodcaller
 
 import psycopg
 import pytest
@@ -168,6 +170,43 @@ async def test_close_does_not_wait_for_a_frozen_server(store, postgres):
     await asyncio.sleep(0)
     store.close()
     assert "closed before the server responded" in (await all_fail(commit))[0]
+
+
+async def test_a_commit_is_sent_without_its_thread_and_a_cancelled_one_keeps_its_response(
+    store, sql, monkeypatch
+):
+    may_serve = threading.Event()
+    serve = _store_threads._Worker._serve
+    monkeypatch.setattr(
+        _store_threads._Worker, "_serve", lambda *given: may_serve.wait() and serve(*given)
+    )
+    monkeypatch.setattr(_store_threads._Worker, "_maintain", lambda worker: None)
+    store.close()  # so that a new thread, which is idle between its requests, takes over
+    may_serve.set()
+    await store.commit([insert(b"0")])
+    may_serve.clear()
+    try:
+        first, second = (asyncio.ensure_future(store.commit([UPDATE_A])) for _ in range(2))
+        await until(lambda: sql("SELECT 1 FROM holon_rows WHERE key = 'b'"))
+        first.cancel()
+    finally:
+        may_serve.set()
+    assert await second == [False]
+
+
+async def test_threads_that_share_a_store_each_get_the_responses_of_their_own_commits(store):
+    async def write(name):
+        for number in range(150):
+            key = b"%d-%d" % (name, number)
+            direct = store.run_here(methodcaller("commit_one", insert(key)))
+            writes = [insert(key), *(insert(key + b"+" * at) for at in range(1, 4 * name))]
+            assert await store.commit(writes) == [direct is None] + [True] * (len(writes) - 1)
+            if number % 7 == 0:
+                abandoned = asyncio.ensure_future(store.commit([insert(key)]))
+                await asyncio.sleep(0)
+                abandoned.cancel()
+
+    await asyncio.gather(*(asyncio.to_thread(asyncio.run, write(name)) for name in range(4)))
 
 
 async def test_a_deadlock_is_retried(store, sql, postgres_url):
