@@ -17,7 +17,7 @@ from holon_actors.storage.addresses import store_at
 from holon_actors.storage.store import Write
 
 PAGE = 100  # jobs
-_PAGES = 200  # that are timed
+_PAGES = 1_000  # that are timed
 _FILLED_AT_ONCE = 10_000
 
 

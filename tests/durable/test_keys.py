@@ -199,6 +199,20 @@ async def test_quick_jobs_of_short_or_limited_queues_fill_the_batches(world, key
     assert len(commits) < 150
 
 
+@simulated
+async def test_behind_quick_jobs_and_their_notices_another_key_is_in_the_next_batch(world):
+    step = world.step("step")
+    await world.client.submit_many(step, range(3_000), key="large")
+    await world.start(step, max_concurrency=50)
+    await world.until_ran("step", 200)
+    for key in ("small-1", "a", "small-2", "small-3"):
+        await world.client.submit(step, key, key=key)
+        before = len(world.ran)
+        while key not in inputs(world):  # noqa: ASYNC110  # the time is virtual
+            await asyncio.sleep(0.001)
+        assert inputs(world).index(key) - before < 80
+
+
 async def rows_read_for_claims(key_count):
     """Return the rows that an engine reads for 100 of 1,000 jobs, once each queue has its turn."""
     store, has_turns, runs = CountingStore(), asyncio.Event(), asyncio.Queue()

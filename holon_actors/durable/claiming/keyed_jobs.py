@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from itertools import chain, islice
 from typing import NamedTuple
 
@@ -18,7 +18,8 @@ from holon_actors.storage.store import Range, Row
 
 __all__ = ["KeyedJobs"]
 
-_NOTICES = 256  # in one poll
+_NOTICES = 256  # in one range
+_MANY_TURNS = 20  # enough for a batch of quick jobs
 _ANY_VERSION = keys.version(None, is_any=True)
 
 
@@ -48,9 +49,11 @@ class KeyedJobs:
     def ranges(self) -> list[Range]:
         """Return the ranges of the notices that the next poll reads."""
         timed = keys.until(keys.TIMED_NOTICES, self._connection.now(), _NOTICES)
+        passed = Range(keys.NOTICES, self._starts[0], _NOTICES)
         return [
             Range(self._starts[0], keys.after(keys.NOTICES), _NOTICES),
             timed._replace(start=min(self._starts[1], timed.end)),
+            *([passed] if passed.start < passed.end else []),
         ]
 
     def _limits_of(self, flow: str, version: bytes) -> KeyLimits | None:
@@ -67,8 +70,8 @@ class KeyedJobs:
         """Act on the rows of `ranges`. Returns the turns among `turn_rows` and the new ones, each
         with the row that was read.
 
-        Among quick jobs, the notices share the read and the commit of `admit`, and their queues
-        get their turns in the next poll.
+        Among quick jobs, the notices share the read and the commit of `admit`, unless one of their
+        queues lacks a turn and would be served in this poll.
         """
         by_queue: dict[tuple[str, str], list[Row]] = {}
         for row in (row for rows in notices for row in rows):
@@ -82,28 +85,30 @@ class KeyedJobs:
             for (flow, key), rows in by_queue.items()
             if (limits := limits_by_flow[flow]) is not None
         ]
+        turns: dict[Turn, Sequence[Row]] = {
+            Turn(*unpack(row.value)[:5]): [row] for row in turn_rows
+        }
         self._postponed = []
-        if is_quick and turn_rows and visits:
+        if is_quick and visits and _can_wait(visits, turns):
             self._postponed, visits = visits, []
             self.has_more = True
         changed = {(queue.flow, queue.key): queue.turn for queue in await self._visit(visits)}
-        turns: dict[Turn, Sequence[Row]] = {}
-        for row in turn_rows:
-            turn = Turn(*unpack(row.value)[:5])
-            if (turn.flow, turn.key) not in changed:
-                turns[turn] = [row]
+        turns = {turn: rows for turn, rows in turns.items() if (turn.flow, turn.key) not in changed}
         turns.update((turn, ()) for turn in changed.values() if turn is not None)
         own = {lane for lane in {turn[:2] for turn in turns} if self._limits_of(*lane)}
         return {turn: rows for turn, rows in turns.items() if turn[:2] in own}
 
-    def _move_starts(self, notices: Sequence[Row], timed: Sequence[Row]) -> None:
+    def _move_starts(
+        self, notices: Sequence[Row], timed: Sequence[Row], passed: Sequence[Row] = ()
+    ) -> None:
         """Continue behind the last queue that was read, so that its notices delay no other."""
         self._starts = [keys.NOTICES, keys.TIMED_NOTICES]
         self.has_more = _NOTICES in (len(notices), len(timed))
-        if len(notices) == _NOTICES:
-            flow, key = unpack(notices[-1].value)[:2]
+        if cut_off := next((rows for rows in (notices, passed) if len(rows) == _NOTICES), None):
+            flow, key = unpack(cut_off[-1].value)[:2]
             is_own = self._limits_of(flow, _ANY_VERSION) is not None
             self._starts[0] = keys.after(keys.notices(flow, key if is_own else None))
+            self.has_more |= is_own
         if len(timed) == _NOTICES:
             self._starts[1] = timed[-1].key + b"\x00"
 
@@ -152,3 +157,9 @@ class KeyedJobs:
             for queue, futures in zip(queues, applied, strict=True)
             if all(future.result() for future in futures)
         ]
+
+
+def _can_wait(visits: Sequence[_Visit], turns: Collection[Turn]) -> bool:
+    if len(turns) >= _MANY_TURNS:
+        return True
+    return {(each.flow, each.key) for each in visits} <= {(turn.flow, turn.key) for turn in turns}
