@@ -386,7 +386,7 @@ class _Connection:
         while True:
             try:
                 if not is_sent:
-                    self._send(statement, parameters)
+                    self._send(statement, list(parameters))  # older psycopg rejects a tuple
                 is_sent = False  # for a retry
                 return self._receive(timeout_s)
             except psycopg.Error as error:
@@ -402,7 +402,7 @@ class _Connection:
             elif failed.code not in _CONFLICTS or time.monotonic() > ends:
                 raise self._error(failed)
 
-    def _send(self, statement: str, parameters: Sequence[bytes]) -> None:
+    def _send(self, statement: str, parameters: list[bytes]) -> None:
         """Send as much of a statement as the socket takes without a wait."""
         libpq = self._libpq
         formats = [pq.Format.BINARY] * len(parameters)

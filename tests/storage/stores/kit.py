@@ -49,7 +49,7 @@ async def increment(store: Store, key: bytes) -> None:
 async def all_fail(*operations) -> list[str]:
     """Run operations concurrently, and return the messages of their `StoreFailure`s."""
     errors = await asyncio.gather(*operations, return_exceptions=True)
-    assert {type(error) for error in errors} == {StoreFailure}
+    assert {type(error) for error in errors} == {StoreFailure}, errors
     return list(map(str, errors))
 
 

@@ -142,12 +142,21 @@ async def test_a_restore_of_only_the_tables_is_a_store(store, sql):
 async def test_a_commit_that_the_end_of_the_server_interrupts_fails_and_can_be_repeated(
     store, sql, postgres, postgres_url, end
 ):
-    with locking(postgres_url, b"a"):
-        commit = await blocked_commit(store, sql, insert(b"0"), UPDATE_A)
-        assert await keys_of(store) == [b"a"]  # a read does not wait for it
-        getattr(postgres, end)()
+    # A lock would not do: the server may end its holder first, and then the commit succeeds.
+    sql("""
+        CREATE FUNCTION never_return() RETURNS trigger LANGUAGE plpgsql AS $$
+        BEGIN PERFORM pg_sleep('infinity'); END $$;
+        CREATE CONSTRAINT TRIGGER at_commit AFTER UPDATE ON holon_rows
+        INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION never_return()
+    """)
+    commit = asyncio.ensure_future(store.commit([insert(b"0"), UPDATE_A]))
+    await until(lambda: sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"))
+    assert await keys_of(store) == [b"a"]  # a read does not wait for it
+    getattr(postgres, end)()
     await all_fail(commit)
     postgres.start()
+    with psycopg.connect(postgres_url) as connection:
+        connection.execute("DROP TRIGGER at_commit ON holon_rows")
     assert await rows_of(store) == [Row(b"a", 1, b"")]  # at once, in spite of its old connection
     assert await store.commit([insert(b"0"), UPDATE_A]) == [True, True]
 
