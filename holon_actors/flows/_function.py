@@ -21,6 +21,7 @@ from holon_actors.flows._body import AsyncCall, Body, SyncCall, Wiring
 from holon_actors.flows._naming import find_importable, undecorated
 from holon_actors.flows.errors import FlowOutputError
 from holon_actors.flows.function_calls import (
+    PLAIN_CALLS,
     RunningFunction,
     is_internal,
     running_function,
@@ -204,16 +205,22 @@ class FunctionBody(Body):
 
 def _sync_of_one(function: Callable[..., Any], label: str, own: RunningFunction) -> SyncCall:
     """Return the callable of a sync function with one parameter. This is by far the most common
-    body, so a call costs only one frame: it does the work of `through_engine` itself.
+    body, so a call costs only one frame: it does the work of `through_engine` and `PLAIN_CALLS`.
     """
     current: Callable[[], Any] = running_function.get
 
     def run(value: Any) -> Any:
-        calls = current()
-        if calls is not None and type(calls) is not RunningFunction:
+        calls, token = current(), None
+        if calls is PLAIN_CALLS:
+            token = running_function.set(own)
+        elif calls is not None and type(calls) is not RunningFunction:
             return calls.call(own, run, value)
-        several = type(value) is CallArguments
-        result = function(*value.args, **value.kwargs) if several else function(value)
+        try:
+            several = type(value) is CallArguments
+            result = function(*value.args, **value.kwargs) if several else function(value)
+        finally:
+            if token is not None:
+                running_function.reset(token)
         if type(result) is CoroutineType:
             raise _never_awaited(label, result)
         return result

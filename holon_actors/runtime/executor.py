@@ -83,8 +83,8 @@ class Executor(Actor):
         try:
             if lease and thread and thread.is_busy and self._is_direct and not self._is_killed:
                 freed = self._engine_state.workload.loop.create_future()
-                thread.on_free = freed.set_result
-                self._finished(lease, await asyncio.shield(freed))
+                thread.on_free = partial(_set_unless_cancelled, freed)
+                self._finished(lease, await freed)
         finally:
             await self._clean_up(_STOPPED)
 
@@ -191,8 +191,8 @@ class Executor(Actor):
             self._thread = self._engine_state.start_thread()
             self._engine_state.thread_starters[self.ref] = self.start_in_thread
         freed = self._engine_state.workload.loop.create_future()
-        self._thread.work(lease, freed.set_result)
-        self._finished(lease, await asyncio.shield(freed))
+        self._thread.work(lease, partial(_set_unless_cancelled, freed))
+        self._finished(lease, await freed)
 
     async def _run_in_process(self, lease: AnyLease) -> None:
         engine_state, jobs = self._engine_state, lease.jobs
@@ -216,3 +216,8 @@ class Executor(Actor):
         self._slot = None
         pool.give_back(slot)
         self._finished(lease, ended)
+
+
+def _set_unless_cancelled(future: asyncio.Future[int], result: int) -> None:
+    if not future.cancelled():
+        future.set_result(result)

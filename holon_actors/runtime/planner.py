@@ -239,7 +239,7 @@ class Planner(Generic[J]):
         """
         isolation = lease.isolation
         if isolation in _SLICED:
-            self._resize(isolation, now - lease.granted_at, unfinished=len(lease.jobs))
+            self._resize(isolation, now - lease.granted_at, ended, unfinished=len(lease.jobs))
         self.reclaim(lease)
         if lease.state != "waiting":
             self.leases.release(lease)
@@ -254,10 +254,12 @@ class Planner(Generic[J]):
             self.leases.release(lease)
         self._completion_rate.note(1, now)
 
-    def _resize(self, isolation: str, took_s: float, unfinished: int) -> None:
+    def _resize(self, isolation: str, took_s: float, ended: int, unfinished: int) -> None:
         limit = self._slice_limit[isolation]
         if unfinished or took_s > 2 * SLICE_S:
-            self._slice_limit[isolation] = 1
+            # As many as would have taken half of the time of a slice, which is 1 after a slow job.
+            fitting = int(ended * SLICE_S / 2 / max(took_s, SLICE_S))
+            self._slice_limit[isolation] = max(1, min(limit, fitting))
         elif took_s <= SLICE_S / 2:
             self._slice_limit[isolation] = min(limit * 2, _SLICE_MAX)
 

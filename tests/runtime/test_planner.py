@@ -110,6 +110,18 @@ def test_a_slice_that_overran_ends_slices_and_returns_its_rest() -> None:
     assert list(lease.jobs) == [jobs[1]]
 
 
+def test_a_slice_that_overran_with_many_short_jobs_shrinks_in_proportion() -> None:
+    planner = make(max_concurrency=1)
+    grow_slices(planner)
+    fill(planner, 40)
+    (lease,) = planner.plan(0.0, False).grants
+    for _ in range(9):
+        lease.jobs.popleft()
+    planner.finish(lease, 9, SLICE_S)
+    (lease,) = planner.plan(0.0, False).grants
+    assert len(lease.jobs) == 4
+
+
 def test_nested_and_foreign_jobs_are_not_put_in_a_slice() -> None:
     planner = make(max_concurrency=1)
     grow_slices(planner)
