@@ -40,6 +40,7 @@ class SlotLease(Generic[J]):
     permits: tuple[Permit, ...] = ()  # of its only job, if that has a limit
     hops: int = 0  # stages in threads and processes that have not ended; they keep the slot
     ended: int | None = None  # the number of jobs, once the lease waits for those stages only
+    worked_s: float | None = None  # of its thread, without the waits to hand it over and back
 
 
 @dataclass(slots=True)

@@ -239,7 +239,8 @@ class Planner(Generic[J]):
         """
         isolation = lease.isolation
         if isolation in _SLICED:
-            self._resize(isolation, now - lease.granted_at, ended, unfinished=len(lease.jobs))
+            took_s = now - lease.granted_at if lease.worked_s is None else lease.worked_s
+            self._resize(isolation, took_s, ended, unfinished=len(lease.jobs))
         self.reclaim(lease)
         if lease.state != "waiting":
             self.leases.release(lease)

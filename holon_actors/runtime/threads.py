@@ -128,7 +128,7 @@ class WorkerThread:
 
     def _work_through(self, lease: AnyLease) -> int:
         jobs, clock, completions = lease.jobs, self._clock, self._completions
-        now = clock()
+        start = now = clock()
         end = now + SLICE_S
         ended = 0
         while now < end:
@@ -151,4 +151,5 @@ class WorkerThread:
             began, now = now, clock()
             if execution.placement is not None:
                 execution.placement.pace.note(now - began)
+        lease.worked_s = now - start
         return ended

@@ -122,6 +122,19 @@ def test_a_slice_that_overran_with_many_short_jobs_shrinks_in_proportion() -> No
     assert len(lease.jobs) == 4
 
 
+def test_the_wait_for_a_thread_does_not_shrink_the_slices() -> None:
+    planner = make(max_concurrency=1)
+    grow_slices(planner)
+    fill(planner, 10)
+    (lease,) = planner.plan(0.0, False).grants
+    lease.jobs.clear()
+    lease.worked_s = SLICE_S / 10
+    planner.finish(lease, 10, 10 * SLICE_S)
+    fill(planner, 10)
+    (lease,) = planner.plan(10 * SLICE_S, False).grants
+    assert len(lease.jobs) == 10
+
+
 def test_nested_and_foreign_jobs_are_not_put_in_a_slice() -> None:
     planner = make(max_concurrency=1)
     grow_slices(planner)
