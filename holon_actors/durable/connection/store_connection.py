@@ -12,6 +12,7 @@ from functools import partial
 from itertools import compress
 from typing import TypeVar
 
+from holon_actors.durable.connection.commit_results import CommitResults
 from holon_actors.durable.connection.idling import Cancellable
 from holon_actors.durable.connection.store_clock import StoreClock
 from holon_actors.durable.connection.write_queue import BATCH_WRITES, QueuedWrite, WriteQueue
@@ -30,7 +31,7 @@ T = TypeVar("T")
 
 POLL_S = 0.2  # between two polls for what other engines have done
 UNAVAILABLE_S = 30.0  # after which a method raises `StoreUnavailable`
-_HALVED_MIN = 16  # writes
+_LARGE_BATCH = 16  # writes
 _PAGE = 1_000  # rows
 
 _log = logging.getLogger("holon_actors.durable")
@@ -60,6 +61,7 @@ class StoreConnection:
         self._clock = StoreClock()
         self._queue = WriteQueue()
         self._batch: list[QueuedWrite] = []  # in flight
+        self._results = CommitResults(store, loop)
         self._committer: asyncio.Task[None] | None = None
         self._last_commit = (0.0, 0.0)  # when it started and finished
         self._last_ordered = 0.0
@@ -310,19 +312,22 @@ class StoreConnection:
         """
         (started, finished) = self._last_commit
         waiting = len(self._queue.waiting)
-        is_halved = waiting >= _HALVED_MIN and 0 < finished - started < self.local_time() - finished
+        has_slow_writers = 0 < finished - started < self.local_time() - finished
+        is_halved = waiting >= _LARGE_BATCH and has_slow_writers
         return min((waiting + 1) // 2, BATCH_WRITES) if is_halved else BATCH_WRITES
 
     async def _commit_batch(self, batch: list[QueuedWrite]) -> None:
         writes = [queued.write for queued in batch]
         results = await self.store.commit(writes)
         self._notify(compress(writes, results))
-        unsure = []
+        known, unsure = [], []
         for queued, applied in zip(batch, results, strict=True):
             if queued.is_repeated and not applied:
                 unsure.append(queued)
-            elif not queued.applied.done():
-                queued.applied.set_result(applied)
+            else:
+                known.append((queued.applied, applied))
+        is_followed = not unsure and len(self._queue.waiting) >= _LARGE_BATCH
+        self._results.deliver(known, large_commit_follows=is_followed)
         if not unsure:
             return
         snapshot = await self.store.read([keys.only(queued.write.key) for queued in unsure])
@@ -348,6 +353,7 @@ class StoreConnection:
 
     def close(self) -> None:
         """Cancel the writes that are not committed yet, except those that a caller waits for."""
+        self._results.flush()
         unfinished = self._unfinished()
         for queued in unfinished:
             if queued.retries_config_errors:
