@@ -24,7 +24,8 @@ from tests.support.soak import SOAK
 
 pytestmark = pytest.mark.system
 
-ROUNDS = int(os.environ.get("HOLON_MEMORY_ROUNDS") or (250_000 if SOAK else 1_200))
+# The lists of recent calls and spans fill up during the first 2,000.
+ROUNDS = int(os.environ.get("HOLON_MEMORY_ROUNDS") or (250_000 if SOAK else 3_000))
 PARTS = 10 if ROUNDS > 10_000 else 3
 CALLERS = 20
 # Blocks that do not depend on the number of rounds. In a long run, a page of expired jobs may be in
@@ -95,6 +96,16 @@ async def post(http, path, value=None, headers=None):
         return response.status, await response.json(content_type=None)
 
 
+async def least_memory(http, exports) -> list[int]:
+    """Return the least of three measurements, as the exporter may still hold a batch of spans."""
+    measured = []
+    for _ in range(3):
+        await exports.wait(http)
+        _, memory = await post(http, "/memory")
+        measured.append(memory)
+    return min(measured)
+
+
 async def work(http, numbers) -> None:
     for number in numbers:
         assert await post(http, "/call", number) == (200, number)
@@ -132,8 +143,7 @@ async def test_memory_is_level_with_traces_and_metrics(tmp_path, store_url) -> N
                     assert "holon_" in await response.text()
                 numbers = iter(range(part * per_part, (part + 1) * per_part))
                 await asyncio.gather(*(work(http, numbers) for _ in range(CALLERS)))
-                await exports.wait(http)
-                _, (blocks, rss) = await post(http, "/memory")
+                blocks, rss = await least_memory(http, exports)
                 measured.append((blocks, rss))
                 print(f"{(part + 1) * per_part:>9,} rounds: {blocks:,} blocks, {rss / 1e6:.1f} MB")  # noqa: T201
     first = PARTS // 2
