@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cached_property, partial
 from inspect import (
@@ -19,14 +19,8 @@ from typing import Any, ClassVar, get_args
 from holon_actors.errors import ConfigError
 from holon_actors.flows._body import AsyncCall, Body, SyncCall, Wiring
 from holon_actors.flows._naming import find_importable, undecorated
-from holon_actors.flows.errors import FlowOutputError
-from holon_actors.flows.function_calls import (
-    PLAIN_CALLS,
-    RunningFunction,
-    is_internal,
-    running_function,
-    through_engine,
-)
+from holon_actors.flows._plain_functions import never_awaited, sync_of_one
+from holon_actors.flows.function_calls import RunningFunction, is_internal, through_engine
 from holon_actors.flows.inputs import CallArguments, Parameters, bind_input, read_parameters
 from holon_actors.flows.resources import Resource, check_sync_needs, needs_of
 from holon_actors.interprocess.module_places import portable
@@ -148,13 +142,13 @@ class FunctionBody(Body):
         label = wiring.label
         flow = self._name_for_engines(wiring)
         if self._takes_one_positional and flow is not None and not self.is_generator:
-            return _sync_of_one(self.callable_as(label), label, RunningFunction(flow))
+            return sync_of_one(self.callable_as(label), label, RunningFunction(flow))
         invoke = self._invoker(label)
 
         def run(value: Any) -> Any:
             result = invoke(value)
             if type(result) is CoroutineType:
-                raise _never_awaited(label, result)
+                raise never_awaited(label, result)
             return result
 
         if flow is None:
@@ -203,31 +197,6 @@ class FunctionBody(Body):
         return invoke_many
 
 
-def _sync_of_one(function: Callable[..., Any], label: str, own: RunningFunction) -> SyncCall:
-    """Return the callable of a sync function with one parameter. This is by far the most common
-    body, so a call costs only one frame: it does the work of `through_engine` and `PLAIN_CALLS`.
-    """
-    current: Callable[[], Any] = running_function.get
-
-    def run(value: Any) -> Any:
-        calls, token = current(), None
-        if calls is PLAIN_CALLS:
-            token = running_function.set(own)
-        elif calls is not None and type(calls) is not RunningFunction:
-            return calls.call(own, run, value)
-        try:
-            several = type(value) is CallArguments
-            result = function(*value.args, **value.kwargs) if several else function(value)
-        finally:
-            if token is not None:
-                running_function.reset(token)
-        if type(result) is CoroutineType:
-            raise _never_awaited(label, result)
-        return result
-
-    return run
-
-
 def _unbound(function: Callable[..., Any]) -> Callable[..., Any]:
     """Return the function inside `partial` objects."""
     while isinstance(function, partial):
@@ -260,8 +229,3 @@ def _returns_response(function: Callable[..., Any]) -> bool:
 
 def _of_undecorated(module_name: str, qualified: str) -> FunctionBody:
     return FunctionBody(undecorated(module_name, qualified))
-
-
-def _never_awaited(label: str, result: Coroutine[Any, Any, Any]) -> FlowOutputError:
-    result.close()
-    return FlowOutputError(label, "a plain function returned a coroutine: declare it `async def`")

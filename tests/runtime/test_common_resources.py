@@ -200,6 +200,24 @@ async def test_without_resources_a_function_knows_its_flow_too():
     assert flow(first)() == [None]
 
 
+async def test_each_stage_of_a_sync_pipe_knows_its_flow_also_after_a_failed_pipe():
+    def first(names: list) -> list:
+        return [*names, current_call().flow]
+
+    def second(names: list) -> list:
+        return [*names, current_call().flow]
+
+    def broken(names: list) -> list:
+        raise ValueError(names)
+
+    recovered = flows.fallback(flow(first) | broken, flow(second) | first)
+    async with Engine() as engine:
+        assert await engine.execute(flow(first) | second, []) == ["first", "second"]
+        assert await engine.execute(recovered, []) == ["second", "first"]
+        with pytest.raises(ValueError, match=r"flow path: .*\[1\]/broken"):
+            await engine.execute(flow(first) | broken | second, [])
+
+
 def test_one_of_the_engine_is_open_from_its_start_to_its_shutdown():
     with blocking.Engine(resources=[marked_process]):
         assert "HOLON_TEST_MARK" in os.environ

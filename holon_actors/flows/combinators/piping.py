@@ -11,6 +11,7 @@ from itertools import pairwise
 from typing import Any, ClassVar, TypeVar, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
+from holon_actors.flows._plain_functions import inlined_pipe
 from holon_actors.flows.combinators.basic import identity
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.flow import Flow, P, SyncFlow, SyncFunction, build
@@ -78,7 +79,11 @@ class PipeBody(Body):
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         label = wiring.label
-        stages = tuple(enumerate(closing_inputs(self, wiring.calls)))
+        calls = closing_inputs(self, wiring.calls)
+        stages = tuple(enumerate(calls))
+
+        def locate(error: Exception, at: int) -> None:
+            extend_path(error, f"{label}[{self.first + at}]/", self.stages[at])
 
         def run(value: Any) -> Any:
             at = 0
@@ -86,11 +91,11 @@ class PipeBody(Body):
                 for at, call in stages:  # noqa: B007  read by the handler
                     value = call(value)
             except Exception as error:
-                extend_path(error, f"{label}[{self.first + at}]/", self.stages[at])
+                locate(error, at)
                 raise
             return value
 
-        return run
+        return inlined_pipe(run, calls, locate)
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         label = wiring.label
