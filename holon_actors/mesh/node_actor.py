@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from itertools import count
@@ -28,8 +29,11 @@ from holon_actors.mesh.views import with_schemas
 from holon_actors.serving import Answer, Call, Code, FlowServer
 from holon_actors.serving.last_notice import ListPeers
 from holon_actors.trace_context import TraceContext
+from holon_actors.util.tracebacks import exc_info_of
 
 __all__ = ["ACTOR_NAME", "Changed", "NodeActor", "call_of", "current_node"]
+
+_log = logging.getLogger("holon_actors")
 
 ACTOR_NAME = "mesh"
 _Key = tuple[ActorRef[Any] | None, int]  # the caller, and the number of its call
@@ -188,6 +192,7 @@ class NodeActor(Actor):
 
         def end(answer: Answer) -> None:
             nonlocal at_once
+            _log_failure(call, answer)
             if reply is None:
                 at_once = _answered(answer)
             else:
@@ -198,7 +203,8 @@ class NodeActor(Actor):
 
         token = current_node.set(self._node)  # of the flow that begins
         try:
-            execution = self._server.begin(call_of(message), end)
+            call = call_of(message)
+            execution = self._server.begin(call, end)
         except Exception as error:  # noqa: BLE001  # a malformed message: the caller has to know
             self._server.count_error(None, Code.FAILED)
             return _answered(Answer(Code.FAILED, error=error))
@@ -257,6 +263,7 @@ class NodeActor(Actor):
         answer = await self._server.answer(call, None if stream is None else stream.put)
         if answer.code is Code.NOT_FOUND and message.route:
             answer = await self._node.route(call)
+        _log_failure(call, answer)
         return answer
 
 
@@ -275,6 +282,14 @@ def call_of(message: CallFlow) -> Call:
         named=message.named,
         caller=message.caller,
     )
+
+
+def _log_failure(call: Call, answer: Answer) -> None:
+    """Log a flow's failure. The caller gets it too, but may retry elsewhere and never report it."""
+    if answer.error is not None and answer.code is Code.FAILED:
+        span = call.span or call.trace
+        trace = "" if span is None else f" (trace {span.trace_id})"
+        _log.error("flow %r failed%s", call.flow, trace, exc_info=exc_info_of(answer.error))
 
 
 def _reply(reply: DeferredReply, answered: Answered) -> None:

@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
-from holon_actors import Actor, ActorRef, ActorSystem, ConfigError, Engine, flow
+from holon_actors import Actor, ActorRef, ActorSystem, ConfigError, Engine, Rejected, flow
 from holon_actors.actors.remote.error_codec import rebuild
-from holon_actors.mesh import MeshNode, StaticDiscovery
+from holon_actors.mesh import MeshNode, Router, StaticDiscovery
 from holon_actors.mesh import call as mesh_call
 from holon_actors.mesh.messages import CallFlow, CancelCall
 from holon_actors.serving import Answer, Call, Code
@@ -149,3 +149,24 @@ async def test_a_node_that_passes_a_call_on_in_vain_names_its_own_flows_too() ->
             "service 'order': flow 'order' has no version '2' here; available: '1'; elsewhere,"
             " none of 1 nodes serves it; available: price"
         )
+
+
+@pytest.mark.parametrize("options", [{}, {"idempotency_key": "once"}])
+async def test_a_node_logs_a_failure_with_its_exception_but_no_rejection(options, caplog):
+    @flow
+    def share(people: int) -> float:
+        if people < 0:
+            raise Rejected("too few")
+        return 1 / people
+
+    async with (
+        MeshNode("node", port=0, flows=[share]) as node,
+        Router(discovery=StaticDiscovery([node.endpoint])) as router,
+    ):
+        with pytest.raises(Rejected):
+            await router.call("share", -1)
+        with pytest.raises(ZeroDivisionError):
+            await router.call("share", 0, **options)
+    (record,) = [each for each in caplog.records if each.levelname == "ERROR"]
+    assert record.getMessage().startswith("flow 'share' failed (trace ")
+    assert record.exc_info[0] is ZeroDivisionError
