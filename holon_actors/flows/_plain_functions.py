@@ -50,7 +50,9 @@ def inlined_pipe(
     """
     if not all(hasattr(call, _PARTS) for call in calls):
         return general
-    stages = tuple((at, *getattr(call, _PARTS)) for at, call in enumerate(calls))
+    parts: list[tuple[Callable[..., Any], str, RunningFunction]]
+    parts = [getattr(call, _PARTS) for call in calls]
+    stages = tuple((at, *part) for at, part in enumerate(parts))
     current, enter = running_function.get, running_function.set
 
     def run(value: Any) -> Any:
