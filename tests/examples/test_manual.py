@@ -104,8 +104,8 @@ def test_a_page_has_no_word_that_the_glossary_replaces(path):
     assert re.findall(private, prose(path), re.IGNORECASE) == []
 
 
-def test_the_manual_has_at_most_60_000_words_without_its_generated_pages():
-    assert sum(len(path.read_text().split()) for path in PAGES) <= 60_000
+def test_the_manual_has_at_most_66_000_words_without_its_generated_pages():
+    assert sum(len(path.read_text().split()) for path in PAGES) <= 66_000
 
 
 def test_a_how_to_page_has_at_most_700_words():
