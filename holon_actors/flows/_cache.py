@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Iterator, Mapping
 from typing import Any, Final
 
 from holon_actors.flows.inputs import CallArguments
@@ -52,16 +52,34 @@ class Cache:
             self._entries.popitem(last=False)
 
 
-def sets_cookies(result: Any) -> bool:
-    """Return whether a result is a `Response` with cookies, which belong to one caller. It may also
-    be in an `Ok`, or among the results of `parallel` or `map`.
-    """
+def is_for_one_caller(result: Any) -> bool:
+    """Return whether a result cannot be shared: it is a `Response` with cookies, or an iterator."""
+    return any(_is_iterator(part) or _sets_cookies(part) for part in _parts_of(result))
+
+
+def is_read_once(result: Any) -> bool:
+    """Return whether a result is an iterator, which its first reader would use up."""
+    return any(map(_is_iterator, _parts_of(result)))
+
+
+def _parts_of(result: Any) -> Iterator[Any]:
+    """Yield a result, or the results of a `parallel` or `map`, each without its `Ok`."""
     parts = result.values() if type(result) is dict else result
     for part in parts if type(result) in (dict, list, tuple) else (result,):
-        inner = part.value if type(part) is Ok else part
-        if type(inner) is Response and inner.cookies:
-            return True
-    return False
+        if type(part) not in _SCALARS:
+            yield part.value if type(part) is Ok else part
+
+
+def _sets_cookies(value: Any) -> bool:
+    return type(value) is Response and bool(value.cookies)
+
+
+def _is_iterator(value: Any) -> bool:
+    """A file, cursor or subscription does not count: it is cached to be kept open."""
+    kind = type(value.value if type(value) is Response else value)
+    if not issubclass(kind, (Iterator, AsyncIterator)):
+        return False
+    return not (hasattr(kind, "__enter__") or hasattr(kind, "__aenter__"))
 
 
 # The most common types of input, which are hashable as they are.

@@ -6,7 +6,7 @@ import re
 from typing import NamedTuple
 
 from holon_actors.errors import ConfigError
-from holon_actors.typed_values.units import parse_duration
+from holon_actors.typed_values.units import parse_duration, starts_with_unit
 
 __all__ = ["Rate", "is_rate", "parse_rate"]
 
@@ -35,8 +35,8 @@ def parse_rate(rate: str) -> Rate:
     found = _RATE.fullmatch(str(rate))
     if found is None or not int(found[1]):
         raise ConfigError(f'rate_limit({rate!r}): expected a string such as "10/s" or "3/10s"')
-    unit = found[2] if found[2][0].isdigit() else f"1{found[2]}"
-    return Rate(int(found[1]), parse_duration(unit, "rate_limit"))
+    period = f"1{found[2]}" if starts_with_unit(found[2]) else found[2]
+    return Rate(int(found[1]), parse_duration(period, "rate_limit"))
 
 
 def is_rate(value: object) -> bool:

@@ -1,6 +1,4 @@
-"""What the layers that retry a flow share: `RetryAfter`, functions as `retry_on`, and the numbers
-of attempts.
-"""
+"""What the layers that retry a flow share: `RetryAfter`, `retry_on`, and attempt numbers."""
 
 from __future__ import annotations
 
@@ -9,9 +7,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from contextvars import ContextVar, copy_context
 from datetime import UTC, datetime
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, get_origin
 
-from holon_actors.errors import HolonError
+from holon_actors.errors import HolonError, is_retried
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import add_note
 from holon_actors.flows.running import earlier_attempts
@@ -23,11 +21,14 @@ __all__ = [
     "AttemptNumbers",
     "Backoff",
     "RetryAfter",
+    "RetryOn",
     "asked_backoff",
-    "check_not_async",
+    "check_retry_on",
     "give_up",
-    "is_accepted",
+    "is_covered",
 ]
+
+RetryOn = type[Exception] | tuple[type[Exception], ...] | Callable[[Exception], bool]
 
 WAIT_MAX_S = 100 * 365.25 * 86_400  # the timers of the operating system overflow at 292 years
 _GIVEN_UP = "holon_given_up"  # True, also in a stored copy and on another node
@@ -140,18 +141,43 @@ def give_up(error: BaseException, layer: object) -> None:
         vars(error).update({_GIVEN_UP: True, _GIVEN_UP_BY: layer})
 
 
-def check_not_async(setting: str, retry_on: object) -> None:
-    """Raise `ConfigError` for an async function, whose result would always be true."""
-    functions = (retry_on, type(retry_on).__call__)
-    is_async = any(map(inspect.iscoroutinefunction, functions))
-    is_async |= getattr(retry_on, "is_async", False) is True
-    require(setting, retry_on, not is_async, "a function that is not async")
-
-
-def is_accepted(error: BaseException, retry_on: Callable[[Any], object]) -> bool:
-    """Return what a `retry_on` function decides. If that fails, the error gets a note about it, and
-    is not retried.
+def check_retry_on(setting: str, retry_on: object, base: type[BaseException] = Exception) -> None:
+    """Raise `ConfigError` unless `retry_on` is a subclass of `base`, a tuple of them, or a sync
+    function that takes the error.
     """
+    if callable(retry_on) and not isinstance(retry_on, type):
+        require(setting, retry_on, not _is_async(retry_on), "a function that is not async")
+        is_valid = _takes_one_argument(retry_on)
+    else:
+        kinds = retry_on if isinstance(retry_on, tuple) else (retry_on,)
+        is_valid = bool(kinds) and all(isinstance(k, type) and issubclass(k, base) for k in kinds)
+    expected = "an exception class or a tuple of them, or a function that takes the exception"
+    require(setting, retry_on, is_valid, expected)
+
+
+def _is_async(function: object) -> bool:
+    is_declared = any(map(inspect.iscoroutinefunction, (function, type(function).__call__)))
+    return is_declared or getattr(function, "is_async", False) is True
+
+
+def _takes_one_argument(function: Callable[..., object]) -> bool:
+    if get_origin(function) is not None:  # such as `Union[A, B]`, which is callable
+        return False
+    try:
+        inspect.signature(function).bind(None)
+    except TypeError:
+        return False
+    except ValueError:  # a built-in function without a signature
+        pass
+    return True
+
+
+def is_covered(error: BaseException, retry_on: Any) -> bool:
+    """Return whether `retry_on` asks for a retry of an error. If it is a function that fails, the
+    error gets a note about it, and is not retried.
+    """
+    if isinstance(retry_on, type | tuple):
+        return is_retried(error, retry_on)
     try:
         verdict = copy_context().run(retry_on, error)  # the caller may serve many executions
         if not inspect.isawaitable(verdict):

@@ -14,10 +14,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Literal, cast
 
-from holon_actors.errors import is_retried
 from holon_actors.flows import FlowInputError
 from holon_actors.flows.durations import Duration, seconds_of
-from holon_actors.flows.retrying import asked_backoff, check_not_async, is_accepted
+from holon_actors.flows.retrying import asked_backoff, check_retry_on, is_covered
 from holon_actors.runtime.errors import (
     CpuTimeExceeded,
     EngineClosed,
@@ -125,11 +124,8 @@ class ErrorRecovery:
         if not max_delay_s >= delay_s:
             expected = f"at least delay={self.delay!r}"
             raise invalid_setting("ErrorRecovery(max_delay)", self.max_delay, expected)
-        if not callable(self.retry_on) and not _are_classes(self.retry_on):
-            expected = "an exception class, a tuple of them, or a function that takes the error"
-            raise invalid_setting("ErrorRecovery(retry_on)", self.retry_on, expected)
-        if not isinstance(self.retry_on, type | tuple):
-            check_not_async("ErrorRecovery(retry_on)", self.retry_on)
+        if self.retry_on != ():  # which leaves only `RetryAfter`
+            check_retry_on("ErrorRecovery(retry_on)", self.retry_on, BaseException)
         object.__setattr__(self, "delay", delay_s)
         object.__setattr__(self, "max_delay", max_delay_s)
 
@@ -152,17 +148,7 @@ class ErrorRecovery:
             return False
         if isinstance(error, WorkerCrashed) and crashes >= self.max_crashes:
             return False
-        if asked_backoff(error) is not None:
-            return True
-        if isinstance(self.retry_on, type | tuple):
-            return is_retried(error, self.retry_on)
-        return is_accepted(error, self.retry_on)
-
-
-def _are_classes(value: object) -> bool:
-    return isinstance(value, tuple) and all(
-        isinstance(item, type) and issubclass(item, BaseException) for item in value
-    )
+        return asked_backoff(error) is not None or is_covered(error, self.retry_on)
 
 
 class RetryLedger:

@@ -16,7 +16,7 @@ from datetime import timedelta
 from holon_actors.errors import ConfigError
 from holon_actors.typed_values.setting_checks import invalid_setting
 
-__all__ = ["parse_duration", "parse_size", "to_seconds"]
+__all__ = ["parse_duration", "parse_size", "starts_with_unit", "to_seconds"]
 
 _NUMBER = r"(\d{1,18}(?:\.\d{1,9})?|\.\d{1,9})"
 _QUANTITY = re.compile(rf"\s*{_NUMBER}\s*([A-Za-zµμ]*)\s*")
@@ -107,6 +107,12 @@ def parse_duration(duration: str | float | timedelta, what: str = "duration") ->
     if not (duration >= 0 and math.isfinite(duration)):
         raise ConfigError(f"{what}={duration!r}: expected a finite number of seconds of at least 0")
     return float(duration)
+
+
+def starts_with_unit(text: str) -> bool:
+    """Return whether a string is a duration without its first number, as the "min" in "10/min"."""
+    found = _PART.match(f"1{text}")
+    return found is not None and found[1] == "1" and found[2].lower() in _SECONDS
 
 
 def _seconds(text: str, what: str) -> float:

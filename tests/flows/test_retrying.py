@@ -254,3 +254,14 @@ async def test_attempts_are_counted_with_each_isolation(isolation):
             await engine.execute(step, 0)
     async with Engine(error_recovery=ErrorRecovery()) as engine:
         assert await engine.execute(step, 0) == 3
+
+
+@pytest.mark.parametrize(
+    "retry_on",
+    [Union[KeyError, OSError], KeyError | OSError, int, [KeyError], lambda: True],  # noqa: UP007
+)
+def test_an_engine_and_a_flow_reject_the_same_values_of_retry_on(retry_on):
+    with pytest.raises(ConfigError, match=r"ErrorRecovery\(retry_on"):
+        ErrorRecovery(retry_on=retry_on)
+    with pytest.raises(ConfigError, match=r"retry\(retry_on"):
+        flows.retry(str, retry_on=retry_on)

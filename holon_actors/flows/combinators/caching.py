@@ -14,7 +14,7 @@ from threading import Lock, get_ident
 from typing import TYPE_CHECKING, Any, ClassVar, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
-from holon_actors.flows._cache import MISSING, Cache, key_of, sets_cookies
+from holon_actors.flows._cache import MISSING, Cache, is_for_one_caller, key_of
 from holon_actors.flows._shared_error import SharedError
 from holon_actors.flows.clock import current_clock
 from holon_actors.flows.combinators._types import (
@@ -144,7 +144,7 @@ class MemoizeBody(Body):
                 return call(value)
             computation.done.result() if wait is None else wait(computation.done)
             if computation.error is None:
-                return call(value) if sets_cookies(computation.value) else computation.value
+                return call(value) if is_for_one_caller(computation.value) else computation.value
             error = computation.error.copy()
             if isinstance(error, StageCancelled):  # only its own caller has given up
                 return run(value)
@@ -165,7 +165,7 @@ class MemoizeBody(Body):
         finally:
             if token is not None:
                 current_step.reset(token)
-            is_kept = computation.error is None and not sets_cookies(computation.value)
+            is_kept = computation.error is None and not is_for_one_caller(computation.value)
             with self._lock:
                 if is_kept:
                     self._cache.put(running[0], computation.value, current_clock().monotonic())
@@ -188,7 +188,7 @@ class MemoizeBody(Body):
                 result = await call(value)
             finally:
                 forget(key, slot)
-            if not sets_cookies(result):
+            if not is_for_one_caller(result):
                 with self._lock:
                     self._cache.put(key, result, get_running_loop().time())
             return result
@@ -216,7 +216,7 @@ class MemoizeBody(Body):
                 slot.open = SharedRun(task, partial(forget, key, slot))
             assert slot.open is not None
             result = await slot.open.wait()
-            return result if is_first or not sets_cookies(result) else await call(value)
+            return result if is_first or not is_for_one_caller(result) else await call(value)
 
         return run
 
@@ -276,7 +276,8 @@ def memoize(
     While `f` runs, other threads or tasks that call it with the same input wait for the same run,
     and get its result or its error. Errors are not cached. If a waiting caller is cancelled, the
     others keep waiting; when all are cancelled, the run is cancelled too. A `Response` with
-    cookies is neither cached nor shared: each waiting caller then runs `f` itself.
+    cookies is neither cached nor shared, nor is a generator or another iterator, which can be read
+    only once: each caller then runs `f` itself. To cache the items, memoize `f | list`.
 
     Args:
         f: the flow or function, which should be pure.

@@ -8,12 +8,10 @@ An `Exception` counts as a failure. Cancellation, KeyboardInterrupt and SystemEx
 
 from __future__ import annotations
 
-import inspect
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any, ClassVar, get_origin, overload
+from typing import Any, ClassVar, overload
 
-from holon_actors.errors import is_retried
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows.clock import current_clock, unix_time
 from holon_actors.flows.combinators._types import (
@@ -35,10 +33,11 @@ from holon_actors.flows.results import Err, Ok
 from holon_actors.flows.retrying import (
     AttemptNumbers,
     Backoff,
+    RetryOn,
     asked_backoff,
-    check_not_async,
+    check_retry_on,
     give_up,
-    is_accepted,
+    is_covered,
 )
 from holon_actors.flows.stages import NO_SETTINGS
 from holon_actors.typed_values.setting_checks import (
@@ -47,9 +46,6 @@ from holon_actors.typed_values.setting_checks import (
 )
 from holon_actors.util.backoff import GROWTHS, Growth, backoff_s
 from holon_actors.util.retry_log import RetryLog, cause_of, retry_text, warn_of_long_delay
-
-ErrorTypes = type[Exception] | tuple[type[Exception], ...]
-RetryOn = ErrorTypes | Callable[[Exception], bool]
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,11 +98,7 @@ class RetryBody(Body):
         """
         if asked_backoff(error, self._layer) is not None:
             return True
-        if isinstance(error, FlowInputError):
-            return False
-        if isinstance(self.retry_on, type | tuple):
-            return is_retried(error, self.retry_on)
-        return is_accepted(error, self.retry_on)
+        return not isinstance(error, FlowInputError) and is_covered(error, self.retry_on)
 
     def may_retry(self, failed: int, error: Exception) -> bool:
         """Decide on another run after `failed` failures."""
@@ -287,37 +279,9 @@ def retry(
         warn_of_long_delay(delay_s, delay_max_s)
     if backoff not in GROWTHS:
         raise invalid_setting("retry(backoff)", backoff, f"one of {', '.join(GROWTHS)}")
-    _check_retry_on(retry_on)
+    check_retry_on("retry(retry_on)", retry_on)
     policy = RetryPolicy(max_retries, delay_s, backoff, bool(jitter), delay_max_s)
     return build(RetryBody(to_flow(f), policy, retry_on))
-
-
-def _check_retry_on(retry_on: object) -> None:
-    if callable(retry_on) and not isinstance(retry_on, type):
-        check_not_async("retry(retry_on)", retry_on)
-        is_valid = _takes_one_argument(retry_on)
-    else:
-        kinds = retry_on if isinstance(retry_on, tuple) else (retry_on,)
-        is_valid = bool(kinds) and all(map(_is_error_type, kinds))
-    if not is_valid:
-        expected = "an exception class or a tuple of them, or a function that takes the exception"
-        raise invalid_setting("retry(retry_on)", retry_on, expected)
-
-
-def _takes_one_argument(function: Callable[..., object]) -> bool:
-    if get_origin(function) is not None:  # such as `Union[A, B]`, which is callable
-        return False
-    try:
-        inspect.signature(function).bind(None)
-    except TypeError:
-        return False
-    except ValueError:  # a built-in function without a signature
-        pass
-    return True
-
-
-def _is_error_type(kind: object) -> bool:
-    return isinstance(kind, type) and issubclass(kind, Exception)
 
 
 @dataclass(frozen=True, eq=False, repr=False)

@@ -17,6 +17,7 @@ from math import inf
 from typing import TYPE_CHECKING, Any, ClassVar, Protocol, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, Wiring
+from holon_actors.flows._cache import is_read_once
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.durations import Duration, seconds_of
@@ -70,11 +71,12 @@ class PacedBody(Body):
 class _Burst:
     """Calls in quick succession, which share one run."""
 
-    __slots__ = ("callers", "due", "run", "value")
+    __slots__ = ("callers", "due", "is_taken", "run", "value")
 
     def __init__(self) -> None:
         self.value: Any = None
         self.due = 0.0
+        self.is_taken = False  # a caller has got the result
         self.callers: dict[object, Context] = {}  # those who still wait, and the last one
         self.run: SharedRun | None = None
 
@@ -128,9 +130,11 @@ class DebounceBody(PacedBody):
             burst.callers[ticket] = burst.callers[None] = copy_context()
             assert burst.run is not None
             try:
-                return await burst.run.wait()
+                result = await burst.run.wait()
             finally:
                 del burst.callers[ticket]
+            was_taken, burst.is_taken = burst.is_taken, True
+            return await call(burst.value) if was_taken and is_read_once(result) else result
 
         return run
 
@@ -147,7 +151,8 @@ def debounce(f: Callable[..., Any], seconds: Duration) -> Any:
 
     A call belongs to the burst if it arrives less than `seconds` after the previous call. All calls
     of a burst get the same result, or the same error. Calls that arrive while `f` runs start the
-    next burst. If all callers of a burst are cancelled, its run is cancelled too.
+    next burst. If all callers of a burst are cancelled, its run is cancelled too. A generator or
+    another iterator can be read only once, so `f` then runs for each caller, on the last input.
 
     Args:
         f: the flow or function.

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, ClassVar, Protocol, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, Wiring
-from holon_actors.flows._cache import sets_cookies
+from holon_actors.flows._cache import is_for_one_caller
 from holon_actors.flows.combinators._types import (
     A,
     AsyncFunctionOf,
@@ -44,7 +44,7 @@ class ResultStore(Protocol):
 
 
 class _NotSharedError(Exception):
-    """Takes a result with cookies past a store, which keeps no errors."""
+    """Takes a result for one caller past a store, which keeps no errors."""
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -99,7 +99,7 @@ class StoredBody(Body):
                 result = await call(value)
             finally:
                 current_step.reset(token)
-            if sets_cookies(result):
+            if is_for_one_caller(result):
                 unshared.append(result)
                 raise _NotSharedError
             return result

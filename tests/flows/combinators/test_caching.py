@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import asyncio
+import io
 from concurrent.futures import Future, ThreadPoolExecutor
 from threading import Barrier, Event
 from typing import Any
@@ -269,3 +270,39 @@ def test_each_memoized_flow_has_its_own_memory() -> None:
 def test_a_bad_setting_is_refused_when_defined(options: dict[str, Any], named: str) -> None:
     with pytest.raises(ConfigError, match=named):
         flows.memoize(abs, **options)
+
+
+@pytest.mark.parametrize(
+    "items", [lambda count: (each for each in range(count)), lambda count: map(int, range(count))]
+)
+def test_every_call_of_a_memoized_iterator_gets_all_items(items: Any) -> None:
+    memoized = flows.memoize(items)
+    assert [list(memoized(2)), list(memoized(2))] == [[0, 1], [0, 1]]
+    branches = flows.memoize(flows.parallel(items, items))
+    assert [[*map(list, branches(1))] for _ in range(2)] == [[[0], [0]]] * 2
+
+
+@pytest.mark.parametrize("sharing", [flows.memoize, lambda f: flows.debounce(f, 1)])
+def test_calls_that_share_a_run_each_get_all_items_of_a_generator(sharing: Any) -> None:
+    async def numbers(count: int) -> Any:
+        for each in range(count):
+            yield each
+
+    async def slowly(count: int) -> int:
+        await asyncio.sleep(1)
+        return count
+
+    shared = sharing(flows.pipe(slowly, numbers))
+
+    async def read() -> list[int]:
+        return [each async for each in await shared(2)]
+
+    async def main() -> list[list[int]]:
+        return await asyncio.gather(read(), read(), read())
+
+    assert run_virtual(main()) == [[0, 1]] * 3
+
+
+def test_an_open_file_is_cached_although_it_is_an_iterator() -> None:
+    opened = flows.memoize(lambda text: io.StringIO(text))  # noqa: PLW0108
+    assert opened("a") is opened("a")

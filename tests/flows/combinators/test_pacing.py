@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from holon_actors import flows
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, FlowOutputError, probing
+from holon_actors.flows.rates import parse_rate
 from tests.support.soak import runs
 from tests.support.virtual_time import run_virtual
 
@@ -286,3 +287,11 @@ def test_paced_flows_work_in_one_loop_after_another_and_keep_none_of_them() -> N
 def test_a_bad_setting_is_refused_when_defined(define: Any, named: str) -> None:
     with pytest.raises(ConfigError, match=named):
         define()
+
+
+@pytest.mark.parametrize(
+    ("rate", "seconds"),
+    [("1/.5s", 0.5), ("2/.5min", 30), ("2/min", 60), ("2/ 3 s", 3), ("2/PT5S", 5), ("2/4", 4)],
+)
+def test_the_period_of_a_rate_is_a_duration_or_a_unit(rate: str, seconds: float) -> None:
+    assert parse_rate(rate).seconds == seconds
