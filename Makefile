@@ -113,7 +113,7 @@ $(VENV)/.installed-bench: pyproject.toml | $(BIN)/python
 
 $(BIN)/python:
 	@python="$$(sh -c '\
-	    for python in $(PYTHON) $(if $(PYTHON),,python3 python3.13 python3.12 python3.11 python); do \
+	    for python in $(PYTHON) $(if $(PYTHON),,python3 python3.15 python3.14 python3.13 python3.12 python3.11 python); do \
 	        "$$python" -c "import sys; sys.exit(sys.version_info < (3, 11))" 2>/dev/null \
 	            && echo "$$python" && exit; \
 	    done')"; \

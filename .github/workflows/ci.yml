@@ -24,7 +24,8 @@ jobs:
           - lint
           - test
           - system
-          - seeds
+          - python
+          - python 3.14
           - lowest
           - services kafka
           - services redis
@@ -48,8 +49,8 @@ jobs:
             3.11
           cache: pip
           cache-dependency-path: requirements-dev.txt
-      - if: contains(fromJSON('["lowest", "services redis", "services prometheus"]'), matrix.part)
-        uses: mamba-org/setup-micromamba@v2 # for the servers from conda-forge
+      - if: contains(fromJSON('["system", "python", "python 3.14", "lowest", "services redis", "services prometheus"]'), matrix.part)
+        uses: mamba-org/setup-micromamba@v2 # for the Pythons and servers from conda-forge
       - if: matrix.part != 'services hosts'
         run: .ci/run ${{ matrix.part }}
       - if: matrix.part == 'services hosts' # network namespaces need root

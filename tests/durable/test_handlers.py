@@ -7,7 +7,7 @@ import pytest
 from holon_actors.durable import DurableEngine
 from holon_actors.durable.host import job_runner
 from tests.durable.handler_table import wrong_depths
-from tests.testing.kit import interpreter, output
+from tests.testing.kit import PYTHONS, interpreter, output
 
 PROGRAM = """
 from holon_actors.testing import explore
@@ -24,7 +24,7 @@ def test_the_depth_of_each_call_is_that_of_the_table():
 
 
 @pytest.mark.system
-@pytest.mark.parametrize("version", ["3.11", "3.12", "3.13"])
+@pytest.mark.parametrize("version", PYTHONS)
 def test_the_table_and_random_compensations_hold_on_each_python(version):
     assert output(interpreter(version, needs="holon_actors.durable"), PROGRAM) == "[]\n"
 

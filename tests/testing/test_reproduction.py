@@ -27,7 +27,7 @@ from holon_actors import (
 )
 from holon_actors.storage import StorageError
 from holon_actors.testing import Simulation
-from tests.testing.kit import Echo, Get, Put, Register, interpreter, output
+from tests.testing.kit import PYTHONS, Echo, Get, Put, Register, interpreter, output
 
 pytestmark = pytest.mark.system
 
@@ -284,7 +284,7 @@ def here() -> str:
     return output(sys.executable, PROGRAM, hash_seed=0)
 
 
-@pytest.mark.parametrize("version", ["3.11", "3.12", "3.13"])
+@pytest.mark.parametrize("version", PYTHONS)
 def test_everything_runs_the_same_on_every_python_and_hash_seed(version: str, here: str) -> None:
     assert len(here) > 50_000
     there = interpreter(version, needs="holon_actors.testing, pydantic, pytest")
@@ -301,7 +301,7 @@ for seed in range(3):
 """
 
 
-@pytest.mark.parametrize("version", ["3.11", "3.12", "3.13"])
+@pytest.mark.parametrize("version", PYTHONS)
 def test_durable_jobs_run_the_same_with_every_hash_seed_on_one_python(version: str) -> None:
     python = interpreter(version, needs="holon_actors.testing, holon_actors.durable, pytest")
     first, second = (output(python, DURABLE_PROGRAM, hash_seed=seed) for seed in (0, 4711))

@@ -42,7 +42,7 @@ from holon_actors.testing import (
     eventually,
 )
 from tests.support.soak import runs
-from tests.testing.kit import Echo, Get, Put, Register, interpreter, output
+from tests.testing.kit import PYTHONS, Echo, Get, Put, Register, interpreter, output
 
 
 def test_actors_of_nodes_answer_in_virtual_time() -> None:
@@ -652,7 +652,7 @@ def test_a_seed_gives_the_same_trace_whatever_the_hash_seed() -> None:
 
 
 @pytest.mark.system
-@pytest.mark.parametrize("version", ["3.11", "3.12", "3.13"])
+@pytest.mark.parametrize("version", PYTHONS)
 def test_a_seed_gives_the_same_trace_on_every_python(version: str) -> None:
     there = output(interpreter(version), PROGRAM, 1, hash_seed=7)
     assert there == output(sys.executable, PROGRAM, 1)

@@ -304,5 +304,5 @@ def test_calls_that_share_a_run_each_get_all_items_of_a_generator(sharing: Any) 
 
 
 def test_an_open_file_is_cached_although_it_is_an_iterator() -> None:
-    opened = flows.memoize(lambda text: io.StringIO(text))  # noqa: PLW0108
+    opened = flows.memoize(lambda text: io.StringIO(text))
     assert opened("a") is opened("a")

@@ -19,7 +19,7 @@ from holon_actors.testing.errors import (
     StepLimitReached,
     UnhandledErrors,
 )
-from tests.testing.kit import interpreter, output
+from tests.testing.kit import PYTHONS, interpreter, output
 
 
 def run(main: Coroutine[Any, Any, Any], **options: Any) -> Any:
@@ -278,7 +278,7 @@ def test_a_seed_gives_the_same_run_whatever_the_hash_seed() -> None:
 
 
 @pytest.mark.system
-@pytest.mark.parametrize("version", ["3.11", "3.12", "3.13"])
+@pytest.mark.parametrize("version", PYTHONS)
 def test_a_seed_gives_the_same_run_on_every_python(version: str) -> None:
     there = output(interpreter(version), PROGRAM, 1, hash_seed=7)
     assert there == output(sys.executable, PROGRAM, 1)

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from tests.distributed.consensus.cluster.running import replay
-from tests.testing.kit import interpreter, output
+from tests.testing.kit import PYTHONS, interpreter, output
 
 SEEDS = range(0, 60, 3)
 PRINT = """
@@ -38,7 +38,7 @@ def test_a_seed_is_the_same_run_whatever_the_hashes_are(
 
 
 @pytest.mark.system
-@pytest.mark.parametrize("version", ["3.11", "3.12", "3.13"])
+@pytest.mark.parametrize("version", PYTHONS)
 def test_a_seed_is_the_same_run_on_every_python(expected: list[str], version: str) -> None:
     needs = "tests.distributed.consensus.cluster.running"
     assert fingerprints(interpreter(version, needs), hash_seed=4) == expected
