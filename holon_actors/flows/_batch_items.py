@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, MutableSequence, Sequence
 from functools import cache
 from inspect import Parameter, Signature
-from typing import Annotated, Any, get_args, get_origin
+from typing import Any, get_args, get_origin
 
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.combinators.items import MapBody
@@ -14,7 +14,7 @@ from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.schema import invalid_input
 from holon_actors.flows.shape import entry_of, outcome_of
 from holon_actors.typed_values.adapters import check_of
-from holon_actors.typed_values.hints import hints_of
+from holon_actors.typed_values.hints import bare
 
 __all__ = ["item_check", "item_flow"]
 
@@ -47,7 +47,7 @@ def _input_of(entry: Flow[Any, Any]) -> tuple[str, Any]:
     if not isinstance(body, FunctionBody) or body.parameters.shape != "one":
         return "value", Any
     (name,) = body.parameters.inputs
-    hint = hints_of(body.function).get(name, Any)
+    hint = body.contract.hints.get(name, Any)
     return name, hint if is_map else _item_of(hint)
 
 
@@ -56,19 +56,15 @@ def _result_of(outcome: Flow[Any, Any]) -> Any:
     body = outcome_of(outcome.body.parts[0].flow).body if is_map else outcome.body
     if not isinstance(body, FunctionBody):
         return Any
-    hint = hints_of(body.function).get("return", Any)
+    hint = body.contract.result_hint
     return hint if is_map else _item_of(hint)
 
 
 def _item_of(hint: Any) -> Any:
-    hint = _bare(hint)
+    hint = bare(hint)
     origin, arguments = get_origin(hint), get_args(hint)
     is_list = origin in _LISTS or (origin is tuple and arguments[1:] == (...,))
     return arguments[0] if is_list and arguments else Any
-
-
-def _bare(hint: Any) -> Any:
-    return get_args(hint)[0] if get_origin(hint) is Annotated else hint
 
 
 def item_check(item: Flow[Any, Any]) -> Callable[[Any], Any]:
@@ -80,7 +76,7 @@ def item_check(item: Flow[Any, Any]) -> Callable[[Any], Any]:
     """
     assert isinstance(item.body, FunctionBody)
     (name,) = item.body.parameters.inputs
-    hint = _bare(item.body.function.__annotations__.get(name, object))
+    hint = bare(item.body.contract.hints.get(name, object))
     validator = cache(lambda: check_of(hint, keep_undeclared=True))
 
     def check(value: Any) -> Any:

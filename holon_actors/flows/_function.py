@@ -5,26 +5,21 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
-from functools import cached_property, partial
-from inspect import (
-    Parameter,
-    isasyncgenfunction,
-    iscoroutinefunction,
-    isgeneratorfunction,
-    signature,
-)
+from functools import cached_property
 from types import CoroutineType
-from typing import Any, ClassVar, get_args
+from typing import Any, ClassVar
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows._body import AsyncCall, Body, SyncCall, Wiring
 from holon_actors.flows._naming import find_importable, undecorated
 from holon_actors.flows._plain_functions import never_awaited, sync_of_one
+from holon_actors.flows.contract import Contract
 from holon_actors.flows.function_calls import RunningFunction, is_internal, through_engine
-from holon_actors.flows.inputs import CallArguments, Parameters, bind_input, read_parameters
-from holon_actors.flows.resources import Resource, check_sync_needs, needs_of
+from holon_actors.flows.inputs import CallArguments, Parameters, bind_input
+from holon_actors.flows.resources import Resource
 from holon_actors.interprocess.module_places import portable
-from holon_actors.typed_values.field_defaults import field_defaults, with_field_defaults
+from holon_actors.typed_values.field_defaults import with_field_defaults
+from holon_actors.typed_values.hints import mentions
 
 NO_DURABLE_RESPONSE = (
     "a job cannot return a Response, as its result outlives the request; return the value, or"
@@ -40,46 +35,34 @@ class FunctionBody(Body):
     function: Callable[..., Any]
 
     @cached_property
+    def contract(self) -> Contract:
+        """What is known of the function."""
+        return Contract(self.function)
+
+    @cached_property
     def is_async(self) -> bool:
         """True if the function was declared `async`."""
-        function = _unbound(self.function)
-        body = getattr(function, "body", None)
-        if isinstance(body, Body):  # a flow inside a `partial`
-            return body.is_async
-        call = getattr(type(function), "__call__", None)  # noqa: B004
-        return iscoroutinefunction(function) or iscoroutinefunction(call)
+        return self.contract.is_async
 
     @cached_property
     def parameters(self) -> Parameters:
         """The parameters of the function, as the input rule needs them."""
-        return read_parameters(self.function, self.needs)
+        return self.contract.parameters
 
     @cached_property
     def needs(self) -> dict[str, Resource[Any]]:
         """The resources that the function receives, by parameter. Raises `ConfigError`."""
-        if isinstance(getattr(_unbound(self.function), "body", None), Body):
-            return {}  # a flow inside a `partial` gets them by itself
-        found = needs_of(self.function)
-        if found and not self.is_async and not self.is_async_generator:
-            check_sync_needs(f"function {getattr(self.function, '__name__', '')!r}", found)
-        return found
+        return self.contract.needs
 
     @property
     def is_generator(self) -> bool:
         """True for a generator function, sync or async."""
-        return isgeneratorfunction(self.function) or self.is_async_generator
+        return self.contract.is_generator
 
     @property
     def is_async_generator(self) -> bool:
         """True for an async generator function."""
-        return isasyncgenfunction(self.function)
-
-    @property
-    def inputs_before_resources(self) -> int | None:
-        """The position of the first parameter with a resource, or None if all are keyword-only."""
-        seen = signature(self.function).parameters.values()
-        positional = [p.name for p in seen if p.kind < Parameter.VAR_POSITIONAL]
-        return next((at for at, name in enumerate(positional) if name in self.needs), None)
+        return self.contract.is_async_generator
 
     def check_durable(self, name: str) -> None:
         """Raise `ConfigError` if the function cannot have `durable=True`."""
@@ -92,12 +75,12 @@ class FunctionBody(Body):
                 f"parameter {next(iter(self.needs))!r} needs a resource, which a durable function"
                 " cannot hold; let one of its steps need it"
             )
-        elif (upload := _upload_parameter(self.function)) is not None:
+        elif (upload := _upload_parameter(self.contract)) is not None:
             reason = (
                 f"parameter {upload!r} takes an UploadFile, which cannot be stored; save the file"
                 " first, and pass its location"
             )
-        elif _returns_response(self.function):
+        elif _returns_response(self.contract):
             reason = NO_DURABLE_RESPONSE
         else:
             return
@@ -112,17 +95,13 @@ class FunctionBody(Body):
             from holon_actors.flows._injection import injecting  # noqa: PLC0415  # few need it
 
             call = injecting(self, label)
-        if self._field_defaults:
-            return with_field_defaults(call, self._field_defaults, self.parameters.positional)
+        if not isinstance(self.function, type) and (fields := self.contract.field_defaults):
+            return with_field_defaults(call, fields, self.parameters.positional)
         return call
 
     def receiver_of_needs(self, label: str) -> Callable[..., Any]:
         """Return what is called with the inputs, and with the `needs` by keyword."""
         return self.function
-
-    @cached_property
-    def _field_defaults(self) -> dict[str, Any]:
-        return {} if isinstance(self.function, type) else field_defaults(self.function)
 
     @property
     def wrapped_function(self) -> Callable[..., Any]:
@@ -197,34 +176,18 @@ class FunctionBody(Body):
         return invoke_many
 
 
-def _unbound(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Return the function inside `partial` objects."""
-    while isinstance(function, partial):
-        function = function.func
-    return function
-
-
-def _upload_parameter(function: Callable[..., Any]) -> str | None:
+def _upload_parameter(contract: Contract) -> str | None:
     """Return the name of the first parameter whose hint has an `UploadFile`, or None."""
     files = sys.modules.get("holon_actors.typed_values.files")  # slow to import
     if files is None:
         return None
-    from holon_actors.typed_values.hints import hints_of  # noqa: PLC0415  # few need it
-
-    def has_upload(hint: Any) -> bool:
-        return hint is files.UploadFile or any(map(has_upload, get_args(hint)))
-
-    hints = hints_of(function)
-    return next((name for name in hints if name != "return" and has_upload(hints[name])), None)
+    hints = contract.hints
+    return next((n for n in hints if n != "return" and mentions(hints[n], files.UploadFile)), None)
 
 
-def _returns_response(function: Callable[..., Any]) -> bool:
+def _returns_response(contract: Contract) -> bool:
     responses = sys.modules.get("holon_actors.typed_values.responses")
-    if responses is None:
-        return False
-    from holon_actors.typed_values.hints import hints_of  # noqa: PLC0415  # few need it
-
-    return bool(responses.is_response_hint(hints_of(function).get("return")))
+    return responses is not None and responses.is_response_hint(contract.result_hint)
 
 
 def _of_undecorated(module_name: str, qualified: str) -> FunctionBody:

@@ -85,7 +85,7 @@ class _Injector:
         self._flow = flow
         self._positional = body.parameters.positional
         # The inputs behind a resource's parameter have to be passed by name.
-        self._by_position = body.inputs_before_resources
+        self._by_position = body.contract.inputs_before_resources
         self._closes = any(each.scope == "call" for each in self._needs.values())
 
     def _bind(

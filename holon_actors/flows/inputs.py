@@ -20,13 +20,12 @@ This module does not check types; `schema` does.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cached_property
-from inspect import Signature, isfunction, ismethod, isroutine
+from inspect import Signature
 from typing import Any, Literal
 
 from holon_actors.flows.errors import FlowInputError
-from holon_actors.typed_values.field_defaults import with_real_defaults
 
 Shape = Literal["none", "one", "many"]
 
@@ -126,28 +125,14 @@ class Parameters:
 AS_IT_IS = Parameters(("value",), frozenset({"value"}), frozenset({"value"}))
 
 
-def read_parameters(function: Callable[..., Any], resources: Collection[str] = ()) -> Parameters:
-    """Return the parameters of `function`, or `AS_IT_IS` if it has no readable signature."""
-    try:
-        found = parameters_of(without(with_real_defaults(function), resources))
-    except (TypeError, ValueError):
-        return AS_IT_IS
-    if resources:
-        return replace(found, resources=frozenset(resources))
-    built_in = isroutine(function) and not (isfunction(function) or ismethod(function))
-    takes_some = found.positional or found.takes_rest
-    return AS_IT_IS if built_in and takes_some and len(found.required) <= 1 else found
+def read_parameters(function: Callable[..., Any]) -> Parameters:
+    """Return the parameters of a function that is no flow."""
+    from holon_actors.flows.contract import Contract  # noqa: PLC0415
+
+    return Contract(function).parameters
 
 
-def without(seen: Signature, names: Collection[str]) -> Signature:
-    """Return a signature without the parameters that have these names."""
-    if not names:
-        return seen
-    kept = [p for p in seen.parameters.values() if p.name not in names]
-    return Signature(kept, return_annotation=seen.return_annotation, __validate_parameters__=False)
-
-
-def parameters_of(seen: Signature) -> Parameters:
+def parameters_of(seen: Signature, resources: Collection[str] = ()) -> Parameters:
     """Return the parameters in a signature, as the input rule needs them."""
     found = seen.parameters.values()
     kinds: dict[str, list[str]] = {}
@@ -163,6 +148,7 @@ def parameters_of(seen: Signature) -> Parameters:
         keyword_only=keyword_only,
         rest=next(iter(kinds.get("VAR_POSITIONAL", ())), None),
         keywords=next(iter(kinds.get("VAR_KEYWORD", ())), None),
+        resources=frozenset(resources),
     )
 
 

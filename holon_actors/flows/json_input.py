@@ -17,7 +17,6 @@ from holon_actors.flows.combinators.items import FilterBody, MapBody
 from holon_actors.flows.shape import entry_of
 from holon_actors.typed_values.adapters import adapter_of
 from holon_actors.typed_values.core_schemas import NO_SCHEMAS
-from holon_actors.typed_values.hints import hints_of
 from holon_actors.typed_values.json_fitting import MISFIT, Fitting, Path
 from holon_actors.typed_values.json_records import ANY, RECORDS, record_of
 from holon_actors.typed_values.json_values import without_marks
@@ -60,7 +59,7 @@ class InputTypes:
     def __init__(self, flow: Flow[Any, Any], *, by_name: bool = False) -> None:
         body = entry_of(flow).body
         if by_name and isinstance(body, FunctionBody):  # the values of a `NamedInput`
-            self.schema = _schema_of_parameters(body.parameters, hints_of(body.function))
+            self.schema = _schema_of_parameters(body.parameters, body.contract.hints)
         else:
             self.schema = _schema_of_input(flow)
         kinds = {each["type"] for each in _schemas_in(self.schema)}
@@ -128,7 +127,7 @@ def _schema_of_input(flow: Flow[Any, Any]) -> Mapping[str, Any]:
         return {"type": "every", "choices": choices} if choices else ANY
     if not isinstance(body, FunctionBody) or body.parameters.shape == "none":
         return ANY
-    hints = hints_of(body.function)
+    hints = body.contract.hints
     if body.parameters.shape == "one":
         return _schema_of(hints.get(body.parameters.inputs[0], Any))
     return _schema_of_parameters(body.parameters, hints)

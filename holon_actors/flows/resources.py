@@ -10,24 +10,38 @@ to functions.
 
 from __future__ import annotations
 
+import re
+import sys
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from contextlib import contextmanager
-from inspect import (
-    Parameter,
-    isasyncgenfunction,
-    isbuiltin,
-    iscoroutinefunction,
-    isgeneratorfunction,
-    signature,
+from functools import lru_cache, partial
+from inspect import Parameter, isbuiltin, unwrap
+from types import FrameType, FunctionType
+from typing import (
+    Any,
+    ForwardRef,
+    Generic,
+    Literal,
+    NoReturn,
+    Protocol,
+    TypeVar,
+    cast,
+    get_args,
+    overload,
 )
-from types import FunctionType
-from typing import Any, Generic, Literal, NoReturn, Protocol, TypeVar, cast, overload
 
 from holon_actors.errors import ConfigError
+from holon_actors.flows._callables import generator_kind, is_async
 from holon_actors.flows._identity import Token, new_token
 from holon_actors.flows._naming import find_importable, importable
 from holon_actors.flows.errors import ResourceError
 from holon_actors.interprocess.module_places import portable
+from holon_actors.typed_values.hints import (
+    annotated_in,
+    annotations_of,
+    signature_of,
+    without_aliases,
+)
 from holon_actors.typed_values.setting_checks import check_one_of, require
 
 __all__ = [
@@ -36,6 +50,7 @@ __all__ = [
     "Resource",
     "check_fits_every_call",
     "check_sync_needs",
+    "needed_by_hint",
     "needs",
     "needs_of",
     "resource",
@@ -62,8 +77,9 @@ class Resource(Generic[T_co]):
         self.scope = scope
         self.autouse = autouse
         self.function = function
-        self.yields = isgeneratorfunction(function) or isasyncgenfunction(function)
-        self.is_async = iscoroutinefunction(function) or isasyncgenfunction(function)
+        kind = generator_kind(function)
+        self.yields = kind is not None
+        self.is_async = kind == "async" or is_async(function)
         self.needs = needs_of(function)
         self._token = new_token()
         self.__doc__ = getattr(function, "__doc__", None)
@@ -122,7 +138,7 @@ def _check_parameters(checked: Resource[Any]) -> None:
     if not checked.is_async:
         check_sync_needs(where, checked.needs)
     try:
-        signature(checked.function).bind()
+        signature_of(checked.function).bind(**checked.needs)
     except TypeError as error:
         raise ConfigError(
             f"{where}: {error}; give each parameter a default or needs(...)"
@@ -230,7 +246,7 @@ def resource(function: Any = None, *, scope: Scope = "engine", autouse: bool = F
 
 
 class _Need:
-    """The default of a parameter that receives a resource."""
+    """The default of a parameter that receives a resource, or the metadata of its hint."""
 
     __slots__ = ("resource",)
 
@@ -256,6 +272,7 @@ CLASS_RESOURCES: dict[tuple[str, str], Resource[Any]] = {}
 
 def needs(needed: Resource[T] | type[T], /) -> T:
     """Return the default for a parameter that receives a resource: `model: Model = needs(model)`.
+    It can also stand in the hint: `model: Annotated[Model, needs(model)]`.
 
     Such a parameter is not an input of the flow. It is in no schema, and no remote caller can set
     it. `needs(DurableEngine)` receives the engine of the running job, or of a server with a store.
@@ -272,24 +289,108 @@ def needs(needed: Resource[T] | type[T], /) -> T:
 
 def needs_of(function: Callable[..., Any]) -> dict[str, Resource[Any]]:
     """Return the resources of a function, by parameter. Raises `ConfigError`."""
-    if type(function) is FunctionType and not hasattr(function, "__wrapped__"):
+    if isbuiltin(function):
+        return {}
+    in_hints = _needs_in_hints(annotated_in(function))
+    if not in_hints and type(function) is FunctionType and not hasattr(function, "__wrapped__"):
         defaults = (*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values())
         if not any(isinstance(each, _Need | Resource) for each in defaults):
             return {}  # the common case, without the time that a signature takes
     try:
-        parameters = [] if isbuiltin(function) else [*signature(function).parameters.values()]
+        parameters = [*signature_of(function).parameters.values()]
     except (TypeError, ValueError):
         return {}
     takes_rest = any(each.kind is Parameter.VAR_POSITIONAL for each in parameters)
+    given = getattr(function, "keywords", ()) if isinstance(function, partial) else ()
+    found = {}
     for each in parameters:
-        if not isinstance(each.default, _Need | Resource):
+        is_default = isinstance(each.default, _Need | Resource)
+        need = each.default if is_default else in_hints.get(each.name)
+        if need is None or (each.name in given and not is_default):
             continue
-        where = f"{getattr(function, '__name__', function)}({each.name}={each.default!r})"
-        if isinstance(each.default, Resource):
-            raise ConfigError(f"{where}: write needs({each.default.name})")
-        is_positional = each.kind is Parameter.POSITIONAL_ONLY or (
-            takes_rest and each.kind is not Parameter.KEYWORD_ONLY
-        )
-        if is_positional:
+        where = f"{getattr(function, '__name__', function)}({each.name}={need!r})"
+        if isinstance(need, Resource):
+            raise ConfigError(f"{where}: write needs({need.name})")
+        is_named = each.kind is Parameter.POSITIONAL_OR_KEYWORD and not takes_rest
+        if not is_named and each.kind is not Parameter.KEYWORD_ONLY:
             raise ConfigError(f"{where}: make this parameter keyword-only")
-    return {p.name: p.default.resource for p in parameters if isinstance(p.default, _Need)}
+        found[each.name] = need.resource
+    return found
+
+
+def needed_by_hint(hint: Any) -> _Need | Resource[Any] | None:
+    """Return the `needs(...)` in an `Annotated` hint, or a resource that stands there without."""
+    if isinstance(hint, _Need | Resource):
+        return hint
+    return next(filter(None, map(needed_by_hint, get_args(hint))), None)
+
+
+_NEEDS_IN_HINTS = "_holon_needs"  # in a function
+_NEEDS_CALL = re.compile(r"\bneeds\(")
+
+
+def _needs_in_hints(function: Any) -> dict[str, _Need | Resource[Any]]:
+    """Return what the hints of a function need. The function keeps that, as the names in its hints
+    may be local, and are not pickled with it.
+    """
+    function = getattr(function, "__func__", function)
+    if type(function) is not FunctionType:
+        return {}
+    found: dict[str, _Need | Resource[Any]] = vars(function).get(_NEEDS_IN_HINTS, {})
+    if found:
+        return found
+    annotations = {n: each for n, each in annotations_of(function).items() if n != "return"}
+    has_texts = any(isinstance(each, str | ForwardRef) for each in annotations.values())
+    names = _names_around(function) if has_texts else {}
+    for name, hint in annotations.items():
+        if isinstance(hint, str | ForwardRef):
+            hint = _value_of(getattr(hint, "__forward_arg__", hint), function, names)
+        if type(hint) is not type and (need := needed_by_hint(without_aliases(hint))) is not None:
+            found[name] = need
+    if found:
+        vars(function)[_NEEDS_IN_HINTS] = found
+    return found
+
+
+class _UnknownType(type):
+    """Stands for a name that cannot be resolved, in an annotation that is searched for `needs`."""
+
+    def __getitem__(cls, key: object) -> _UnknownType:
+        return cls
+
+    def __getattr__(cls, name: str) -> _UnknownType:
+        if name.startswith("_"):
+            raise AttributeError(name)
+        return cls
+
+
+_compiled = lru_cache(1024)(partial(compile, filename="<hint>", mode="eval"))
+
+
+def _value_of(text: str, function: FunctionType, names: dict[str, Any]) -> Any:
+    """Return the value of an annotation as far as it can be evaluated, or None."""
+    while True:
+        try:
+            return eval(_compiled(text), unwrap(function).__globals__, names)  # noqa: S307  # the user's own annotation
+        except Exception as error:  # an annotation is any expression
+            unknown = error.name if isinstance(error, NameError) else None
+            if unknown is not None and unknown not in names:
+                names[unknown] = _UnknownType(unknown, (), {})
+            elif _NEEDS_CALL.search(text):
+                raise ConfigError(
+                    f"function {function.__name__!r}: the hint {text} cannot be resolved; define"
+                    " the resource before the function"
+                ) from error
+            else:
+                return None
+
+
+def _names_around(function: FunctionType) -> dict[str, Any]:
+    """Return the local names of the call that defines a function, if that is still running."""
+    outer, is_local, _ = function.__qualname__.rpartition(".<locals>.")
+    frame: FrameType | None = sys._getframe(1) if is_local else None
+    while frame is not None:
+        if frame.f_code.co_qualname == outer:
+            return dict(frame.f_locals)
+        frame = frame.f_back
+    return {}

@@ -16,7 +16,6 @@ from holon_actors.flows.combinators.piping import PipeBody
 from holon_actors.flows.combinators.waiting import SleepBody
 from holon_actors.flows.results import Ok
 from holon_actors.flows.shape import outcome_of
-from holon_actors.typed_values.hints import hints_of
 from holon_actors.typed_values.responses import is_response_hint, mentions_response, sent_hint
 from holon_actors.typed_values.results import ResultEncoder
 
@@ -43,7 +42,7 @@ def result_hint(flow: Flow[Any, Any]) -> Any:
     """
     last = outcome_of(flow).body
     if isinstance(last, FunctionBody) and last.is_generator:
-        return sent_hint(next(iter(get_args(hints_of(last.function).get("return"))), Any))
+        return sent_hint(last.contract.item_hint)
     return sent_hint(_hint_of(flow, Any))
 
 
@@ -56,7 +55,7 @@ def check_job_result(flow: Flow[Any, Any]) -> None:
 def _has_responses(flow: Flow[Any, Any]) -> bool:
     body = flow.body
     if isinstance(body, FunctionBody):
-        return mentions_response(hints_of(body.function).get("return"))
+        return mentions_response(body.contract.result_hint)
     return any(_has_responses(part.flow) for part in body.parts)
 
 
@@ -68,7 +67,7 @@ def _hint_of(flow: Flow[Any, Any], given: Any) -> Any:
         return given
     match body:
         case FunctionBody():
-            return hints_of(body.function).get("return", Any)
+            return body.contract.result_hint
         case PipeBody():
             for stage in parts:
                 given = _hint_of(stage, given)

@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from functools import partial
-from inspect import Parameter, signature
-from typing import TYPE_CHECKING, Any, get_args
+from inspect import Parameter
+from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.combinators.branching import ParallelBody
@@ -23,11 +23,9 @@ from holon_actors.flows.inputs import (
     NamedInput,
     Parameters,
     bind_input,
-    without,
 )
 from holon_actors.flows.shape import entry_of, outcome_of
 from holon_actors.typed_values.adapters import Check, adapter_of, check_of
-from holon_actors.typed_values.hints import hints_of
 from holon_actors.typed_values.responses import sent_hint
 from holon_actors.util.secret_types import MASK
 
@@ -122,11 +120,8 @@ def _coercer(flow: Flow[Any, Any], external: bool, named: bool = False) -> Check
     name, parameters = entry.label, entry.body.parameters
     checks = {
         key: check_of(hint, keep_undeclared=not external)
-        for key, hint in hints_of(entry.body.function).items()
-        if key != "return"
-        and key not in entry.body.needs
-        and hint is not Any
-        and hint is not object
+        for key, hint in entry.body.contract.hints.items()
+        if key != "return" and hint is not Any and hint is not object
     }
     match parameters.shape:
         case "one" if parameters.positional and not named:
@@ -306,7 +301,7 @@ def input_schema(flow: Flow[Any, Any], *, batch_items: bool = True) -> dict[str,
         )
     if not isinstance(body, FunctionBody) or body.parameters.shape == "none":
         return {}
-    hints = hints_of(body.function)
+    hints = body.contract.hints
     if body.parameters.shape == "one":
         return schema_of(hints.get(body.parameters.inputs[0], Any))
     return _object_schema(body, hints)
@@ -320,10 +315,7 @@ def _common_schema(branches: list[dict[str, Any]]) -> dict[str, Any]:
 
 def _object_schema(body: FunctionBody, hints: Mapping[str, Any]) -> dict[str, Any]:
     properties: dict[str, Any] = {}
-    try:
-        seen = without(signature(body.function), body.needs).parameters.values()
-    except (TypeError, ValueError):
-        return {}
+    seen = body.contract.signature.parameters.values()
     for parameter in seen:
         if parameter.kind in (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD):
             continue
@@ -343,7 +335,7 @@ def output_schema(flow: Flow[Any, Any], *, numbered: bool = False) -> dict[str, 
     """
     body = outcome_of(flow, batch_items=not numbered).body
     if isinstance(body, FunctionBody):
-        return _result_schema(hints_of(body.function).get("return", Any), numbered)
+        return _result_schema(body.contract.result_hint, numbered)
     if isinstance(body, MapBody):
         return {"type": "array", "items": output_schema(body.flow, numbered=numbered)}
     if isinstance(body, ParallelBody):
@@ -356,8 +348,7 @@ def item_schema(flow: Flow[Any, Any]) -> dict[str, Any]:
     body = outcome_of(flow).body
     if not isinstance(body, FunctionBody):
         return {}
-    items = get_args(hints_of(body.function).get("return"))  # of `Iterator[str]`, for example
-    return _result_schema(items[0], numbered=True) if items else {}
+    return _result_schema(body.contract.item_hint, numbered=True)
 
 
 def _branches_schema(body: ParallelBody, numbered: bool) -> dict[str, Any]:

@@ -5,13 +5,11 @@ them.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from inspect import Parameter, Signature, isasyncgenfunction, isgeneratorfunction
+from inspect import Parameter, Signature
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows._signature_text import signature_text
-from holon_actors.flows.inputs import without
-from holon_actors.typed_values.field_defaults import with_real_defaults
 
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
@@ -56,32 +54,17 @@ def signature_of(flow: Flow[Any, Any]) -> Signature:
     first, last = entry_of(flow).body, outcome_of(flow).body
     parameters = [Parameter("value", Parameter.POSITIONAL_ONLY)]
     if isinstance(first, FunctionBody):
-        parameters = list(function_signature(first).parameters.values())
+        parameters = list(first.contract.signature.parameters.values())
     returns: Any = Signature.empty
     if isinstance(last, FunctionBody):
-        returns = function_signature(last).return_annotation
+        returns = last.contract.signature.return_annotation
     return Signature(parameters, return_annotation=returns, __validate_parameters__=False)
-
-
-def function_signature(body: FunctionBody) -> Signature:
-    """Return the signature of a function, or one positional value if it cannot be read.
-
-    Annotations that were written as text are resolved if possible.
-    """
-    try:
-        return without(with_real_defaults(body.function, eval_str=True), body.needs)
-    except Exception:  # noqa: BLE001, S110  an annotation is an expression: it may raise anything
-        pass
-    try:
-        return without(with_real_defaults(body.function), body.needs)
-    except (TypeError, ValueError):
-        return Signature([Parameter("value", Parameter.POSITIONAL_ONLY)])
 
 
 def describe(flow: Flow[Any, Any]) -> str:
     """Return a line of text that shows the structure."""
     if isinstance(flow.body, FunctionBody):
-        return f"{flow.label}{signature_text(function_signature(flow.body))}"
+        return f"{flow.label}{signature_text(flow.body.contract.signature)}"
     text = _outline(flow)
     return text if len(text) <= _REPR_LIMIT else f"{text[: _REPR_LIMIT - 3]}..."
 
@@ -97,12 +80,10 @@ def _outline(flow: Flow[Any, Any]) -> str:
 def is_generator(flow: Flow[Any, Any]) -> bool:
     """Return whether the flow ends in a generator function, so that it has items and no result."""
     body = outcome_of(flow).body
-    return is_async_generator(flow) or (
-        isinstance(body, FunctionBody) and isgeneratorfunction(body.function)
-    )
+    return isinstance(body, FunctionBody) and body.is_generator
 
 
 def is_async_generator(flow: Flow[Any, Any]) -> bool:
     """Return whether the flow ends in an async generator function."""
     body = outcome_of(flow).body
-    return isinstance(body, FunctionBody) and isasyncgenfunction(body.function)
+    return isinstance(body, FunctionBody) and body.is_async_generator

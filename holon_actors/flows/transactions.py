@@ -5,13 +5,14 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from typing import Any, Protocol
 from weakref import WeakKeyDictionary
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.inputs import Parameters
 from holon_actors.flows.resource_set import current_resources
 from holon_actors.flows.resources import Resource, check_sync_needs
 from holon_actors.flows.running import current_step
@@ -46,7 +47,12 @@ class TransactionBody(FunctionBody):
     @cached_property
     def needs(self) -> dict[str, Resource[Any]]:
         """The resources of the function, and last the transaction."""
-        return {**FunctionBody(self.function).needs, _CONNECTION: self.transaction}
+        return {**self.contract.needs, _CONNECTION: self.transaction}
+
+    @cached_property
+    def parameters(self) -> Parameters:
+        """Those of the function. No input can name the transaction."""
+        return replace(self.contract.parameters, resources=frozenset(self.needs))
 
     def receiver_of_needs(self, label: str) -> Callable[..., Any]:
         """See `FunctionBody`."""

@@ -7,22 +7,19 @@ FastAPI's `Query(...)` and `Body(...)` are of the same class.
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Sequence
-from inspect import Parameter, Signature, signature
+from collections.abc import Callable, Mapping, Sequence
+from inspect import Parameter, Signature
 from typing import Annotated, Any
 
 __all__ = ["field_defaults", "with_constraints", "with_field_defaults", "with_real_defaults"]
 
 
-def field_defaults(function: Callable[..., Any]) -> dict[str, Any]:
+def field_defaults(seen: Signature) -> dict[str, Any]:
     """Return the `FieldInfo` of each parameter that has one as its default."""
     module = sys.modules.get("pydantic.fields")  # if it is not loaded, nobody has called `Field`
     if module is None:
         return {}
-    try:
-        parameters = signature(function).parameters.values()
-    except (TypeError, ValueError):
-        return {}
+    parameters = seen.parameters.values()
     return {p.name: p.default for p in parameters if isinstance(p.default, module.FieldInfo)}
 
 
@@ -35,11 +32,9 @@ def with_constraints(hint: Any, field: Any) -> Any:
     return Annotated[hint, *field.metadata, Field(**facts)]
 
 
-def with_real_defaults(function: Callable[..., Any], *, eval_str: bool = False) -> Signature:
-    """Return the signature of a function with the defaults that its fields carry. Raises the errors
-    of `inspect.signature`.
-    """
-    seen, fields = signature(function, eval_str=eval_str), field_defaults(function)
+def with_real_defaults(seen: Signature) -> Signature:
+    """Return a signature with the defaults that its fields carry."""
+    fields = field_defaults(seen)
     if not fields:
         return seen
     parameters = [
@@ -57,7 +52,7 @@ def _default_of(field: Any) -> Any:
 
 
 def with_field_defaults(
-    call: Callable[..., Any], fields: dict[str, Any], positional: Sequence[str]
+    call: Callable[..., Any], fields: Mapping[str, Any], positional: Sequence[str]
 ) -> Callable[..., Any]:
     """Return `call` as a function that passes the real default for each field that is left out."""
     import logging  # noqa: PLC0415  # slow to import, and few flows get here

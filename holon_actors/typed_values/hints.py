@@ -1,52 +1,120 @@
-"""Resolves the type hints of functions, each by itself.
+"""Reads the signatures and type hints of users' code, however it is wrapped.
 
 A hint may name a type that exists for type checkers only (imported under `TYPE_CHECKING`) or a
 class that is local to a function. Such a hint is left out. The others are resolved all the same.
+That holds for annotations that are strings, and for the lazy ones of Python 3.14.
 """
 
 from __future__ import annotations
 
+import inspect
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
-from inspect import signature
-from types import SimpleNamespace
-from typing import Any, Optional, get_type_hints
+from inspect import Signature, isfunction, ismethod, isroutine
+from types import GenericAlias, SimpleNamespace, UnionType
+from typing import (
+    Annotated,
+    Any,
+    Literal,
+    NewType,
+    Optional,
+    Union,
+    get_args,
+    get_origin,
+    get_type_hints,
+)
 
 from holon_actors.typed_values.field_defaults import field_defaults, with_constraints
 
+__all__ = [
+    "annotated_in",
+    "annotations_of",
+    "bare",
+    "evaluated",
+    "hints_of",
+    "layers_of",
+    "mentions",
+    "resolved_hints",
+    "signature_of",
+    "without_aliases",
+]
+
 _UNRESOLVED = (NameError, TypeError, AttributeError, SyntaxError)
+_LAYERS_MAX = 100  # `__wrapped__` may form a cycle, and a mock has it at any depth
+
+_LAZY: dict[str, Any] = {}
+if sys.version_info >= (3, 14):
+    from annotationlib import Format
+
+    _LAZY["format"] = Format.FORWARDREF
+
+
+def signature_of(function: Callable[..., Any], *, follow_wrapped: bool = True) -> Signature:
+    """Return `inspect.signature`, with a `ForwardRef` for each lazy annotation that cannot be
+    evaluated. Raises `TypeError` and `ValueError` if there is no signature.
+    """
+    options = {"annotation_format": _LAZY["format"]} if _LAZY else {}
+    return inspect.signature(function, follow_wrapped=follow_wrapped, **options)
+
+
+def annotations_of(target: Any) -> dict[str, Any]:
+    """Return the annotations of a function, or those that a class itself has, unresolved."""
+    try:
+        return inspect.get_annotations(target, **_LAZY)
+    except TypeError:  # it cannot have any
+        return {}
+
+
+def layers_of(function: Any) -> Iterator[Any]:
+    """Yield a callable and what it calls in turn: the function of a `partial`, the one that a
+    decorator has wrapped, and the `__call__` of an object.
+    """
+    for _ in range(_LAYERS_MAX):
+        yield function
+        if isinstance(function, partial):
+            function = function.func
+        elif isinstance(function, type):
+            return
+        elif callable(wrapped := getattr(function, "__wrapped__", None)):
+            function = wrapped
+        elif isroutine(function) and not isfunction(getattr(type(function), "__call__", None)):  # noqa: B004
+            return
+        elif isroutine(method := getattr(function, "__call__", None)):  # noqa: B004
+            function = method
+        else:
+            return
+
+
+def annotated_in(function: Callable[..., Any]) -> Any:
+    """Return the layer of a callable that has the annotations of its parameters."""
+    for layer in layers_of(function):
+        if (isfunction(layer) or ismethod(layer)) and annotations_of(layer):
+            break
+    return layer.__init__ if isinstance(layer, type) else layer  # type: ignore[misc]
 
 
 def hints_of(function: Callable[..., Any]) -> dict[str, Any]:
-    """Return the type hints of a function that can be resolved, by parameter, and "return".
+    """Return the type hints of a callable that can be resolved, by parameter, and "return".
 
-    A parameter with the default None accepts None, also if its hint is only `int`. One whose
-    default is a `Field` has the constraints of that field.
+    An alias is replaced by the type that it names. A parameter with the default None accepts None,
+    also if its hint is only `int`. One whose default is a `Field` has the constraints of that.
     """
-    while isinstance(function, partial):
-        function = function.func
-    target: Any = function
-    if isinstance(function, type):
-        target = getattr(function, "__init__")  # noqa: B009  mypy: a class's own __init__
-    elif not hasattr(function, "__annotations__"):
-        target = type(function).__call__
-    hints = resolved_hints(target)
-    for name in _defaults_to_none(target, hints):
-        hints[name] = Optional[hints[name]]  # noqa: UP045  `|` refuses hints that are functions
-    for name, field in field_defaults(target).items():
+    target = annotated_in(function)
+    hints = {name: without_aliases(hint) for name, hint in resolved_hints(target).items()}
+    if getattr(target, "__name__", None) == "__init__":
+        hints.pop("return", None)  # the class returns an instance, not None
+    try:
+        seen = signature_of(target)
+    except (TypeError, ValueError):
+        return hints
+    for name, parameter in seen.parameters.items():
+        if parameter.default is None and hints.get(name, Any) not in (Any, object):
+            hints[name] = Optional[hints[name]]  # noqa: UP045  `|` refuses hints that are functions
+    for name, field in field_defaults(seen).items():
         hint = hints.get(name, Any)
         hints[name] = with_constraints(Optional[hint] if field.default is None else hint, field)  # noqa: UP045
     return hints
-
-
-def _defaults_to_none(target: Any, hints: dict[str, Any]) -> list[str]:
-    try:
-        parameters = signature(target).parameters.values()
-    except (TypeError, ValueError):
-        return []
-    typed = [p for p in parameters if hints.get(p.name, Any) is not Any]
-    return [p.name for p in typed if p.default is None and hints[p.name] is not object]
 
 
 def resolved_hints(target: Any) -> dict[str, Any]:
@@ -56,23 +124,84 @@ def resolved_hints(target: Any) -> dict[str, Any]:
     except _UNRESOLVED:
         pass
     found: dict[str, Any] = {}
-    for name, hint, names in _annotations(target):
-        # `get_type_hints` takes the global names from the function at the end of `__wrapped__`.
-        alone = SimpleNamespace(__annotations__={name: hint}, __wrapped__=target)
-        try:
-            found |= get_type_hints(alone, names, include_extras=True)
-        except _UNRESOLVED:
-            continue
+    for owner in reversed(target.__mro__) if isinstance(target, type) else [target]:
+        for name, hint in annotations_of(owner).items():
+            try:
+                found[name] = evaluated(hint, owner)
+            except _UNRESOLVED:
+                found.pop(name, None)
     return found
 
 
-def _annotations(target: Any) -> Iterator[tuple[str, Any, dict[str, Any] | None]]:
-    """Yield names and hints. Those of a class and its bases come with the names of their module."""
-    if not isinstance(target, type):
-        for name, hint in getattr(target, "__annotations__", {}).items():
-            yield name, hint, None
-        return
-    for cls in reversed(target.__mro__):
-        module = sys.modules.get(cls.__module__)
-        for name, hint in vars(cls).get("__annotations__", {}).items():
-            yield name, hint, {} if module is None else vars(module)
+def evaluated(hint: Any, owner: Any, local_names: Mapping[str, Any] | None = None) -> Any:
+    """Return a hint of a function, class or alias with its strings evaluated. Raises what the
+    expressions in it raise, such as `NameError`.
+    """
+    *_, source = layers_of(owner) if isroutine(owner) else [owner]
+    names = getattr(source, "__globals__", None)
+    if names is None:
+        names = getattr(sys.modules.get(getattr(owner, "__module__", "")), "__dict__", {})
+    variables = {each.__name__: each for each in getattr(source, "__type_params__", ())}
+    holder = SimpleNamespace(__annotations__={"hint": hint})
+    found = get_type_hints(holder, names, {**(local_names or {}), **variables}, include_extras=True)
+    return found["hint"]
+
+
+def bare(hint: Any) -> Any:
+    """Return a hint without the `Annotated` around it."""
+    return get_args(hint)[0] if get_origin(hint) is Annotated else hint
+
+
+def mentions(hint: Any, cls: type) -> bool:
+    """Return whether a hint is a class, or a union or container with that class in it."""
+    return hint is cls or any(mentions(each, cls) for each in get_args(hint))
+
+
+# --- aliases ---
+
+
+class _Recursive(Exception):
+    """An alias names itself."""
+
+
+def without_aliases(hint: Any, within: tuple[Any, ...] = ()) -> Any:
+    """Return a hint with the type that each `type` alias or `NewType` in it names. An alias that is
+    recursive or cannot be resolved stays.
+    """
+    origin, arguments = get_origin(hint), get_args(hint)
+    if isinstance(hint, NewType):
+        return without_aliases(hint.__supertype__, within)
+    if origin is Literal:
+        return hint
+    arguments = arguments[:1] if origin is Annotated else arguments
+    plain = tuple(without_aliases(each, within) for each in arguments)
+    if type(origin or hint).__name__ == "TypeAliasType":  # of `typing` or `typing_extensions`
+        return _named_by(hint, plain, within)
+    if all(new is old for new, old in zip(plain, arguments, strict=True)) or origin is Callable:
+        return hint
+    if origin is Annotated:
+        return Annotated[plain[0], *hint.__metadata__]
+    if origin is Union or origin is UnionType:
+        return Union[plain]  # noqa: UP007  # of any number of members
+    return GenericAlias(origin, plain) if type(hint) is GenericAlias else hint.copy_with(plain)
+
+
+def _named_by(hint: Any, arguments: tuple[Any, ...], within: tuple[Any, ...]) -> Any:
+    alias = get_origin(hint) or hint
+    if alias in within:
+        raise _Recursive(alias)
+    try:
+        value = without_aliases(evaluated(alias.__value__, alias), (*within, alias))
+        if not arguments:
+            return value
+        given = dict(zip(alias.__type_params__, arguments, strict=True))
+        if value in alias.__type_params__:
+            return given[value]
+        free = getattr(value, "__parameters__", ())
+        return value[tuple(given[each] for each in free)] if free else value
+    except _Recursive as recursion:
+        if recursion.args[0] is not alias:
+            raise
+    except (*_UNRESOLVED, ValueError, KeyError):
+        pass
+    return hint

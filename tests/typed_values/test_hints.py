@@ -47,7 +47,7 @@ def local() -> Any:
     [
         (by_result, {"times"}),
         (by_neighbour, {"times", "return"}),
-        (Table, {"times", "return"}),
+        (Table, {"times"}),
         (Table(1, None).scaled, {"times", "return"}),  # type: ignore[arg-type]
         (Table(1, None), {"times"}),  # type: ignore[arg-type]
         (local(), {"times", "return"}),

@@ -16,7 +16,6 @@ from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.inputs import bind_input
 from holon_actors.flows.schema import coerce_input
 from holon_actors.flows.shape import entry_of
-from holon_actors.typed_values.field_defaults import with_real_defaults
 
 __all__ = ["InputCheck", "check_opening", "check_reduce", "check_wait"]
 
@@ -105,9 +104,8 @@ class InputCheck:
         call = bind_input(self._flow.meta.name, body.parameters, coerce_input(self._flow, item))
         positional = body.parameters.positional
         named = dict(zip(positional, call.args, strict=False)) | call.kwargs
-        if omitted := body.parameters.names - named.keys():
-            declared = with_real_defaults(body.function).parameters
-            named |= {name: declared[name].default for name in omitted}
+        omitted = body.parameters.names - named.keys()
+        named |= {name: body.contract.defaults[name] for name in omitted}
         return named, call.args[len(positional) :]
 
     def partition(self, name: str, data: Any, others: dict[str, Any] | None) -> None:

@@ -14,13 +14,13 @@ import math
 import re
 import sys
 from collections import Counter, OrderedDict, defaultdict, deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, ValuesView
+from collections.abc import Callable, Iterator, Mapping, ValuesView
 from collections.abc import Set as AbstractSet
 from contextvars import Context, ContextVar
 from decimal import Decimal
 from enum import Enum, Flag
 from functools import lru_cache, partial
-from inspect import Parameter, isroutine
+from inspect import isroutine
 from pathlib import PurePath
 from types import FunctionType, SimpleNamespace
 from typing import Any, get_origin
@@ -40,11 +40,11 @@ from holon_actors.durable.codec.packing import (
     tagged,
 )
 from holon_actors.flows import Flow, FlowInputError
+from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.inputs import CallArguments, Parameters, bind_input
 from holon_actors.flows.schema import ExternalInput
 from holon_actors.flows.shape import entry_of
 from holon_actors.interprocess.error_parts import error_text
-from holon_actors.typed_values.field_defaults import field_defaults, with_real_defaults
 from holon_actors.util.lazy_items import with_lists
 
 __all__ = ["input_digest", "value_digest"]
@@ -284,13 +284,10 @@ def _model_default(info: Any) -> _Default | None:
 def _parameter_defaults(flow: Flow[Any, Any]) -> dict[str, _Default | None]:
     defaults: dict[str, _Default | None] | None = flow.__dict__.get(_DEFAULTS)
     if defaults is None:
-        function: Any = flow.body.wrapped_function
-        try:
-            seen: Iterable[Parameter] = with_real_defaults(function).parameters.values()
-        except (TypeError, ValueError):
-            seen = ()
-        defaults = {p.name: _Default(p.default) for p in seen if p.default is not p.empty}
-        defaults |= {name: _model_default(f) for name, f in field_defaults(function).items()}
+        assert isinstance(flow.body, FunctionBody)
+        contract = flow.body.contract
+        defaults = {name: _Default(value) for name, value in contract.defaults.items()}
+        defaults |= {name: _model_default(f) for name, f in contract.field_defaults.items()}
         flow.__dict__[_DEFAULTS] = defaults
     return defaults
 

@@ -12,7 +12,6 @@ is, and one further down makes the state unreadable.
 from __future__ import annotations
 
 import dataclasses
-import inspect
 import re
 from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Callable
@@ -36,7 +35,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.flows.resources import Resource, needs_of
 from holon_actors.typed_values.adapters import check_of
-from holon_actors.typed_values.hints import hints_of, resolved_hints
+from holon_actors.typed_values.hints import hints_of, resolved_hints, signature_of
 from holon_actors.util.lazy_items import is_lazy
 
 __all__ = ["STATE_BYTES_MAX", "EntityType", "Loaded", "allow_classes_of", "plain_state"]
@@ -428,7 +427,9 @@ def _applied(hint: Any, arguments: dict[Any, Any]) -> Any:
 def _check_call(what: str, wanted: str, function: Any, count: int = 0) -> None:
     """Raise `ConfigError` unless a function can be called with `count` arguments."""
     try:
-        inspect.signature(function, follow_wrapped=False).bind(*[None] * count)
+        needed = {} if isinstance(function, type) else needs_of(function)
+        seen = signature_of(function, follow_wrapped=False)
+        seen.bind(*[None] * count, **{n: None for n in needed if n in seen.parameters})
     except TypeError as error:
         raise ConfigError(f"{what} must take {wanted}: {error}") from None
 

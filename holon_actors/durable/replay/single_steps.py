@@ -13,7 +13,6 @@ from holon_actors.durable.replay.program import enter_job, key_of
 from holon_actors.durable.rows import Head, JobInput
 from holon_actors.flows import Flow
 from holon_actors.flows.running import StepInfo, current_step
-from holon_actors.typed_values.hints import hints_of
 
 __all__ = ["SingleStep", "single_step_of"]
 
@@ -70,10 +69,10 @@ def single_step_of(flow: Flow[Any, Any]) -> SingleStep | None:
 def _has_built_in_hints(flow: Flow[Any, Any]) -> bool:
     body: Any = flow.body
     try:
-        hints = hints_of(body.function)
+        hints = body.contract.hints
     except Exception:  # noqa: BLE001  # an annotation is any expression
         return False
-    return all(_is_built_in(hints[name]) for name in hints.keys() - {"return", *body.needs})
+    return all(_is_built_in(hints[name]) for name in hints.keys() - {"return"})
 
 
 def _is_built_in(hint: Any) -> bool:

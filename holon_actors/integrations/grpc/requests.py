@@ -10,7 +10,6 @@ from holon_actors.flows.inputs import Parameters
 from holon_actors.flows.schema import input_schema
 from holon_actors.flows.shape import entry_of
 from holon_actors.serving import ServedFlow
-from holon_actors.typed_values.field_defaults import with_real_defaults
 
 __all__ = ["RequestFields"]
 
@@ -49,7 +48,7 @@ class RequestFields:
             return cls({"value": {}}, frozenset({"value"}), is_named=False)
         else:
             schemas = schema["properties"]
-        defaults = _defaults_of(body.function)
+        defaults = body.contract.defaults
         with_defaults = {
             name: {**each, "default": defaults[name]} if name in defaults else each
             for name, each in schemas.items()
@@ -69,11 +68,3 @@ class RequestFields:
             return values
         name, schema = next(iter(self.schemas.items()))
         return values[name] if name in values else schema.get("default")
-
-
-def _defaults_of(function: Any) -> dict[str, Any]:
-    try:
-        parameters = with_real_defaults(function).parameters.values()
-    except (TypeError, ValueError):
-        return {}
-    return {each.name: each.default for each in parameters if each.default is not each.empty}

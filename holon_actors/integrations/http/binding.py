@@ -7,10 +7,9 @@ Neither drops a value that was sent under a name that the flow has.
 
 from __future__ import annotations
 
-import inspect
 import logging
 from collections.abc import Mapping
-from typing import Any, get_args
+from typing import Any
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
@@ -25,13 +24,12 @@ from holon_actors.flows.shape import entry_chain, entry_of
 from holon_actors.integrations.http.forms import FormFields, resolved
 from holon_actors.integrations.http.messages import ContentError
 from holon_actors.typed_values.arrays import reader_of
-from holon_actors.typed_values.field_defaults import with_real_defaults
 from holon_actors.typed_values.files import UploadFile
-from holon_actors.typed_values.hints import hints_of
+from holon_actors.typed_values.hints import mentions
 from holon_actors.typed_values.json_values import without_marks
 from holon_actors.typed_values.results import core_schema_of
 
-__all__ = ["NO_BODY", "Binding", "mentions"]
+__all__ = ["NO_BODY", "Binding"]
 
 NO_BODY: Any = object()
 _NONE = Parameters((), frozenset())
@@ -60,10 +58,10 @@ class Binding:
         is_settable = self.is_named or (self.is_declared and passes)
         self.settings = tuple(sorted(parameters.settings)) if is_settable else ()
         self._unsettable = _settings_of(flow) - {*self.settings}
-        hints = {} if body is None else hints_of(body.function)
+        hints = {} if body is None else body.contract.hints
         self.hints = {name: hints.get(name, Any) for name in (*parameters.inputs, *self.settings)}
         self.schemas = {name: schema_of(hint) for name, hint in self.hints.items()}
-        self.defaults = {} if body is None else _defaults_of(body)
+        self.defaults = {} if body is None else body.contract.defaults
         self.uploads = [name for name, hint in self.hints.items() if mentions(hint, UploadFile)]
         self.in_body = [name for name in parameters.inputs if name not in self.in_path]
         self.whole = self._whole_body()
@@ -245,14 +243,6 @@ def _settings_of(flow: Flow[Any, Any]) -> frozenset[str]:
     return _settings_of(body.parts[0].flow) if body.kind == "batch" else frozenset()
 
 
-def _defaults_of(body: FunctionBody) -> dict[str, Any]:
-    try:
-        seen = with_real_defaults(body.function).parameters.values()
-    except (TypeError, ValueError):
-        return {}
-    return {each.name: each.default for each in seen if each.default is not inspect.Parameter.empty}
-
-
 def _members_of(schema: Mapping[str, Any]) -> dict[str, Any]:
     """Return the schemas of the fields of a model, or of a union of models. Empty for other
     types.
@@ -263,8 +253,3 @@ def _members_of(schema: Mapping[str, Any]) -> dict[str, Any]:
         for name, each in resolved(kind, definitions).get("properties", {}).items():
             found[name] = each | {"$defs": definitions}
     return found
-
-
-def mentions(hint: Any, cls: type) -> bool:
-    """Return whether a hint is a class, or a union or container with that class in it."""
-    return hint is cls or any(mentions(each, cls) for each in get_args(hint))

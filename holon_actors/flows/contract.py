@@ -1,0 +1,180 @@
+"""`Contract`: all that Holon knows of the function of a flow, read once.
+
+Binding, validation, schemas, routes, protobuf messages, digests and commands derive from it.
+Nothing else inspects the function, so they cannot disagree about it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from functools import cached_property
+from inspect import Parameter, Signature, isfunction, ismethod, isroutine
+from types import MappingProxyType
+from typing import Any, ForwardRef, get_args
+
+from holon_actors.errors import ConfigError
+from holon_actors.flows._body import Body
+from holon_actors.flows._callables import GeneratorKind, generator_kind, is_async, without_partials
+from holon_actors.flows.inputs import AS_IT_IS, Parameters, parameters_of
+from holon_actors.flows.resources import Resource, check_sync_needs, needed_by_hint, needs_of
+from holon_actors.typed_values.field_defaults import field_defaults, with_real_defaults
+from holon_actors.typed_values.hints import (
+    annotated_in,
+    annotations_of,
+    bare,
+    hints_of,
+    resolved_hints,
+    signature_of,
+)
+
+__all__ = ["Contract"]
+
+_ONE_VALUE = Signature([Parameter("value", Parameter.POSITIONAL_ONLY)])
+
+
+class Contract:
+    """The parameters, hints and resources of a callable. Each part is read when it is first needed:
+    a hint may name a class that is defined after the function.
+    """
+
+    def __init__(self, function: Callable[..., Any]) -> None:
+        self.function = function
+        inner = getattr(without_partials(function), "body", None)
+        self._inner_body = inner if isinstance(inner, Body) else None  # of a flow in a `partial`
+        self._name = getattr(function, "__name__", type(function).__name__)
+        self._hints: Mapping[str, Any] | None = None
+
+    # --- what a call returns ---
+
+    @cached_property
+    def is_async(self) -> bool:
+        """True if a call returns a coroutine."""
+        return is_async(self.function) if self._inner_body is None else self._inner_body.is_async
+
+    @cached_property
+    def _generator_kind(self) -> GeneratorKind:
+        return None if self.is_async else generator_kind(self.function)
+
+    @property
+    def is_generator(self) -> bool:
+        """True if a call returns a generator, sync or async."""
+        return self._generator_kind is not None
+
+    @property
+    def is_async_generator(self) -> bool:
+        """True if a call returns an async generator."""
+        return self._generator_kind == "async"
+
+    @property
+    def result_hint(self) -> Any:
+        """The declared type of the result, or `Any`."""
+        return self.hints.get("return", Any)
+
+    @property
+    def item_hint(self) -> Any:
+        """The declared type of a generator's items, or `Any`."""
+        return next(iter(get_args(bare(self.result_hint))), Any)
+
+    # --- resources ---
+
+    @cached_property
+    def _resources(self) -> dict[str, Resource[Any]]:
+        return needs_of(self.function)
+
+    @cached_property
+    def needs(self) -> dict[str, Resource[Any]]:
+        """The resources to pass to the function, by parameter. Raises `ConfigError`."""
+        if self._inner_body is not None:
+            return {}  # that flow gets them by itself
+        if self._resources and not self.is_async and not self.is_async_generator:
+            check_sync_needs(f"function {self._name!r}", self._resources)
+        return self._resources
+
+    @property
+    def inputs_before_resources(self) -> int | None:
+        """The position of the first parameter with a resource, or None if all are keyword-only."""
+        seen = (self._declared or _ONE_VALUE).parameters.values()
+        positional = [p.name for p in seen if p.kind < Parameter.VAR_POSITIONAL]
+        return next((at for at, name in enumerate(positional) if name in self._resources), None)
+
+    # --- inputs: the parameters that take no resource ---
+
+    @cached_property
+    def _declared(self) -> Signature | None:
+        try:
+            return signature_of(self.function)
+        except (TypeError, ValueError):
+            return None
+
+    @cached_property
+    def _inputs(self) -> Signature:
+        return _without(with_real_defaults(self._declared or _ONE_VALUE), self._resources)
+
+    @cached_property
+    def parameters(self) -> Parameters:
+        """The parameters, as the input rule needs them."""
+        function, found = self.function, parameters_of(self._inputs, self._resources)
+        is_built_in = isroutine(function) and not (isfunction(function) or ismethod(function))
+        takes_one = (found.positional or found.takes_rest) and len(found.required) <= 1
+        return AS_IT_IS if is_built_in and takes_one else found
+
+    @cached_property
+    def defaults(self) -> Mapping[str, Any]:
+        """The defaults by parameter, for schemas and digests. A call leaves them to the function,
+        as a factory makes a new one each time.
+        """
+        seen = self._inputs.parameters.values()
+        return MappingProxyType({p.name: p.default for p in seen if p.default is not p.empty})
+
+    @cached_property
+    def field_defaults(self) -> Mapping[str, Any]:
+        """The `FieldInfo` of each parameter whose default is pydantic's `Field(...)`."""
+        return MappingProxyType(field_defaults(self._declared or _ONE_VALUE))
+
+    @property
+    def hints(self) -> Mapping[str, Any]:
+        """The hints that can be resolved, by parameter and "return", without aliases. Raises
+        `ConfigError`.
+        """
+        if self._hints is not None:
+            return self._hints
+        hints = {n: hint for n, hint in hints_of(self.function).items() if n not in self._resources}
+        for name, hint in hints.items():
+            if name != "return" and needed_by_hint(hint) is not None:
+                raise ConfigError(
+                    f"function {self._name!r}: the hint of parameter {name!r} has needs(...), and"
+                    " must be defined before the function"
+                )
+        annotated = annotations_of(annotated_in(self.function)).keys() - self._resources.keys()
+        if annotated <= hints.keys():  # else one may name a class that is not defined yet
+            self._hints = hints
+        return hints
+
+    @property
+    def signature(self) -> Signature:
+        """The signature to show. An annotation that cannot be resolved is its text."""
+        try:
+            resolved = resolved_hints(annotated_in(self.function))
+        except Exception:  # noqa: BLE001  # an annotation is any expression
+            resolved = {}
+
+        def shown(name: str, annotation: Any) -> Any:
+            if isinstance(annotation, ForwardRef):
+                annotation = annotation.__forward_arg__
+            if not isinstance(annotation, str) or name not in resolved:
+                return annotation
+            return None if resolved[name] is type(None) else resolved[name]
+
+        seen = self._inputs
+        return Signature(
+            [p.replace(annotation=shown(p.name, p.annotation)) for p in seen.parameters.values()],
+            return_annotation=shown("return", seen.return_annotation),
+            __validate_parameters__=False,
+        )
+
+
+def _without(seen: Signature, names: Collection[str]) -> Signature:
+    if not names:
+        return seen
+    kept = [p for p in seen.parameters.values() if p.name not in names]
+    return Signature(kept, return_annotation=seen.return_annotation, __validate_parameters__=False)
