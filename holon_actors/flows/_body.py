@@ -105,6 +105,11 @@ class Body:
         return None
 
     @property
+    def per_attempt(self) -> Flow[Any, Any] | None:
+        """For a flow with the option `retries` or `timeout`, what each of its attempts runs."""
+        return None
+
+    @property
     def links(self) -> Iterable[tuple[int, int]]:
         """The edges of the graph, as pairs of indices of parts: the first passes control to the
         second.

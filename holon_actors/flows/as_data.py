@@ -25,6 +25,7 @@ from holon_actors.flows.combinators import identity
 from holon_actors.flows.combinators.failure import ResultBody
 from holon_actors.flows.flow import AnyFlow, Flow, goes_by_kind
 from holon_actors.flows.requirements import stages_of
+from holon_actors.flows.stages import attempt_of
 
 __all__ = ["Composition", "build", "composition_of"]
 
@@ -84,7 +85,7 @@ def build(tree: Any, find: Find) -> AnyFlow:
         for at, node in enumerate(nodes)
         if node["kind"] == "flow"
     }
-    wrappers = [flow for flow in dict.fromkeys(served.values()) if flow.body.parts]
+    wrappers = [f for f in dict.fromkeys(served.values()) if f.body.parts and not f._is_function]
     made: list[AnyFlow] = []
     for at, node in enumerate(nodes):
         # A worker may serve `f.retry(3)` under the name of `f`. It must not be retried twice.
@@ -181,6 +182,7 @@ def _kind_of(flow: AnyFlow) -> str:
 
 
 def _has_name(flow: AnyFlow) -> bool:
+    flow = attempt_of(flow)
     body, name = flow.body, flow.meta.name
     if isinstance(body, FunctionBody) and body is not identity.body:
         is_local = flow.is_implicit and "<locals>" in getattr(body.function, "__qualname__", "")
@@ -261,8 +263,8 @@ def _own_isolation(leaf: AnyFlow) -> dict[str, Any]:
     original = namespace_of(leaf.body.wrapped_function).get(leaf.meta.name)
     if not isinstance(original, Flow) or not _same_function(original, leaf):
         return {}
-    isolation = leaf.settings.isolation
-    return {} if original.settings.isolation == isolation else {"isolation": isolation}
+    isolation = attempt_of(leaf).settings.isolation
+    return {} if attempt_of(original).settings.isolation == isolation else {"isolation": isolation}
 
 
 def _checked_nodes(tree: Any) -> list[Node]:
@@ -323,7 +325,7 @@ def _combined(node: Node, made: list[AnyFlow]) -> AnyFlow:
 
 
 def _with_settings(flow: AnyFlow, settings: dict[str, Any]) -> AnyFlow:
-    present = _settings_of(flow)
+    present = _settings_of(attempt_of(flow) if _has_name(flow) else flow)
     changes = {
         name: value for name, value in settings.items() if not _equal(present.get(name), value)
     }

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import fields, replace
 from inspect import cleandoc
-from typing import Any, Literal, Protocol, TypedDict, TypeVar, Unpack, overload
+from typing import TYPE_CHECKING, Any, Literal, Protocol, TypedDict, TypeVar, Unpack, overload
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows._function import FunctionBody
@@ -18,6 +18,10 @@ from holon_actors.flows.flow import AsyncFunction, Flow, P, SyncFunction, build
 from holon_actors.flows.meta import FlowMeta, Isolation
 from holon_actors.flows.resources import Resource
 from holon_actors.flows.route import Route
+
+if TYPE_CHECKING:
+    from holon_actors.flows.durations import Duration
+    from holon_actors.flows.retrying import RetryOn
 
 A = TypeVar("A")
 R = TypeVar("R")
@@ -40,6 +44,9 @@ class FlowOptions(TypedDict, total=False):
     isolation: Isolation
     max_concurrency: int | None
     idempotent: bool
+    retries: int | None
+    retry_on: RetryOn | None
+    timeout: Duration | None
     on_error: Callable[..., Any] | None
     http: Route | str | Literal[False] | None
     requires: str | Sequence[str]
@@ -128,6 +135,13 @@ def flow(fn: Any = None, **options: Any) -> Any:
             stage. With process isolation, at most this many processes run it.
         idempotent: True if running the flow twice does no harm. False if Holon must not retry the
             flow automatically after its worker or node is lost. If unset, Holon may retry it.
+        retries: how often a failed call is retried, with the default backoff of `flows.retry`.
+            `isolation`, `idempotent`, `transaction` and the limits of steps apply to each attempt;
+            `http`, `key_concurrency`, `key_rate` and `on_error` to the whole call.
+        retry_on: which errors `retries` covers, as for `flows.retry`; by default any `Exception`,
+            including the `FlowTimeout` of an attempt.
+        timeout: the time limit of each attempt, as for `flows.timeout`, such as "30s". A direct
+            call of a sync function is not interrupted: the time is checked when it has returned.
         on_error: a flow or function that receives an error of the function and returns the result
             to use instead. It does not receive `FlowInputError`.
         http: the route at which an HTTP server has the flow, such as "GET /documents/{id}", or a
@@ -151,7 +165,8 @@ def flow(fn: Any = None, **options: Any) -> Any:
     Raises:
         ConfigError: an option is unknown, or its value is invalid, or `durable=True` is given for
             a plain `def`, a generator, or a function that needs a resource or takes an
-            `UploadFile`.
+            `UploadFile`. `retries` and `timeout` are invalid for a generator and for a durable
+            function, and `retry_on` without `retries`.
         NotAFlow: `fn` is not callable.
     """
     _check_options(options)
@@ -186,10 +201,11 @@ def changed_meta(meta: FlowMeta, changes: dict[str, Any]) -> FlowMeta:
 
 
 _FACTS = tuple(field.name for field in fields(FlowMeta))
+_OF_ATTEMPTS = ("retries", "retry_on", "timeout")
 
 
 def _check_options(options: dict[str, Any]) -> None:
-    known = (*_FACTS, "on_error", "transaction")
+    known = (*_FACTS, *_OF_ATTEMPTS, "on_error", "transaction")
     for name in options:
         if name not in known:
             raise ConfigError(
@@ -207,6 +223,23 @@ def _completed(options: dict[str, Any]) -> dict[str, Any]:
 def _make(function: Any, options: dict[str, Any]) -> Any:
     facts = _completed({name: value for name, value in options.items() if value is not None})
     on_error = facts.pop("on_error", None)
+    attempts = {name: facts.pop(name) for name in _OF_ATTEMPTS if name in facts}
+    if attempts or (facts and isinstance(function, Flow) and function.body.per_attempt):
+        from holon_actors.flows.combinators.attempts import with_attempts  # noqa: PLC0415
+
+        made = with_attempts(function, attempts, lambda each: _with_facts(each, facts))
+    else:
+        made = _with_facts(function, facts)
+    if on_error is None:
+        return made
+    from holon_actors.flows.combinators.failure import handled  # noqa: PLC0415
+
+    return handled(made, to_flow(on_error))
+
+
+def _with_facts(function: Any, options: dict[str, Any]) -> Any:
+    """Return the flow of a callable, with metadata and a `transaction`."""
+    facts = dict(options)
     transaction = facts.pop("transaction", None)
     if isinstance(function, Flow):
         made = function.with_meta(**facts) if facts else function
@@ -220,11 +253,7 @@ def _make(function: Any, options: dict[str, Any]) -> Any:
         from holon_actors.flows.transactions import with_transaction  # noqa: PLC0415
 
         made = build(with_transaction(made.body, transaction), made.meta, made.settings)
-    if on_error is None:
-        return made
-    from holon_actors.flows.combinators.failure import handled  # noqa: PLC0415
-
-    return handled(made, to_flow(on_error))
+    return made
 
 
 def _meta_of(function: Callable[..., Any], facts: dict[str, Any]) -> FlowMeta:

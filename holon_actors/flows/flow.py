@@ -26,6 +26,7 @@ from typing import (
     Protocol,
     Self,
     TypeVar,
+    cast,
     overload,
 )
 
@@ -36,7 +37,7 @@ from holon_actors.flows._naming import find_importable, importable
 from holon_actors.flows.inputs import CallArguments
 from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.probe import Recorder, active_probe
-from holon_actors.flows.stages import NO_SETTINGS, Limit, Settings
+from holon_actors.flows.stages import NO_SETTINGS, Limit, Settings, attempt_of
 from holon_actors.interprocess.module_places import portable
 
 if TYPE_CHECKING:
@@ -108,6 +109,11 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
         """Name, description, tags and other metadata."""
         return self.given_meta or _inherited_meta(self.body)
 
+    @cached_property
+    def _is_function(self) -> bool:
+        """True for a function, also with `retries` or `timeout`, and False for a composition."""
+        return attempt_of(self)._direct is not None
+
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
         """Call the flow like a function, with the parameters of its first stage.
 
@@ -118,7 +124,7 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
             if active_probe.get() is None:
                 return direct(*args, **kwargs)
             return self.apply(CallArguments(args, kwargs))
-        if len(args) == 1 and not kwargs:
+        if len(args) == 1 and not kwargs and not self._is_function:
             return self.apply(args[0])
         return self.apply(CallArguments(args, kwargs))
 
@@ -185,6 +191,10 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
         """
         from holon_actors.flows.decorator import changed_meta  # noqa: PLC0415
 
+        if self.body.per_attempt is not None:
+            from holon_actors.flows.combinators.attempts import with_attempts  # noqa: PLC0415
+
+            return cast("Self", with_attempts(self, {}, lambda each: each.with_meta(**changes)))
         meta, (isolation, limit) = changed_meta(self.meta, changes), self.settings
         if "isolation" in changes:
             isolation = meta.isolation
@@ -235,7 +245,7 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
     def __repr__(self) -> str:
         from holon_actors.flows.shape import describe  # noqa: PLC0415
 
-        return f"<flow {describe(self)}>"
+        return f"<flow {describe(attempt_of(self))}>"
 
     def __reduce__(self) -> tuple[Any, ...]:
         where = _importable_name(self)
@@ -423,7 +433,8 @@ AnyFlow = Flow[Any, Any]
 
 def build(body: Body, meta: FlowMeta | None = None, settings: Settings | None = None) -> Any:
     """Return a flow with this body, in the class that fits."""
-    if isinstance(body, FunctionBody):
+    attempt = body.per_attempt
+    if isinstance(body if attempt is None else attempt.body, FunctionBody):
         return (AsyncFunction if body.is_async else SyncFunction)(body, meta, settings)
     return (AsyncFlow if body.is_async else SyncFlow)(body, meta, settings)
 

@@ -22,6 +22,7 @@ __all__ = [
     "Settings",
     "StageCancelled",
     "Summary",
+    "attempt_of",
     "is_durable",
     "summary_of",
 ]
@@ -84,6 +85,11 @@ def summary_of(flow: Flow[Any, Any]) -> Summary:
     if found is None:
         found = flow.__dict__["_summary"] = _summarized(flow)
     return found
+
+
+def attempt_of(flow: Flow[Any, Any]) -> Flow[Any, Any]:
+    """Return a flow without its options `retries` and `timeout`. It has the explicit settings."""
+    return flow.body.per_attempt or flow
 
 
 def is_durable(flow: Flow[Any, Any]) -> bool:

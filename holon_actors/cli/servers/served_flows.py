@@ -23,6 +23,7 @@ from holon_actors.flows import Flow
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.flow import goes_by_kind
 from holon_actors.flows.loading_errors import NoFlows
+from holon_actors.flows.stages import attempt_of
 
 if TYPE_CHECKING:
     from holon_actors.durable import Entity, Schedule
@@ -163,6 +164,7 @@ def _flows_in(package: str) -> list[Flow[Any, Any]]:
 
 def _was_named(flow: Flow[Any, Any]) -> bool:
     """True if somebody chose the name. Functions and compositions have one by themselves."""
+    flow = attempt_of(flow)
     if isinstance(flow.body, FunctionBody):
         return flow.meta.name != getattr(flow.body.function, "__name__", flow.body.kind)
     return not goes_by_kind(flow)

@@ -70,14 +70,17 @@ def reject_key_limits(flow: Flow[Any, Any]) -> None:
 
 def _check_parts(flow: Flow[Any, Any]) -> None:
     for part in flow.body.parts:
-        if not isinstance(flow.body, ChildBody) and part.flow is not _with_handler(flow):
+        if not isinstance(flow.body, ChildBody) and part.flow is not _with_same_options(flow):
             reject_key_limits(part.flow)
         _check_parts(part.flow)
 
 
-def _with_handler(flow: Flow[Any, Any]) -> Flow[Any, Any] | None:
-    """Return the function of a flow with `on_error`, which has the same options as the whole."""
-    return flow.body.parts[0].flow if flow.body.kind == "on_error" else None
+def _with_same_options(flow: Flow[Any, Any]) -> Flow[Any, Any] | None:
+    """Return the part of a flow with `on_error`, `retries` or `timeout` that has the same options
+    as the whole.
+    """
+    is_layer = flow.body.kind == "on_error" or flow.body.per_attempt is not None
+    return flow.body.parts[0].flow if is_layer else None
 
 
 def step_name(flow: Flow[Any, Any]) -> str:
@@ -124,7 +127,7 @@ def _compile(flow: Flow[Any, Any], inherited: _Inherited) -> AsyncCall:
         return lift(flow.compiled)
     if _is_step(flow):
         return _as_step(flow, inherited)
-    inner = _with_handler(flow)
+    inner = _with_same_options(flow)
     if flow.meta.global_rate not in (None, inner and inner.meta.global_rate):
         raise ConfigError(
             f"flow {step_name(flow)!r} has global_rate, which limits the attempts of a step, but is"
@@ -159,6 +162,8 @@ def _inherited_by_parts(flow: Flow[Any, Any], inherited: _Inherited) -> _Inherit
 
 
 def _limits_of(flow: Flow[Any, Any]) -> Iterator[Limit]:
+    if flow.body.per_attempt is not None:
+        return  # they are those of each attempt, so that a backoff holds no slot
     size = flow.meta.global_concurrency
     limit = flow.settings.limit
     # A limit that only repeats the global one would hide the waiting steps from other engines.

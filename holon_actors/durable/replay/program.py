@@ -241,7 +241,7 @@ class Program(Recorder):
 
     async def step(self, flow: Flow[Any, Any], arguments: CallArguments) -> Any:
         """Run the flow of a `flows.step`."""
-        is_one_input = flow._direct is None and len(arguments.args) == 1 and not arguments.kwargs
+        is_one_input = not flow._is_function and len(arguments.args) == 1 and not arguments.kwargs
         return await self._call(flow, arguments.args[0] if is_one_input else arguments)
 
     async def submit(self, target: Any, data: Any, options: dict[str, Any]) -> str:

@@ -272,6 +272,19 @@ def retry(
         ConfigError: a setting is out of range; the message names it.
         NotAFlow: `f` is not callable.
     """
+    policy = retry_policy(max_retries, delay, backoff, jitter, max_delay)
+    check_retry_on("retry(retry_on)", retry_on)
+    return build(RetryBody(to_flow(f), policy, retry_on))
+
+
+def retry_policy(
+    max_retries: int,
+    delay: Duration = 0.1,
+    backoff: Growth = "exponential",
+    jitter: bool = True,
+    max_delay: Duration = _MAX_DELAY_S,
+) -> RetryPolicy:
+    """Return the policy for the arguments of `retry`. Raises `ConfigError`."""
     check_integer("retry(max_retries)", max_retries, 0)
     delay_s = seconds_of("retry(delay)", delay, zero=True)
     delay_max_s = seconds_of("retry(max_delay)", max_delay, zero=True)
@@ -279,9 +292,7 @@ def retry(
         warn_of_long_delay(delay_s, delay_max_s)
     if backoff not in GROWTHS:
         raise invalid_setting("retry(backoff)", backoff, f"one of {', '.join(GROWTHS)}")
-    check_retry_on("retry(retry_on)", retry_on)
-    policy = RetryPolicy(max_retries, delay_s, backoff, bool(jitter), delay_max_s)
-    return build(RetryBody(to_flow(f), policy, retry_on))
+    return RetryPolicy(max_retries, delay_s, backoff, bool(jitter), delay_max_s)
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -365,6 +376,11 @@ class HandledBody(Body):
     def wrapped_function(self) -> Callable[..., Any] | None:
         """The function of the flow below the handler, if it has one."""
         return self.flow.body.wrapped_function
+
+    @property
+    def per_attempt(self) -> Flow[Any, Any] | None:
+        """That of the flow below the handler."""
+        return self.flow.body.per_attempt
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         call, handle = wiring.calls

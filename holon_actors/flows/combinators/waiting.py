@@ -277,7 +277,7 @@ class _AroundFunction(AsyncFlow[Any, Any]):
 
 def called_as_its_part(body: AroundBody) -> Any:
     """Return the flow of such a body, with the parameters of its function if it has one."""
-    return _AroundFunction(body) if isinstance(body.flow.body, FunctionBody) else build(body)
+    return _AroundFunction(body) if body.flow._is_function else build(body)
 
 
 @overload

@@ -140,6 +140,25 @@ def test_a_resource_of_the_engine_is_also_the_transaction_of_each_attempt(
     assert len(entries()) == 1
 
 
+def test_with_retries_each_attempt_has_its_own_transaction(entries, postgres_url):
+    attempts = []
+
+    @resource(scope="call")
+    def database():
+        with psycopg.connect(postgres_url) as connection:
+            yield connection
+
+    @flow(transaction=database, retries=2, timeout=60)
+    def credit(db=needs(database)):
+        db.execute(INSERT)
+        attempts.append(db)
+        return 1 // (len(attempts) - 1)
+
+    with blocking.DurableEngine(postgres_url, [credit]) as engine:
+        assert engine.execute(credit) == 1
+    assert (len(attempts), len(entries())) == (2, 1)
+
+
 @pytest.mark.parametrize("isolation", ["thread", "process"])
 def test_a_retry_around_it_does_not_repeat_it(isolation, entries, postgres_url):
     errors = [OSError(), OSError()]

@@ -278,7 +278,7 @@ def test_a_bad_setting_is_refused_when_defined(options: dict[str, Any], named: s
 def test_every_call_of_a_memoized_iterator_gets_all_items(items: Any) -> None:
     memoized = flows.memoize(items)
     assert [list(memoized(2)), list(memoized(2))] == [[0, 1], [0, 1]]
-    branches = flows.memoize(flows.parallel(items, items))
+    branches = flows.memoize(flows.parallel([items, items]))
     assert [[*map(list, branches(1))] for _ in range(2)] == [[[0], [0]]] * 2
 
 

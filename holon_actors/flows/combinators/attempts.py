@@ -1,0 +1,129 @@
+"""The options `retries`, `retry_on` and `timeout` of `flow`.
+
+They make layers around the flow that each attempt runs: `on_error` around `retry` around `timeout`.
+Every layer has the metadata of that flow, so that the whole stands for it. Only the flow itself has
+its isolation and its limits, which therefore apply to each attempt. To change an option, the layers
+are taken off and built again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from typing import Any, ClassVar
+
+from holon_actors.errors import ConfigError
+from holon_actors.flows._body import Body
+from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.combinators.failure import HandledBody, RetryBody, handled, retry_policy
+from holon_actors.flows.combinators.timing import TimeoutBody
+from holon_actors.flows.durations import seconds_of
+from holon_actors.flows.flow import AnyFlow, Flow, build, goes_by_kind
+from holon_actors.flows.retrying import check_retry_on
+from holon_actors.flows.shape import is_generator
+from holon_actors.flows.stages import NO_SETTINGS, attempt_of
+from holon_actors.typed_values.setting_checks import check_integer
+
+__all__ = ["with_attempts"]
+
+
+class _Layer(Body):
+    """A combinator that is part of the flow within it."""
+
+    locates: ClassVar[bool] = True  # it adds nothing to the path of a failure
+
+    @property
+    def per_attempt(self) -> AnyFlow:
+        """The flow within all layers."""
+        return attempt_of(self.parts[0].flow)
+
+    @property
+    def wrapped_function(self) -> Callable[..., Any] | None:
+        """The function of that flow, if it has one."""
+        return self.per_attempt.body.wrapped_function
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class RetriesOption(_Layer, RetryBody):
+    """The body for `flow(retries=)`."""
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class TimeoutOption(_Layer, TimeoutBody):
+    """The body for `flow(timeout=)`."""
+
+
+def with_attempts(
+    function: Any, options: Mapping[str, Any], change: Callable[[Any], AnyFlow]
+) -> Any:
+    """Return a function or flow with these options, and with those of them that it already has.
+    `change` gets what each attempt runs, and returns it as a flow with all other options.
+
+    Raises:
+        ConfigError: an option is invalid, or would have no effect.
+    """
+    attempt, present, handlers = _without_layers(function)
+    made = change(attempt)
+    options = {**present, **options}
+    _check_effect(made, options)
+    if "timeout" in options:
+        limit_s = float(seconds_of("flow(timeout)", options["timeout"]))
+        made = _as_layer(TimeoutOption(made, limit_s))
+    if "retries" in options:
+        retries, retry_on = options["retries"], options.get("retry_on", Exception)
+        check_integer("flow(retries)", retries, 0)
+        check_retry_on("flow(retry_on)", retry_on)
+        made = _as_layer(RetriesOption(made, retry_policy(retries), retry_on))
+    for handler in reversed(handlers):
+        made = handled(made, handler)
+    return made
+
+
+def _without_layers(function: Any) -> tuple[Any, dict[str, Any], list[AnyFlow]]:
+    """Return what each attempt runs, the options, and the handlers from the outermost on."""
+    inner, options, handlers = function, dict[str, Any](), []
+    while isinstance(inner, Flow):
+        match body := inner.body:
+            case HandledBody():
+                handlers.append(body.handler)
+            case RetriesOption():
+                options |= {"retries": body.policy.max_retries, "retry_on": body.retry_on}
+            case TimeoutOption():
+                options["timeout"] = body.limit_s
+            case _:
+                break
+        inner = body.flow
+    if handlers and not options:  # `handled` has moved the settings outward
+        inner = build(inner.body, function.meta, function.settings)
+    return inner, options, handlers
+
+
+def _check_effect(attempt: AnyFlow, options: Mapping[str, Any]) -> None:
+    given = ", ".join(f"{name}=" for name in options)
+    if attempt.meta.durable and isinstance(attempt.body, FunctionBody):
+        reason = (
+            "a durable function takes no such option; put it on its steps, or timeout= on the"
+            " submit"
+        )
+    elif is_generator(attempt):
+        reason = (
+            "a generator runs while its items are read, so it cannot be retried or timed out; put"
+            " the option on a flow that it calls, or return a list"
+        )
+    elif "retry_on" in options and "retries" not in options:
+        reason = "without retries=, nothing is retried"
+    else:
+        return
+    raise ConfigError(f"flow {attempt.meta.name!r} has {given}: {reason}")
+
+
+def _as_layer(body: RetriesOption | TimeoutOption) -> AnyFlow:
+    attempt = body.per_attempt
+    made: AnyFlow
+    if goes_by_kind(attempt) and not isinstance(attempt.body, FunctionBody):
+        meta = attempt.given_meta and replace(attempt.given_meta, name=body.kind)
+        made = build(body, meta, NO_SETTINGS)
+    else:
+        made = build(body, attempt.meta, NO_SETTINGS)
+        made.__dict__["_is_named_as_kind"] = attempt.meta.name == body.kind
+    return made
