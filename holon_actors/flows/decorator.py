@@ -8,20 +8,18 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import fields, replace
 from inspect import cleandoc
-from typing import TYPE_CHECKING, Any, Literal, Protocol, TypedDict, TypeVar, Unpack, overload
+from typing import Any, Literal, Protocol, TypedDict, TypeVar, Unpack, overload
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows._loaded_sources import keep_sources
+from holon_actors.flows.durations import Duration
 from holon_actors.flows.errors import NotAFlow
 from holon_actors.flows.flow import AsyncFunction, Flow, P, SyncFunction, build
 from holon_actors.flows.meta import FlowMeta, Isolation
 from holon_actors.flows.resources import Resource
+from holon_actors.flows.retrying import RetryOn
 from holon_actors.flows.route import Route
-
-if TYPE_CHECKING:
-    from holon_actors.flows.durations import Duration
-    from holon_actors.flows.retrying import RetryOn
 
 A = TypeVar("A")
 R = TypeVar("R")

@@ -245,3 +245,13 @@ async def plain_functions_keep_several_parameters() -> None:
     reveal_type(await flows.memoize(deliver_async)("a", 1))  # T: bool
     reveal_type(await flows.rate_limit(deliver, "1/s")("a", 1))  # T: bool
     reveal_type(await flows.rate_limit(deliver_async, "1/s")("a", 1))  # T: bool
+
+
+@flow(retries=3, retry_on=(ConnectionError, TimeoutError), timeout="30s")
+def notify(url: str, *, urgent: bool = False) -> bool:
+    return urgent
+
+
+reveal_type(notify("a", urgent=True))  # T: bool
+notify(1)  # E: arg-type
+flow(deliver, retries="3")  # E: call-overload
