@@ -22,7 +22,7 @@ Dotted = tuple[str, ...]  # a name and the attributes that follow it
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
 _NAMED = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
 _COMPREHENSIONS = (ast.ListComp, ast.SetComp, ast.DictComp, ast.GeneratorExp)
-_IGNORED_FIELDS = frozenset({"ctx", "kind", "type_comment"})
+_IGNORED_FIELDS = frozenset({"ctx", "is_lazy", "kind", "type_comment"})
 
 
 class Import(NamedTuple):

@@ -58,6 +58,8 @@ _FILES_MAX = 200
 _STEPS_MAX = 50_000
 _DOTS_MAX = 8  # imports that refer to each other would make a name longer and longer
 
+_LAZY_ANNOTATIONS = "__annotate_func__"  # a function that Python 3.14 adds to a class
+
 
 def fingerprint_of(flow: AnyFlow) -> str:
     """Return 12 hexadecimal digits that are equal for equal code, in any process. Never raises."""
@@ -177,7 +179,8 @@ class _Walk:
         if source and cls.__qualname__ in index_of(source.text).statements:
             self._global(source, (cls.__qualname__,))
         else:
-            methods = (each for each in vars(cls).values() if isinstance(each, FunctionType))
+            members = (each for name, each in vars(cls).items() if name != _LAZY_ANNOTATIONS)
+            methods = (each for each in members if isinstance(each, FunctionType))
             self._write("methods", (*cls.__bases__, *methods))
 
     def _function(self, function: FunctionType) -> None:

@@ -13,6 +13,7 @@ from holon_actors.errors import HolonError, is_retried
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import add_note
 from holon_actors.flows.running import earlier_attempts
+from holon_actors.typed_values.hints import signature_of
 from holon_actors.typed_values.setting_checks import require
 from holon_actors.util.wire_names import wire_named
 
@@ -164,7 +165,7 @@ def _takes_one_argument(function: Callable[..., object]) -> bool:
     if get_origin(function) is not None:  # such as `Union[A, B]`, which is callable
         return False
     try:
-        inspect.signature(function).bind(None)
+        signature_of(function).bind(None)
     except TypeError:
         return False
     except ValueError:  # a built-in function without a signature

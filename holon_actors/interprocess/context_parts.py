@@ -21,6 +21,8 @@ from importlib import import_module
 from itertools import count
 from typing import Any, ClassVar
 
+from holon_actors.interprocess.lazy_code import reduce_lazy_code
+
 __all__ = ["code_dumps", "code_pickler", "packed_variables", "set_variables"]
 
 _SCALARS = frozenset({int, float, str, bytes, bool, type(None)})
@@ -80,20 +82,24 @@ def _value_dumps(value: Any) -> bytes:
 
 @cache
 def code_pickler() -> Any:
-    """Return a subclass of cloudpickle's `Pickler` that can pickle context variables."""
+    """Return a subclass of cloudpickle's `Pickler` for context variables and lazy code."""
     import dataclasses  # noqa: PLC0415  # slow to import
 
     from cloudpickle import Pickler  # noqa: PLC0415  # as above
 
-    # The fields of a dataclass that is pickled by value have these, and are compared by identity.
-    reducers: dict[type, Any] = {
-        ContextVar: _reduced,
-        type(dataclasses.MISSING): lambda _: (getattr, (dataclasses, "MISSING")),
-        type(dataclasses.KW_ONLY): lambda _: (getattr, (dataclasses, "KW_ONLY")),
-    }
+    reducers: dict[type, Any] = {ContextVar: _reduced}
+    if sys.version_info < (3, 15):  # then they become sentinels, which are pickled by name
+        # The fields of a dataclass that is pickled by value have these, and compare by identity.
+        reducers[type(dataclasses.MISSING)] = lambda _: (getattr, (dataclasses, "MISSING"))
+        reducers[type(dataclasses.KW_ONLY)] = lambda _: (getattr, (dataclasses, "KW_ONLY"))
 
     class CodePickler(Pickler):  # type: ignore[misc]  # cloudpickle has no types
         dispatch_table: ClassVar[Any] = ChainMap(reducers, Pickler.dispatch_table)
+
+        if sys.version_info >= (3, 14):
+
+            def reducer_override(self, value: Any) -> Any:
+                return reduce_lazy_code(value, super().reducer_override)
 
     return CodePickler
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 import pickle
 from typing import Any, NamedTuple
 
+from holon_actors.interprocess.context_parts import code_dumps
 from holon_actors.interprocess.module_places import learn, places_named_in
 
 __all__ = [
@@ -108,14 +109,12 @@ def pack(value: Any) -> Any:
     """Return a form of `value` that plain pickle can encode. Raises any error of pickling it."""
     if is_plain(value):
         return value
-    import cloudpickle  # noqa: PLC0415  # slow to import, and not needed for plain values
-
     try:
-        return pickled(cloudpickle.dumps(value, protocol=pickle.HIGHEST_PROTOCOL))
+        return pickled(code_dumps(value))
     except TypeError:  # it may have an iterator of pydantic
         from holon_actors.util.lazy_items import with_lists  # noqa: PLC0415  # rarely needed
 
-        return pickled(cloudpickle.dumps(with_lists(value)[0], protocol=pickle.HIGHEST_PROTOCOL))
+        return pickled(code_dumps(with_lists(value)[0]))
 
 
 def pickled(data: bytes) -> PickledValue:

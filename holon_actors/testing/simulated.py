@@ -10,7 +10,6 @@
 from __future__ import annotations
 
 import functools
-import inspect
 import os
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeAlias, overload
@@ -18,6 +17,7 @@ from typing import Any, TypeAlias, overload
 from holon_actors.errors import ConfigError
 from holon_actors.testing.explore import explore
 from holon_actors.testing.simulation import Simulation
+from holon_actors.typed_values.hints import signature_of
 
 __all__ = ["simulated"]
 
@@ -47,7 +47,7 @@ def simulated(
     """
 
     def decorate(scenario: AsyncTest) -> Test:
-        signature = inspect.signature(scenario)
+        signature = signature_of(scenario)
         if "sim" not in signature.parameters:
             raise ConfigError(f"{scenario.__qualname__} needs a parameter named sim")
 

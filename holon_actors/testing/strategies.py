@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from typing import Any, get_type_hints
+from typing import Any
 
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.mailbox import Bounded, Mailbox, Priority, Unbounded
@@ -15,8 +15,9 @@ from holon_actors.actors.kernel.supervision import (
     RestForOne,
     Strategy,
 )
-from holon_actors.errors import MissingExtra
+from holon_actors.errors import ConfigError, MissingExtra
 from holon_actors.testing.faults import FaultPlan
+from holon_actors.typed_values.hints import resolved_hints
 
 try:
     from hypothesis import strategies as st
@@ -43,14 +44,19 @@ def seeds() -> st.SearchStrategy[int]:
 
 def messages(*classes: type) -> st.SearchStrategy[Any]:
     """Return a strategy for instances of the given message classes, with fields drawn from their
-    type hints.
+    type hints. A field whose hint cannot be resolved keeps its default. Raises `ConfigError` if it
+    has none.
     """
     return st.one_of([_message(cls) for cls in classes])
 
 
 def _message(cls: type) -> st.SearchStrategy[Any]:
-    hints = get_type_hints(cls)
-    fields = {f.name: st.from_type(hints[f.name]) for f in dataclasses.fields(cls) if f.init}
+    hints, fields = resolved_hints(cls), {}
+    for each in dataclasses.fields(cls):
+        if each.init and each.name in hints:
+            fields[each.name] = st.from_type(hints[each.name])
+        elif each.init and each.default is each.default_factory is dataclasses.MISSING:
+            raise ConfigError(f"the type hint of {cls.__name__}.{each.name} cannot be resolved")
     return st.builds(cls, **fields)
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 import logging
 from importlib import import_module
 from typing import Any
@@ -12,6 +11,7 @@ from holon_actors.compat.thespian.actor import Actor, Context
 from holon_actors.compat.thespian.address import ActorAddress
 from holon_actors.compat.thespian.errors import InvalidActorSpecification, UnsupportedByHolon
 from holon_actors.compat.thespian.messages import ActorExitRequest, ThespianWatch
+from holon_actors.typed_values.hints import signature_of
 
 __all__ = ["actor_class", "attempt", "build"]
 
@@ -44,7 +44,7 @@ def build(
 ) -> Actor:
     """Make the instance. Raises what its constructor raises."""
     offered = {"capabilities": capabilities, "requirements": requirements}
-    wanted = inspect.signature(kind.__init__).parameters
+    wanted = signature_of(kind.__init__).parameters
     actor = kind.__new__(kind)
     actor._holon = context  # before __init__, which may use it
     actor.__init__(**{name: offered[name] for name in wanted if name in offered})  # type: ignore[misc]

@@ -1,7 +1,7 @@
 """Converts values, errors and inputs to the bytes in a store, and computes their digests."""
 
 from holon_actors.durable.codec import values
-from holon_actors.durable.codec.code_names import names_in
+from holon_actors.durable.codec.code_names import globals_named, names_in
 from holon_actors.durable.codec.digests import input_digest, value_digest
 from holon_actors.durable.codec.histories import Histories
 from holon_actors.durable.codec.job_input import encode_input
@@ -22,6 +22,7 @@ __all__ = [
     "encode_input",
     "error_text",
     "error_traceback",
+    "globals_named",
     "input_digest",
     "load_error",
     "names_in",

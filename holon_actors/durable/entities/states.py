@@ -26,7 +26,7 @@ from holon_transports.codec.registry import hinted_classes
 from holon_transports.codec.stored import is_found_by_name, record_of, stored_name
 from holon_transports.errors import CodecError, UnknownEnumMember
 
-from holon_actors.durable.codec import names_in, values
+from holon_actors.durable.codec import globals_named, names_in, values
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.refs import allow_reply
 from holon_actors.durable.errors import StateUnreadable
@@ -480,10 +480,13 @@ def _named_in(cls: type) -> tuple[list[Any], list[Flow[Any, Any]]]:
         elif type(each) is FunctionType and each.__module__ in modules and each not in found:
             found[each] = None
             used = [*names_in(each.__code__)]
-            reached = [each.__globals__.get(name) for name in used]
+            reached = globals_named(used, each.__globals__)
             for cell in each.__closure__ or ():
                 with suppress(ValueError):  # it is empty
                     reached.append(cell.cell_contents)
             imported = [vars(module) for module in reached if type(module) is ModuleType]
-            pending += [*reached, *(module.get(name) for module in imported for name in used)]
+            pending += [
+                *reached,
+                *(at for module in imported for at in globals_named(used, module)),
+            ]
     return [each for each in found if isinstance(each, type)], flows

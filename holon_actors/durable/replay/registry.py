@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from holon_actors.durable.codec import names_in, values
+from holon_actors.durable.codec import globals_named, names_in, values
 from holon_actors.durable.replay.compiling import compiled
 from holon_actors.durable.replay.same_flows import have_one_source, is_same_flow
 from holon_actors.durable.rows import Head, Peers, keys
@@ -226,7 +226,7 @@ def flows_named_in(function: Any) -> tuple[list[AnyFlow], bool]:
     if code is None:
         return [], False
     names = list(names_in(code))
-    found = [function.__globals__.get(name) for name in names]
+    found = globals_named(names, function.__globals__)
     for cell in function.__closure__ or ():
         try:
             found.append(cell.cell_contents)

@@ -121,7 +121,9 @@ class _Renaming(ast.NodeTransformer):
 
     def visit_Import(self, node: ast.Import) -> list[ast.Import]:
         aliases = [new for alias in node.names for new in self._aliases(alias)]
-        return [ast.copy_location(ast.Import([alias]), node) for alias in aliases]
+        fields = dict(ast.iter_fields(node))  # from Python 3.15 on, also whether it is lazy
+        statements = (ast.Import(**(fields | {"names": [alias]})) for alias in aliases)
+        return [ast.copy_location(statement, node) for statement in statements]
 
     def _aliases(self, alias: ast.alias) -> list[ast.alias]:
         top, dot, _rest = alias.name.partition(".")

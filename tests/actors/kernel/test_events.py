@@ -34,7 +34,7 @@ def bury(system: ActorSystem, *messages: Any) -> None:
 
 def test_the_docstring_of_dead_letters_explains_each_reason() -> None:
     assert DeadLetter.__doc__ is not None
-    listed = re.findall(r"^ +- (.*?):", DeadLetter.__doc__, re.MULTILINE)
+    listed = re.findall(r"^ *- (.*?):", DeadLetter.__doc__, re.MULTILINE)
     explained = [reason for line in listed for reason in re.findall(r'"(.+?)"', line)]
     assert sorted(explained) == sorted(getattr(reasons, name) for name in reasons.__all__)
 
