@@ -13,6 +13,7 @@ from typing import Annotated, Any, get_origin
 # Matches a quoted text, which is kept, a dotted name, or the mark of a type variable.
 _NAMES = re.compile(r"""('[^']*'|"[^"]*")|(?:(?:[^\W\d]\w*|<locals>)\.)+([^\W\d]\w*)|~""")
 _ADDRESS = re.compile(r" at 0x[0-9a-fA-F]+")  # differs between processes
+_FORWARD_REF = re.compile(r"""ForwardRef\((['"])(.*?)\1(?:, \w+=[^,()]*)*\)""")
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,4 +52,5 @@ def _annotation(annotation: Any) -> Any:
     if get_origin(annotation) is Annotated:
         annotation = annotation.__origin__
     text = annotation if isinstance(annotation, str) else formatannotation(annotation)
+    text = _FORWARD_REF.sub(r"\2", text)
     return _Shown(_NAMES.sub(lambda found: found[1] or found[2] or "", text))

@@ -114,7 +114,9 @@ class Contract:
     def parameters(self) -> Parameters:
         """The parameters, as the input rule needs them."""
         function, found = self.function, parameters_of(self._inputs, self._resources)
-        is_built_in = isroutine(function) and not (isfunction(function) or ismethod(function))
+        # From Python 3.14 on, a `partial` counts as a routine.
+        is_python = isfunction(function) or ismethod(function) or isinstance(function, partial)
+        is_built_in = isroutine(function) and not is_python
         takes_one = (found.positional or found.takes_rest) and len(found.required) <= 1
         return AS_IT_IS if is_built_in and takes_one else found
 

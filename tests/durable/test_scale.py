@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import sys
 import weakref
 from collections import Counter
 
@@ -258,7 +259,8 @@ async def test_the_tasks_of_many_jobs_do_not_collide_in_the_set_of_all_tasks(wor
     (engine,) = world.engines.values()
     tasks = [run._program.code.main for run in engine._runner.runs.values()]
     assert {hash(task) for task in tasks} == {1}
-    assert len({hash(weakref.getweakrefs(task)[-1]) for task in tasks}) == 20
+    in_the_set = [hash(refs[-1]) for refs in map(weakref.getweakrefs, tasks) if refs]
+    assert len(set(in_the_set)) == (20 if sys.version_info < (3, 14) else 0)  # then it is a list
 
 
 @simulated
