@@ -7,7 +7,7 @@ Nothing else inspects the function, so they cannot disagree about it.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
-from functools import cached_property
+from functools import cached_property, partial
 from inspect import Parameter, Signature, isfunction, ismethod, isroutine
 from types import MappingProxyType
 from typing import Any, ForwardRef, get_args

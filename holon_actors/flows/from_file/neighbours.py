@@ -15,6 +15,7 @@ import sys
 from collections.abc import Iterator
 from importlib.machinery import FileFinder, SourceFileLoader, all_suffixes
 from pathlib import Path
+from typing import Any
 
 from holon_actors.flows.from_file.naming import name_module, places_of, root_of
 
@@ -121,7 +122,7 @@ class _Renaming(ast.NodeTransformer):
 
     def visit_Import(self, node: ast.Import) -> list[ast.Import]:
         aliases = [new for alias in node.names for new in self._aliases(alias)]
-        fields = dict(ast.iter_fields(node))  # from Python 3.15 on, also whether it is lazy
+        fields: Any = dict(ast.iter_fields(node))  # from Python 3.15 on, also whether it is lazy
         statements = (ast.Import(**(fields | {"names": [alias]})) for alias in aliases)
         return [ast.copy_location(statement, node) for statement in statements]
 
