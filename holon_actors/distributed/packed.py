@@ -49,14 +49,15 @@ class Packed:
         return Packed, (self.content, buffers)
 
 
-def pack(value: Any) -> Packed:
+def pack(value: Any, *, any_class: bool = False) -> Packed:
     """Encode a value. Raises `CodecError`. Do not change its arrays afterwards, or see
-    `detached`.
+    `detached`. `any_class` is for the input of a flow whose hints only the workers know.
     """
     try:
         encoder = _encoders.pop()
     except IndexError:
         encoder = Encoder(VALUE_LIMITS)
+    encoder.role = "input" if any_class else "value"
     content = encoder.pack((), value)
     buffers = encoder.take() or None
     if not encoder.classes:
@@ -64,6 +65,7 @@ def pack(value: Any) -> Packed:
     packed = Packed(content, buffers)
     if buffers and len(buffers) > _FEW_BUFFERS.buffers_max and size_of(packed) < _FEW_BUFFERS_BYTES:
         encoder = Encoder(_FEW_BUFFERS)
+        encoder.role = "input" if any_class else "value"
         return Packed(encoder.pack((), value), encoder.buffers)
     return packed
 
@@ -93,7 +95,7 @@ def _writable(buffer: Any) -> Any:
     return whole.cast("B") if whole.nbytes == buffer.nbytes and not whole.readonly else buffer
 
 
-def pack_parts(items: Any) -> Iterator[tuple[Packed, int]]:
+def pack_parts(items: Any, *, any_class: bool = False) -> Iterator[tuple[Packed, int]]:
     """Yield items of a list or a slice in a row, encoded, with their number. A part has at most
     `PART_BYTES`, unless it is a single item. Raises `CodecError` for the item after those that were
     yielded.
@@ -101,13 +103,13 @@ def pack_parts(items: Any) -> Iterator[tuple[Packed, int]]:
     count = len(items)  # it may be an array
     if count <= 1:
         if count:
-            yield pack(items), 1
+            yield pack(items, any_class=any_class), 1
         return
     # Encoding copies strings, so large ones are not first encoded all together.
     size = len(items[0]) * count if type(items) is list and type(items[0]) is str else 0
     if size <= PART_BYTES:
         try:
-            packed = pack(items)
+            packed = pack(items, any_class=any_class)
         except CodecError:
             size = 0
         else:
@@ -119,15 +121,18 @@ def pack_parts(items: Any) -> Iterator[tuple[Packed, int]]:
     step = max(1, count * PART_BYTES // size * 15 // 16 if size else count // 2)
     step = min(step, (count + 1) // 2)  # few rounds also if one item has most of the size
     for first in range(0, count, step):
-        yield from pack_parts(sliced(items, first, min(first + step, count)))
+        yield from pack_parts(sliced(items, first, min(first + step, count)), any_class=any_class)
 
 
-def unpack(packed: Packed) -> Any:
-    """Return the value. Raises `CodecError`."""
+def unpack(packed: Packed, *, at_client: bool = False) -> Any:
+    """Return the value. Raises `CodecError`. `at_client`, it may have the classes of the inputs
+    that this process has sent.
+    """
     try:
         decoder = _decoders.pop()
     except IndexError:
         decoder = Decoder(VALUE_LIMITS)
+    decoder.role = "result" if at_client else "value"
     (item,) = decoder.items(packed.content)
     value = decoder.value(item[0], item[1], packed.buffers or ())
     if not decoder.classes:

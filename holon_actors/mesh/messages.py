@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, ClassVar
 
 from holon_actors.actors import message, register_message
 
@@ -23,6 +23,8 @@ __all__ = [
 @dataclass(slots=True)
 class CallFlow:
     """Run a flow. Answered with `Answered`."""
+
+    __flow_values__: ClassVar = {"input": "input"}
 
     number: int  # of the call, for `CancelCall`; unique for the router
     flow: str
@@ -52,6 +54,8 @@ class CallFlow:
 class Answered:
     """How a call ended: a `serving.Code`, and a value or a described error."""
 
+    __flow_values__: ClassVar = {"value": "result"}
+
     code: str
     value: Any = None
     error: list[Any] | None = None
@@ -74,6 +78,8 @@ class CancelCall:
 @message(name="holon.mesh.Item")
 class Item:
     """An item of a stream. One that the reader cannot decode leaves a gap in the numbers."""
+
+    __flow_values__: ClassVar = {"value": "result"}
 
     value: Any
     number: int = 0  # from 0

@@ -11,6 +11,7 @@ from operator import is_
 from typing import Any, Protocol
 
 from holon_transports import codec
+from holon_transports.codec.values import dumps_result, loads_result
 
 from holon_actors.actors.remote.error_codec import describe, rebuild
 from holon_actors.flows import FlowInputError
@@ -53,6 +54,8 @@ class StoredAnswers:
     ) -> None:
         self._store = store
         self._encoding: Encoding = codec if encoding is None else encoding
+        self._dumps = dumps_result if encoding is None else encoding.dumps
+        self._loads = loads_result if encoding is None else encoding.loads
         self._is_json = encoding is not None
         self._keep_s = keep
         self._wait_s = STORE_WAIT_S
@@ -251,14 +254,14 @@ class StoredAnswers:
         if type(answer.value) is Response:
             # Beside the value and not in it, so that no result can be mistaken for settings.
             result = answer.value
-            return self._encoding.dumps([answer.code.value, result.value, settings_of(result)])
+            return self._dumps([answer.code.value, result.value, settings_of(result)])
         if answer.error is None:
-            return self._encoding.dumps([answer.code.value, answer.value])
+            return self._dumps([answer.code.value, answer.value])
         # Also a rejection: servers of earlier versions do not know its code.
-        return self._encoding.dumps([Code.FAILED.value, describe(answer.error)])
+        return self._dumps([Code.FAILED.value, describe(answer.error)])
 
     def _decoded(self, data: bytes) -> Answer:
-        code, value, *settings = self._encoding.loads(data)
+        code, value, *settings = self._loads(data)
         if code == Code.OK:
             return Answer(Code.OK, with_settings(value, settings[0]) if settings else value)
         error = rebuild(value)

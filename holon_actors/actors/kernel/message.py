@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from enum import Enum
 from typing import Generic, TypeVar, dataclass_transform, overload
 
 from holon_transports.codec import register_message, wire_name
@@ -48,11 +49,18 @@ def message(
     `name`, or module and qualified name of the class. Give a `name` to a class that may move to
     another module. `aliases` are other names under which the class is found, to change its name.
     Raises `ConfigError` if another class has one of the names.
+
+    A pydantic model or dataclass, an enum or a named tuple stays as it is, and only gets the name.
     """
 
     def decorate(target: type[T]) -> type[T]:
-        return register_message(
-            dataclass(frozen=True, slots=True)(target), name=name, aliases=aliases
-        )
+        made = target if _has_own_fields(target) else dataclass(frozen=True, slots=True)(target)
+        return register_message(made, name=name, aliases=aliases)
 
     return decorate if cls is None else decorate(cls)
+
+
+def _has_own_fields(cls: type) -> bool:
+    """Return whether `dataclass` would replace the fields and the validation of a class."""
+    is_named_tuple = issubclass(cls, tuple) and hasattr(cls, "_fields")
+    return is_named_tuple or issubclass(cls, Enum) or "__pydantic_validator__" in vars(cls)

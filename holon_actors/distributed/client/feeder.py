@@ -115,7 +115,9 @@ class Feeder:
         job = self._job
         invalid = None if self._check is None else self._check.first_invalid(items, job.sent)
         valid = items if invalid is None else items[: invalid[0]]
-        for value, count in packed_items(valid, job.sent, job.opened.flow):
+        for value, count in packed_items(
+            valid, job.sent, job.opened.flow, any_class=self._check is None
+        ):
             self._contact.send_input(job, value, count)
         if invalid is not None:
             raise invalid[1]

@@ -79,10 +79,12 @@ class OpenedJob:
         missing = self.received.missing(piece.start, piece.stop)
         if piece.value is None or missing == [(piece.start, piece.stop)]:
             return [piece]
-        data = unpack(piece.value)
+        data = unpack(piece.value, at_client=True)
         at = piece.start
         parts = [
-            AddInput(piece.job, first, last, pack(sliced(data, first - at, last - at)))
+            AddInput(
+                piece.job, first, last, pack(sliced(data, first - at, last - at), any_class=True)
+            )
             for first, last in missing
         ]
         if piece.complete:
@@ -101,7 +103,7 @@ class OpenedJob:
         value: Any = None
         size = 0
         if message.results is not None:
-            value, size = unpack(message.results), size_of(message.results)
+            value, size = unpack(message.results, at_client=True), size_of(message.results)
             self.result_bytes += size
         is_slice = self.opened.slice_of is not None
         for start, stop in message.fresh:

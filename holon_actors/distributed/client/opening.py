@@ -32,7 +32,7 @@ async def send_job(
         return await _send_items(contact, job, data, check)
     if check is not None:
         check.items([data], 0)
-    ((value, _),) = packed_items([data], 0, job.opened.flow)
+    ((value, _),) = packed_items([data], 0, job.opened.flow, any_class=check is None)
     known = await _open(contact, job)
     if known is job:
         contact.send_input(job, _own(job, value), 1, complete=True)
@@ -63,7 +63,7 @@ async def _send_items(
     if check is not None:
         check.items(items, 0)
     size, _ = slice_size(items, len(items), job.opened.flow) if items else (1, 0)
-    return await _send_pieces(contact, job, items, len(items), size)
+    return await _send_pieces(contact, job, items, len(items), size, any_class=check is None)
 
 
 async def _send_slices(
@@ -79,17 +79,18 @@ async def _send_slices(
     if not count and job.reduce is None and library_of(data) is not None:
         return await send_job(contact, job, whole, None, check)  # for the result's columns
     size, task_bytes = slice_size(data, count, job.opened.flow) if count else (1, 0)
+    packed = packed_others(others, job.opened.flow, any_class=check is None) if others else None
     job.opened = replace(
         job.opened,
         slice_of=partition,
-        others=_own(job, packed_others(others, job.opened.flow)) if others else None,
+        others=None if packed is None else _own(job, packed),
         task_bytes=task_bytes,
     )
-    return await _send_pieces(contact, job, data, count, size)
+    return await _send_pieces(contact, job, data, count, size, any_class=check is None)
 
 
 async def _send_pieces(
-    contact: Contact, job: OpenedJob, data: Any, count: int, size: int
+    contact: Contact, job: OpenedJob, data: Any, count: int, size: int, *, any_class: bool
 ) -> OpenedJob:
     known = await _open(contact, job)
     if known is not job:
@@ -103,7 +104,7 @@ async def _send_pieces(
         if not contact.may_send:
             await contact.wait_to_send(job)
         for value, length in packed_items(
-            sliced(data, start, start + size), start, job.opened.flow
+            sliced(data, start, start + size), start, job.opened.flow, any_class=any_class
         ):
             contact.send_input(job, _own(job, value), length)
     contact.send(job.input_of(None, 0, complete=True))

@@ -36,7 +36,7 @@ def slice_size(data: Any, count: int, flow: str = "") -> tuple[int, int]:
     if size is None:
         sample = sliced(data, 0, _SAMPLE)
         try:
-            size = size_of(pack(sample)) * count // max(1, len(sample))
+            size = size_of(pack(sample, any_class=True)) * count // max(1, len(sample))
         except CodecError:
             size = 0  # whoever sends the data names the element
     element = size // max(1, count)
@@ -54,12 +54,14 @@ def _table_slice_size(table: Any, count: int) -> tuple[int, int]:
     return max(1, least, min(PIECE_BYTES_MAX // row, ceil(count / _PIECES))), row
 
 
-def packed_items(items: Any, first: int, flow: str) -> Iterator[tuple[Packed, int]]:
+def packed_items(
+    items: Any, first: int, flow: str, *, any_class: bool = False
+) -> Iterator[tuple[Packed, int]]:
     """Yield the items of a map or a slice, encoded, in as many pieces as their size asks for.
     Raises `CodecError`, which names the task.
     """
     try:
-        for packed, count in pack_parts(items):
+        for packed, count in pack_parts(items, any_class=any_class):
             yield packed, count
             first += count
     except CodecError as error:
@@ -67,10 +69,10 @@ def packed_items(items: Any, first: int, flow: str) -> Iterator[tuple[Packed, in
         raise
 
 
-def packed_others(others: dict[str, Any], flow: str) -> Packed:
+def packed_others(others: dict[str, Any], flow: str, *, any_class: bool = False) -> Packed:
     """Encode the parameters that go with each slice. Raises `CodecError`."""
     try:
-        return pack(others)
+        return pack(others, any_class=any_class)
     except CodecError as error:
         error.add_note(f"parameters of flow {flow!r} other than the partition: {', '.join(others)}")
         raise

@@ -12,7 +12,8 @@ import secrets
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
 
-from holon_transports.codec import dumps, loads
+from holon_transports.codec import dumps
+from holon_transports.codec.values import dumps_result, loads_result
 
 from holon_actors.integrations.closing import ClosedByBlock
 from holon_actors.integrations.consuming.ending import end_tasks
@@ -114,11 +115,11 @@ class RedisStore(ClosedByBlock):
                 if known is not None:
                     break
                 result = await self._held(lock, owner, compute())
-                await self._keep(key, dumps(result), ttl)
+                await self._keep(key, dumps_result(result), ttl)
                 return result
             finally:
                 await free(self._client, lock, owner)
-        return loads(bytes(known))  # type: ignore[arg-type]  # no text was asked for
+        return loads_result(bytes(known))  # type: ignore[arg-type]  # it is no string
 
     async def _keep(self, key: str, data: bytes, ttl: float | None) -> None:
         """Store a result. An outage must not keep it from its caller."""

@@ -17,7 +17,8 @@ from typing import TYPE_CHECKING, Any
 
 from holon_transports.codec._checks import ANYTHING, Check
 from holon_transports.codec._scripts import is_script_name
-from holon_transports.codec._shapes import Shape
+from holon_transports.codec._shapes import Role, Shape
+from holon_transports.codec._states import received_shape
 from holon_transports.codec.adapters import adapter_named
 from holon_transports.codec.limits import Limits
 from holon_transports.codec.registry import REGISTRY
@@ -69,17 +70,19 @@ def definition_of(packed: Any, expected_id: int, limits: Limits) -> Definition:
     return Definition(name, kind, tuple(fields), frozenset(fields[index] for index in optional))
 
 
-def maker_of(definition: Definition) -> Maker:
+def maker_of(definition: Definition, role: Role | None = None) -> Maker:
     """Return a function that makes messages of the defined class. Raises `CodecError` if the class
     is unknown here or does not match the definition.
     """
     name = definition.name
     shape = adapter_named(name, definition.kind)
     if shape is None:
-        cls = REGISTRY.find(name)
-        if cls is None:
+        if role is not None:
+            shape = received_shape(name, is_result=role == "result")
+        elif (cls := REGISTRY.find(name)) is not None:
+            shape = REGISTRY.shape(cls)
+        if shape is None:
             raise CodecError(_unknown(name), message=name)
-        shape = REGISTRY.shape(cls)
     else:
         name = shape.name
     if shape.kind != definition.kind:
@@ -88,7 +91,9 @@ def maker_of(definition: Definition) -> Maker:
         )
     _compare(definition, shape)
     known = tuple(field.name for field in shape.fields)
-    slots = [_Slot(field, shape.checks.get(field)) for field in definition.fields]
+    slots = [
+        _Slot(field, shape.checks.get(field), shape.roles.get(field)) for field in definition.fields
+    ]
     if shape.positional and definition.fields == known:
         return _by_position(name, shape.cls, slots)
     return _by_name(name, shape, slots)
@@ -133,10 +138,11 @@ class _Slot:
     ignored.
     """
 
-    __slots__ = ("check", "leaves", "left_out", "name")
+    __slots__ = ("check", "leaves", "left_out", "name", "role")
 
-    def __init__(self, name: str, check: Check | None) -> None:
+    def __init__(self, name: str, check: Check | None, role: Role | None) -> None:
         self.name = name
+        self.role = role
         self.check = check or ANYTHING
         self.leaves = self.check.leaves
         self.left_out = check is None
@@ -191,6 +197,8 @@ def _lift_fields(
 
 
 def _lift_field(decoder: Decoder, name: str, slot: _Slot, packed: Any, left: int) -> Any:
+    outer = decoder.role
+    decoder.role = outer or slot.role
     try:
         value = decoder.lift(packed, left - 1)
         if slot.check.fits(value):
@@ -201,6 +209,8 @@ def _lift_field(decoder: Decoder, name: str, slot: _Slot, packed: Any, left: int
         raise CodecError(error.reason, message=name, field=slot.name) from error
     except Exception as error:  # hashing a received value may run code of a message class
         raise CodecError(f"{error!r}"[:200], message=name, field=slot.name) from error
+    finally:
+        decoder.role = outer
     raise CodecError(
         f"{slot.check.text} is declared here, {type(value).__name__} was sent",
         message=name,

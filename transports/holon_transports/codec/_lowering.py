@@ -179,6 +179,8 @@ def lowerer_for(cls: type, reference: tuple[type, Callable[[Any], str]] | None) 
         raise LazyItemsFound
     if django_values.is_django_string(cls):
         return lambda encoder, value, left: django_values.plain_string(value)
+    if django_values.is_choices(cls):
+        return lambda encoder, value, left: encoder.lower(value.value, left)
     django_values.reject_model(cls)
     raise CodecError(_reason_against(cls))
 

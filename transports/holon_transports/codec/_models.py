@@ -1,8 +1,8 @@
 """Encodes pydantic models. Uses pydantic only if the program has imported it.
 
-A received model is validated by its own class in strict mode: if that fails, the sender's class is
-a different one. Fields that were left at their defaults stay unset. Private attributes are not
-sent.
+A model that is a message is validated by its own class in strict mode: if that fails, the sender's
+class is a different one. Fields that were left at their defaults stay unset. Private attributes are
+not sent.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ from typing import Any
 from holon_actors.util.secret_errors import without_secrets
 from holon_transports.errors import CodecError
 
-__all__ = ["builder", "fields_of", "is_model", "reader"]
+__all__ = ["EXTRA", "UNSET", "builder", "fields_of", "generic_origin", "is_model", "reader"]
 
 # Sent in addition to the fields; no field can have such a name.
-_EXTRA = "+extra"
-_UNSET = "+unset"
+EXTRA = "+extra"
+UNSET = "+unset"
 
 
 def is_model(cls: type) -> bool:
@@ -27,13 +27,19 @@ def is_model(cls: type) -> bool:
     return base is not None and issubclass(cls, base) and cls is not base
 
 
+def generic_origin(cls: type) -> type | None:
+    """Return `Page` for the model `Page[Item]`, and None for any other class."""
+    origin: type | None = getattr(cls, "__pydantic_generic_metadata__", {}).get("origin")
+    return origin
+
+
 def fields_of(cls: Any) -> Iterator[tuple[str, bool]]:
     """Yield the name of each field that is sent, and whether it has a default."""
     for name, info in cls.model_fields.items():
         yield name, not info.is_required()
     if cls.model_config.get("extra") == "allow":
-        yield _EXTRA, True
-    yield _UNSET, True
+        yield EXTRA, True
+    yield UNSET, True
 
 
 def reader(cls: Any) -> Callable[[Any], list[Any]]:
@@ -75,8 +81,8 @@ def builder(cls: Any, wire_name: str) -> Callable[[dict[str, Any]], Any]:
         raise CodecError(first["msg"], message=wire_name, field=field) from clean
 
     def build(values: dict[str, Any]) -> Any:
-        extra = values.pop(_EXTRA, {})
-        unset = {name: values.pop(name) for name in values.pop(_UNSET, ()) if name in values}
+        extra = values.pop(EXTRA, {})
+        unset = {name: values.pop(name) for name in values.pop(UNSET, ()) if name in values}
         model = validated(values, extra)
         if other := {n: v for n, v in unset.items() if not _same(getattr(model, n), v)}:
             model = validated(values | other, extra)

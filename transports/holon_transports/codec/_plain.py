@@ -7,24 +7,20 @@ field for all messages at a time, and runs no Python code per message.
 
 from __future__ import annotations
 
-import dataclasses
 from collections import deque
 from collections.abc import Callable
 from itertools import repeat
-from types import CodeType, MemberDescriptorType
+from types import MemberDescriptorType
 from typing import Any
 
 from holon_transports.codec._definitions import Definition
-from holon_transports.codec._shapes import Shape
+from holon_transports.codec._shapes import Shape, is_plain
 from holon_transports.codec.registry import REGISTRY
 
-__all__ = ["Builder", "builder_of", "is_plain", "one_by_one"]
+__all__ = ["Builder", "builder_of", "one_by_one"]
 
 # Makes the messages of a run from its fields. Returns None if a message needs a closer look.
 Builder = Callable[[list[Any]], list[Any] | None]
-
-# A name that only generated constructors of frozen dataclasses with fields contain.
-_GENERATED_MARK = "__dataclass_builtins_object__"
 
 
 def builder_of(definition: Definition) -> Builder:
@@ -44,31 +40,6 @@ def builder_of(definition: Definition) -> Builder:
 
 def one_by_one(fields: list[Any]) -> None:
     """Return None, for classes whose messages have to be made one by one."""
-
-
-def is_plain(cls: Any) -> bool:
-    """Return whether the constructor of a dataclass is known to do nothing but set its fields."""
-    written = getattr(vars(cls).get("__init__"), "__code__", None)
-    return (
-        written is not None
-        and (_GENERATED_MARK in written.co_freevars or _is_empty(written))
-        and not hasattr(cls, "__post_init__")
-        and all(field.init for field in dataclasses.fields(cls))
-        and cls.__new__ is object.__new__
-        and type(cls).__call__ is type.__call__
-    )
-
-
-def _is_empty(code: CodeType) -> bool:
-    """Return whether a function does nothing, like the generated constructor of a class without
-    fields.
-    """
-    empty = _nothing.__code__
-    return (code.co_code, code.co_consts) == (empty.co_code, empty.co_consts)
-
-
-def _nothing(self: Any) -> None:
-    pass
 
 
 def _setter(cls: type, name: str) -> Callable[[Any, Any], None] | None:

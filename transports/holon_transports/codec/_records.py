@@ -17,14 +17,15 @@ from functools import lru_cache
 from operator import is_
 from typing import Any
 
+from holon_actors.errors import builtin_base
 from holon_transports.codec._checks import LEAVES, check_of
 from holon_transports.codec._hints import resolved_hints
 from holon_transports.codec._lowering import LOWERERS
 from holon_transports.codec._models import is_model
-from holon_transports.codec._plain import is_plain
+from holon_transports.codec._shapes import is_plain
 from holon_transports.errors import CodecError, UnknownEnumMember
 
-__all__ = ["KINDS", "NOTES", "Record", "record_of", "without_class"]
+__all__ = ["KINDS", "NOTES", "Record", "is_data", "record_of", "without_class"]
 
 # The last field of each stored value: None, or a dict with some of the keys below.
 NOTES = "+"
@@ -60,7 +61,7 @@ class Record:
         types, notes = tuple(map(type, items)), self._notes(value)
         if types not in self._fitting:
             values = dict(zip(self.fields, items, strict=True))
-            if misfits := self._misfits(values):
+            if misfits := self.misfits(values):
                 notes = {_MISFITS: misfits, **notes}
             else:
                 self._note_fitting(values, types)
@@ -81,7 +82,7 @@ class Record:
         if len(values) < len(self.fields) and (missing := self._required - values.keys()):
             reason = "it is not in the stored value: give the field a default"
             raise CodecError(reason, message=name, field=min(missing))
-        for field in self._misfits(values):
+        for field in self.misfits(values):
             if checked or field not in notes.get(_MISFITS, ()):
                 declared, stored = self._checks[field].text, type(values[field]).__name__
                 reason = f"{declared} is declared, but the stored value is a {stored}"
@@ -104,6 +105,10 @@ class Record:
         """Return a value with these fields, unchecked, and with defaults for the others."""
         return self._made(values, {}, False)
 
+    def bare(self, values: dict[str, Any]) -> Any:
+        """Return a value with these fields, which are all, without running code of its class."""
+        return self.with_fields(values)
+
     def for_validation(self, values: dict[str, Any]) -> dict[str, Any]:
         """Return fields under the names by which pydantic validates them."""
         return values
@@ -112,7 +117,8 @@ class Record:
         """Return False if the notes have undeclared fields, and the class would drop them."""
         return _EXTRA not in notes or getattr(self.cls, "model_config", {}).get("extra") == "allow"
 
-    def _misfits(self, values: dict[str, Any]) -> list[str]:
+    def misfits(self, values: dict[str, Any]) -> list[str]:
+        """Return the names of the fields whose values do not have the declared types."""
         return [
             name
             for name, check in self._checks.items()
@@ -178,6 +184,12 @@ class _Dataclass(Record):
             object.__setattr__(made, name, before[name] if has_changed else item)
         return made
 
+    def bare(self, values: dict[str, Any]) -> Any:
+        made = builtin_base(self.cls).__new__(self.cls)
+        for name, item in values.items():
+            object.__setattr__(made, name, item)
+        return made
+
     def _with_defaults(self, values: dict[str, Any]) -> Any:
         made = self.cls.__new__(self.cls)
         for field in self._all:
@@ -226,6 +238,18 @@ class _Model(Record):
             aliases[name] = next((each for each in choices if isinstance(each, str)), name)
         return {aliases.get(name, name): item for name, item in values.items()}
 
+    def bare(self, values: dict[str, Any]) -> Any:
+        cls, made = self.cls, object.__new__(self.cls)
+        vars(made).update({name: values[name] for name in self.fields})
+        object.__setattr__(made, "__pydantic_fields_set__", set(values))
+        if not cls.__pydantic_root_model__:
+            extra: Any = {} if cls.model_config.get("extra") == "allow" else None
+            object.__setattr__(made, "__pydantic_extra__", extra)
+        if cls.__private_attributes__ or not cls.__pydantic_root_model__:
+            private: Any = {} if cls.__private_attributes__ else None
+            object.__setattr__(made, "__pydantic_private__", private)
+        return made
+
     def _notes(self, value: Any) -> dict[str, Any]:
         given = value.model_fields_set
         return {
@@ -257,7 +281,7 @@ class _Enum(Record):
         super().__init__(cls, ("name", "value"), (), {})
 
     def read(self, value: Any) -> list[Any]:
-        return [value.name, value.value if _is_data(value.value) else value.name, None]
+        return [value.name, value.value if is_data(value.value) else value.name, None]
 
     def _made(self, values: dict[str, Any], notes: dict[str, Any], checked: bool) -> Any:
         name, value = values["name"], values["value"]
@@ -300,13 +324,13 @@ def without_class(
 
 
 def _only_data(values: dict[str, Any]) -> dict[str, Any]:
-    return {name: item for name, item in values.items() if _is_data(item)}
+    return {name: item for name, item in values.items() if is_data(item)}
 
 
-def _is_data(value: Any, left: int = _DATA_DEPTH_MAX) -> bool:
+def is_data(value: Any, left: int = _DATA_DEPTH_MAX) -> bool:
     """Return whether a value consists of built-in types, dates, decimals and UUIDs only."""
     cls = type(value)
     if cls not in (list, tuple, set, frozenset, dict):
         return cls in LEAVES or cls in LOWERERS
     items = [*value, *value.values()] if cls is dict else value
-    return left > 0 and all(_is_data(item, left - 1) for item in items)
+    return left > 0 and all(is_data(item, left - 1) for item in items)

@@ -1,8 +1,8 @@
 """The structure of message classes: how to read the fields of a value, and how to rebuild it.
 
-A shape is independent of bytes and sessions. Values are rebuilt through the class's own
+A shape is independent of bytes and sessions. Messages are rebuilt through the class's own
 constructor, so that `__post_init__` and validators check the values of a peer like those of a
-caller.
+caller. The inputs and results of flows are not: see `_states`.
 """
 
 from __future__ import annotations
@@ -14,7 +14,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cached_property
 from operator import attrgetter
-from typing import Any
+from types import CodeType
+from typing import Any, Literal
 
 from holon_actors.util.lazy_items import has_lazy_fields, with_lists
 from holon_transports.codec import _models
@@ -22,7 +23,15 @@ from holon_transports.codec._checks import ANYTHING, Check, check_of
 from holon_transports.codec._hints import resolved_hints
 from holon_transports.errors import CodecError
 
-__all__ = ["Field", "Shape", "can_travel", "shape_of"]
+__all__ = ["Field", "Role", "Shape", "can_travel", "is_plain", "shape_of"]
+
+# What a value is to a flow, if it is no message: see `_states`. A message class names the fields
+# that hold such values in `__flow_values__`. The classes of an "input" need not be allowed at its
+# sender, which may know the flow by its name only; a "result" may then have them too.
+Role = Literal["value", "input", "result"]
+
+# A name that only generated constructors of frozen dataclasses with fields contain.
+_GENERATED_MARK = "__dataclass_builtins_object__"
 
 
 @dataclass(frozen=True)
@@ -47,6 +56,11 @@ class Shape:
     checked: bool = True  # by the field's type hints; False: `build` checks
     hints: dict[str, Any] | None = None  # of the fields, if they are not those of the class
     subclasses: bool = False  # of an adapter: it also serves those that the same library defines
+
+    @cached_property
+    def roles(self) -> dict[str, Role]:
+        """The fields that hold the input or the result of a flow."""
+        return getattr(self.cls, "__flow_values__", {})
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -94,18 +108,43 @@ def can_travel(cls: object) -> bool:
     return dataclasses.is_dataclass(cls) or _is_named_tuple(cls) or _models.is_model(cls)
 
 
-def shape_of(cls: type, name: str, *, whole: bool = False) -> Shape:
+def is_plain(cls: Any) -> bool:
+    """Return whether the constructor of a dataclass is known to do nothing but set its fields."""
+    written = getattr(vars(cls).get("__init__"), "__code__", None)
+    return (
+        written is not None
+        and (_GENERATED_MARK in written.co_freevars or _is_empty(written))
+        and not hasattr(cls, "__post_init__")
+        and all(field.init for field in dataclasses.fields(cls))
+        and cls.__new__ is object.__new__
+        and type(cls).__call__ is type.__call__
+    )
+
+
+def _is_empty(code: CodeType) -> bool:
+    """Return whether a function does nothing, like the generated constructor of a class without
+    fields.
+    """
+    empty = _nothing.__code__
+    return (code.co_code, code.co_consts) == (empty.co_code, empty.co_consts)
+
+
+def _nothing(self: Any) -> None:
+    pass
+
+
+def shape_of(cls: type, name: str, *, whole: bool = False, constructed: bool = True) -> Shape:
     """Return the shape of a class. Raises `CodecError` if its constructor does not take its
-    fields. With `whole`, a dataclass also has the fields that its constructor does not take, if
-    they count for its equality.
+    fields, unless values are not `constructed`. With `whole`, a dataclass also has the fields that
+    its constructor does not take, if they count for its equality.
     """
     if issubclass(cls, enum.Enum):
         return _enum(cls, name)
     if _models.is_model(cls):
-        return _building_lists(_model(cls, name))
+        return _building_lists(_model(cls, name, constructed))
     if _is_named_tuple(cls):
-        return _named_tuple(cls, name)
-    shape = _dataclass(cls, name)
+        return _named_tuple(cls, name, constructed)
+    shape = _dataclass(cls, name, constructed)
     return _building_lists(_with_later_fields(shape) if whole else shape)
 
 
@@ -150,13 +189,17 @@ def _member_name(member: Any) -> list[Any]:
     return [member.name]
 
 
-def _model(cls: type, name: str) -> Shape:
+def _model(cls: type, name: str, constructed: bool) -> Shape:
     fields = tuple(Field(*field) for field in _models.fields_of(cls))
-    read, build = _models.reader(cls), _models.builder(cls, name)
-    return Shape(cls, name, "model", fields, read, build, checked=False)
+
+    def build_later(values: dict[str, Any]) -> Any:
+        return _models.builder(cls, name)(values)
+
+    build = _models.builder(cls, name) if constructed else build_later
+    return Shape(cls, name, "model", fields, _models.reader(cls), build, checked=False)
 
 
-def _named_tuple(cls: Any, name: str) -> Shape:
+def _named_tuple(cls: Any, name: str, constructed: bool) -> Shape:
     fields = tuple(Field(field, field in cls._field_defaults) for field in cls._fields)
     return Shape(
         cls,
@@ -165,11 +208,11 @@ def _named_tuple(cls: Any, name: str) -> Shape:
         fields,
         list,
         lambda values: cls(**values),
-        _positional(cls, fields, name),
+        constructed and _positional(cls, fields, name),
     )
 
 
-def _dataclass(cls: Any, name: str) -> Shape:
+def _dataclass(cls: Any, name: str, constructed: bool) -> Shape:
     fields = tuple(
         Field(
             field.name,
@@ -179,7 +222,7 @@ def _dataclass(cls: Any, name: str) -> Shape:
         for field in dataclasses.fields(cls)
         if field.init
     )
-    positional = _positional(cls, fields, name)
+    positional = constructed and _positional(cls, fields, name)
     reader = _attributes(tuple(field.name for field in fields))
     return Shape(cls, name, "record", fields, reader, lambda values: cls(**values), positional)
 

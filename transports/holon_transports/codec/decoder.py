@@ -15,6 +15,7 @@ from holon_transports.codec._frames import Unframer
 from holon_transports.codec._lifting import LIFTERS
 from holon_transports.codec._marks import Mark
 from holon_transports.codec._plain import Builder, builder_of, one_by_one
+from holon_transports.codec._shapes import Role
 from holon_transports.codec.limits import Limits
 from holon_transports.codec.registry import REGISTRY
 from holon_transports.codec.run import FIELDS_MAX
@@ -28,19 +29,20 @@ class Decoder:
     """The receiving end of a session.
 
     `resolve` returns the value of a reference for its text. Whatever the received bytes are,
-    methods raise only `CodecError`.
+    methods raise only `CodecError`. While `role` is set, values are restored as those of a flow.
     """
 
     def __init__(
         self, limits: Limits | None = None, resolve: Callable[[str], Any] | None = None
     ) -> None:
         self.limits = limits or Limits()
+        self.role: Role | None = None
         self._resolve = resolve
         self._depth_max = self.limits.depth_max
         self._unframer = Unframer(self.limits)
         self._names_size = 0  # characters of all defined names
         self._definitions: list[Definition] = []
-        self._makers: dict[int, Maker] = {}
+        self._makers: dict[object, Maker] = {}  # by class id, with the role if there is one
         self._runs: dict[int, tuple[int, Builder]] = {}  # number of fields, and builder
         self._generation = REGISTRY.generation
         self._buffers: Sequence[Buffer] = ()
@@ -179,9 +181,10 @@ class Decoder:
         self._descend(0, left)
         if self._generation != REGISTRY.generation:
             self._renew()
-        maker = self._makers.get(class_id)
+        key = class_id if self.role is None else (class_id, self.role)
+        maker = self._makers.get(key)
         if maker is None:
-            maker = self._makers[class_id] = self._maker(class_id)
+            maker = self._makers[key] = self._maker(class_id)
         return maker(self, fields, left)
 
     def _renew(self) -> None:
@@ -191,7 +194,7 @@ class Decoder:
         self._generation = REGISTRY.generation
 
     def _maker(self, class_id: Any) -> Maker:
-        return maker_of(self._defined(class_id))
+        return maker_of(self._defined(class_id), self.role)
 
     def _defined(self, class_id: Any) -> Definition:
         if type(class_id) is not int or not 0 < class_id <= len(self._definitions):

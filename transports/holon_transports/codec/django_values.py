@@ -1,4 +1,4 @@
-"""Converts Django's strings, and rejects its models. Django is never imported here."""
+"""Converts Django's strings and choices, and rejects its models. Django is never imported here."""
 
 from __future__ import annotations
 
@@ -10,7 +10,13 @@ from typing import Any
 from holon_transports.codec._checks import LEAVES
 from holon_transports.errors import CodecError
 
-__all__ = ["is_django_string", "plain_string", "reject_model", "without_django_values"]
+__all__ = [
+    "is_choices",
+    "is_django_string",
+    "plain_string",
+    "reject_model",
+    "without_django_values",
+]
 
 _FUNCTIONAL = "django.utils.functional"
 
@@ -23,6 +29,13 @@ def is_django_string(cls: type) -> bool:
     """Return whether a class is that of a lazy string, or of a rendered template."""
     is_lazy = _is_subclass(cls, _FUNCTIONAL, "Promise") and hasattr(cls, "casefold")
     return is_lazy or _is_subclass(cls, "django.utils.safestring", "SafeString")
+
+
+def is_choices(cls: type) -> bool:
+    """Return whether a class is one of `TextChoices` or the like. A model's field has a member or
+    its value, depending on how it was set, so a member whose class is not allowed is its value.
+    """
+    return _is_subclass(cls, "django.db.models.enums", "Choices")
 
 
 def plain_string(value: object) -> str:

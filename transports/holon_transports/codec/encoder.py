@@ -17,7 +17,8 @@ from holon_actors.util.lazy_items import with_lists
 from holon_transports.codec._checks import LEAVES
 from holon_transports.codec._lowering import LOWERERS, SIMPLE, LazyItemsFound, lowerer_for
 from holon_transports.codec._marks import PACKED, Code
-from holon_transports.codec._shapes import Shape
+from holon_transports.codec._shapes import Role, Shape, can_travel
+from holon_transports.codec._states import sent_shape
 from holon_transports.codec.adapters import adapter_for, sent_name
 from holon_transports.codec.limits import Limits
 from holon_transports.codec.registry import REGISTRY
@@ -48,7 +49,7 @@ class Encoder:
     `reference` is a type whose values are sent as text, and a function that returns the text of a
     value. Contents of `buffer_min` bytes or more (bytes, bytearray, memoryview, numpy arrays) are
     sent as separate buffers. Except for bytearrays they are not copied: do not change an array
-    after sending it.
+    after sending it. While `role` is set, values are sent as those of a flow.
     """
 
     def __init__(
@@ -60,12 +61,13 @@ class Encoder:
         self.set_limits(limits or Limits())
         self.buffer_min = buffer_min
         self.buffers: list[Buffer] = []
+        self.role: Role | None = None
         self._reference = reference
         self._lowerers = dict(LOWERERS)
-        self._known: dict[type, _Known] = {}
+        self._known: dict[object, _Known] = {}  # by class, with the role if there is one
         self._run_kinds: dict[type, RunKind | None] = {}
         self._names_size = 0  # characters of all defined names
-        self._new: dict[type, bytes] = {}  # definitions that the value being packed needs first
+        self._new: dict[object, bytes] = {}  # definitions that the value being packed needs first
         self._first_buffer = 0  # index of the first buffer of the value being packed
 
     def set_limits(self, limits: Limits) -> None:
@@ -193,9 +195,8 @@ class Encoder:
         """Undo the changes that a value has made to the session, as it is not sent."""
         del self.buffers[first_buffer:]
         self._renew_packer()
-        for cls in self._new:
-            self._names_size -= self._known.pop(cls).shape.names_size
-            self._lowerers.pop(cls, None)
+        for key in self._new:
+            self._names_size -= self._known.pop(key).shape.names_size
         self._new.clear()
 
     def _class_and_payload(self, value: object) -> tuple[int, Any]:
@@ -247,12 +248,15 @@ class Encoder:
         return sorted(lowered, key=self._packer.pack)
 
     def _lowerer(self, cls: type) -> Callable[[Encoder, Any, int], Any]:
-        if self._find(cls) is not None:
+        if self._find(cls) is not None or (can_travel(cls) and not self._is_reference(cls)):
             return Encoder._lower_message
         return lowerer_for(cls, self._reference)
 
-    def _lower_message(self, value: Any, left: int) -> list[Any]:
-        known = self._known[type(value)]
+    def _lower_message(self, value: Any, left: int) -> Any:
+        cls = type(value)
+        known = (self._known.get(cls) if self.role is None else None) or self._find(cls)
+        if known is None:  # it may be allowed later, or in another role
+            return lowerer_for(cls, self._reference)(self, value, left)
         fields = known.read(value)
         self._lower_fields(known.shape, fields, left)
         return [PACKED[Code.MESSAGE], known.class_id, *fields]
@@ -260,9 +264,12 @@ class Encoder:
     def _lower_fields(self, shape: Shape, fields: list[Any], left: int) -> None:
         if left <= 0:
             raise CodecError(f"deeper than depth_max, {self.limits.depth_max}", message=shape.name)
+        outer, roles = self.role, shape.roles
         for index, item in enumerate(fields):
             kind = type(item)
             if kind not in SIMPLE and (kind is not bytes or len(item) >= self.buffer_min):
+                if roles and outer is None:
+                    self.role = roles.get(shape.fields[index].name)
                 try:
                     fields[index] = self.lower(item, left - 1)
                 except CodecError as error:
@@ -270,14 +277,20 @@ class Encoder:
                         raise
                     field = shape.fields[index].name
                     raise CodecError(error.reason, message=shape.name, field=field) from error
+                finally:
+                    self.role = outer
 
     def _find(self, cls: type) -> _Known | None:
         """Return the entry of a message class, and define the class if it is new. None for other
         classes.
         """
-        known = self._known.get(cls)
-        if known is not None or cls in self._lowerers or self._is_reference(cls):
+        key = cls if self.role is None else (cls, self.role)
+        known = self._known.get(key)
+        if known is not None:
             return known
+        is_other = self._lowerers.get(cls, Encoder._lower_message) is not Encoder._lower_message
+        if is_other or self._is_reference(cls):
+            return None
         shape, kind = self._shape_and_kind(cls)
         if shape is None:
             return None
@@ -287,13 +300,15 @@ class Encoder:
         names = [field.name for field in shape.fields]
         optional = [index for index, field in enumerate(shape.fields) if field.optional]
         definition = {known.class_id: [sent_name(shape), shape.kind, names, optional]}
-        self._new[cls] = self._packer.pack(definition)
-        self._known[cls] = known
+        self._new[key] = self._packer.pack(definition)
+        self._known[key] = known
         self._names_size += shape.names_size
         return known
 
     def _shape_and_kind(self, cls: type) -> tuple[Shape | None, RunKind | None]:
         shape = adapter_for(cls)
+        if shape is None and self.role is not None and can_travel(cls):
+            return sent_shape(cls, any_class=self.role == "input"), None
         if shape is not None or REGISTRY.name_of(cls) is None:
             return shape, None
         return REGISTRY.shape(cls), self.run_kind(cls)

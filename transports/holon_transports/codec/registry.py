@@ -19,15 +19,17 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import Any, TypeVar
 
 from holon_actors.errors import ConfigError
 from holon_actors.util.wire_names import former_names, other_spellings, stable_name
 from holon_transports.codec._hints import field_hints, reached_classes, resolved_hints
+from holon_transports.codec._models import generic_origin
 from holon_transports.codec._scripts import closest, is_script_name, script_name
 from holon_transports.codec._shapes import Shape, can_travel, shape_of
 
-__all__ = ["REGISTRY", "Registry", "hinted_classes", "register_message", "wire_name"]
+__all__ = ["REGISTRY", "Registry", "allowed_classes", "hinted_classes", "register_message", "wire_name"]
 
 C = TypeVar("C", bound=type)
 
@@ -107,6 +109,11 @@ class Registry:
             self._only_hinted.add(name)
         self._name(name, cls)
 
+    def add_hints(self, hints: Iterable[Any]) -> None:
+        """Allow the `allowed_classes` of some hints."""
+        for cls in allowed_classes(hints):
+            self.add_hinted(cls)
+
     def by_name(self) -> dict[str, type]:
         """Return the classes that are allowed so far, by wire name."""
         return dict(self._by_name)
@@ -175,10 +182,14 @@ class Registry:
         shape = self._shapes.get(cls)
         if shape is None:
             name = self.name_of(cls) or cls.__qualname__
-            shape = shape_of(cls, name, whole=name in self._only_hinted or is_script_name(name))
+            shape = shape_of(cls, name, whole=self.is_whole(name))
             if self._by_name.get(shape.name) is cls:
                 self._shapes[cls] = shape
         return shape
+
+    def is_whole(self, name: str) -> bool:
+        """Return whether a dataclass is sent with the fields that its constructor does not take."""
+        return name in self._only_hinted or is_script_name(name)
 
     def _explore(self) -> None:
         """Allow the classes that the hints of allowed classes name, directly or through other
@@ -214,6 +225,17 @@ def hinted_classes(hints: Iterable[Any]) -> list[type]:
                 found[cls] = None
                 pending += field_hints(cls)
     return list(filter(can_travel, found))
+
+
+def allowed_classes(hints: Iterable[Any]) -> list[type]:
+    """Return the classes that hints allow: their `hinted_classes`, and the model `Page` for
+    `Page[Item]`, as type checkers accept that.
+    """
+    found: list[type] = []
+    for hint in hints:
+        with suppress(Exception):  # a lazy alias may raise anything
+            found += hinted_classes([hint])
+    return list(dict.fromkeys([*found, *filter(None, map(generic_origin, found))]))
 
 
 def _checked(aliases: Iterable[Any]) -> tuple[str, ...]:

@@ -11,7 +11,7 @@ from holon_transports.codec.limits import Limits
 from holon_transports.errors import CodecError
 from holon_transports.transport import Buffer
 
-__all__ = ["dumps", "has_classes", "loads"]
+__all__ = ["dumps", "dumps_result", "has_classes", "loads", "loads_result"]
 
 # Wide limits: stored values are mostly trusted, and no link is blocked while one is decoded.
 _STORED_LIMITS = Limits(frame_max=1024 * 1024 * 1024, int_max=1024 * 1024)
@@ -37,7 +37,24 @@ def loads(data: Buffer, *, limits: Limits | None = None) -> Any:
     """Decode a value that `dumps` encoded. Raises `CodecError`. Set `limits` for untrusted
     bytes.
     """
-    decoder = Decoder(limits or _STORED_LIMITS)
+    return _loaded(Decoder(limits or _STORED_LIMITS), data)
+
+
+def dumps_result(value: object) -> bytes:
+    """Encode the result of a flow, with all its state. Raises `CodecError`."""
+    encoder = Encoder(_STORED_LIMITS, buffer_min=sys.maxsize)
+    encoder.role = "value"
+    return encoder.pack((), value)
+
+
+def loads_result(data: Buffer) -> Any:
+    """Decode the result of a flow, without running its validators again. Raises `CodecError`."""
+    decoder = Decoder(_STORED_LIMITS)
+    decoder.role = "value"
+    return _loaded(decoder, data)
+
+
+def _loaded(decoder: Decoder, data: Buffer) -> Any:
     items = list(decoder.items(data))
     if len(items) != 1 or len(items[0]) != 2:
         raise CodecError(f"expected one value, got {len(items)}")
