@@ -1,4 +1,4 @@
-"""Allows the classes that a flow's type hints name to be sent and received, without `@message`.
+"""Allows the classes that a flow's type hints name to be sent and stored, without `@message`.
 
 Both ends do this for the flows that they serve or call. A class that no such hint names still has
 to be registered, so a peer cannot make a process construct any other class.
@@ -7,51 +7,62 @@ to be registered, so a peer cannot make a process construct any other class.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from functools import partial
-from typing import Any
+from contextlib import suppress
+from typing import Any, Self
 
-from holon_transports.codec.registry import REGISTRY, hinted_classes
+from holon_transports.codec.registry import REGISTRY, allowed_classes
+from holon_transports.codec.stored import REGISTRY_LOCK
 
 from holon_actors.flows import Flow
+from holon_actors.flows._callables import without_partials
 from holon_actors.flows._function import FunctionBody
-from holon_actors.typed_values.hints import hints_of
+from holon_actors.flows.requirements import stages_of
+from holon_actors.typed_values.hints import mentions
 
-__all__ = ["allow_hinted_classes"]
+__all__ = ["allow_classes", "allow_hinted_classes"]
 
-_KEPT = "_hinted_classes"  # in a flow: its classes, and the registry's generation that has them
+# In a flow, by `owners`: its classes, and the registry's generation that has them.
+_KEPT = "_hinted_classes", "_hinted_classes_and_owners"
+_SELF: Any = Self
 
 
-def allow_hinted_classes(flow: Flow[Any, Any]) -> None:
+def allow_hinted_classes(flow: Flow[Any, Any], *, owners: bool = False) -> None:
     """Allow the dataclasses, models, enums and named tuples in the hints of all stages of a flow,
     and in those of their fields. Repeated calls cost almost nothing.
+
+    With `owners`, also allow the class of each method and callable object, which no hint names.
     """
-    classes, generation = flow.__dict__.get(_KEPT, (None, None))
+    classes, generation = flow.__dict__.get(_KEPT[owners], (None, None))
     if generation == REGISTRY.generation:
         return
     if classes is None:
-        classes = hinted_classes(_hints_in(flow))
-    for cls in classes:  # again after a change, as another version of a file may have replaced them
-        REGISTRY.add_hinted(cls)
-    flow.__dict__[_KEPT] = classes, REGISTRY.generation
+        classes = allowed_classes(_hints_in(flow, owners))
+    # Again after a change, as another version of a file may have replaced them.
+    flow.__dict__[_KEPT[owners]] = classes, allow_classes(classes)
 
 
-def _hints_in(flow: Flow[Any, Any]) -> Iterator[Any]:
+def allow_classes(classes: list[type]) -> int:
+    """Allow some `allowed_classes`. Returns the generation of the registry that has them."""
+    with REGISTRY_LOCK:
+        for cls in classes:
+            REGISTRY.add_hinted(cls)
+        return REGISTRY.generation
+
+
+def _hints_in(flow: Flow[Any, Any], owners: bool) -> Iterator[Any]:
     """Yield the hints of inputs and results. Resources are neither."""
-    pending, seen = [flow], set()
-    while pending:
-        body = pending.pop().body
-        if body in seen:
-            continue
-        seen.add(body)
-        pending += [part.flow for part in body.parts]
+    for body in dict.fromkeys(stage.body for stage in stages_of(flow)):
         if not isinstance(body, FunctionBody):
             continue
-        function = body.function
-        while isinstance(function, partial):
-            function = function.func
+        function = without_partials(body.function)
         if isinstance(function, Flow):
-            pending.append(function)
+            yield from _hints_in(function, owners)
             continue
-        if isinstance(function, type):  # a constructor returns its class
-            yield function
-        yield from (hint for name, hint in hints_of(function).items() if name not in body.needs)
+        hints: list[Any] = []
+        with suppress(Exception):  # an annotation is any expression
+            hints += body.contract.hints.values()
+        yield from hints
+        owner = getattr(function, "__self__", function)
+        # A constructor returns its class.
+        if owners or isinstance(function, type) or any(mentions(hint, _SELF) for hint in hints):
+            yield owner if isinstance(owner, type) else type(owner)

@@ -7,11 +7,10 @@ That holds for annotations that are strings, and for the lazy ones of Python 3.1
 
 from __future__ import annotations
 
-import inspect
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
-from inspect import Signature, isfunction, ismethod, isroutine
+from inspect import isfunction, ismethod, isroutine
 from types import GenericAlias, SimpleNamespace, UnionType
 from typing import (
     Annotated,
@@ -26,6 +25,7 @@ from typing import (
 )
 
 from holon_actors.typed_values.field_defaults import field_defaults, with_constraints
+from holon_actors.util.annotations import annotations_of, signature_of
 
 __all__ = [
     "annotated_in",
@@ -42,28 +42,6 @@ __all__ = [
 
 _UNRESOLVED = (NameError, TypeError, AttributeError, SyntaxError)
 _LAYERS_MAX = 100  # `__wrapped__` may form a cycle, and a mock has it at any depth
-
-_LAZY: dict[str, Any] = {}
-if sys.version_info >= (3, 14):
-    from annotationlib import Format
-
-    _LAZY["format"] = Format.FORWARDREF
-
-
-def signature_of(function: Callable[..., Any], *, follow_wrapped: bool = True) -> Signature:
-    """Return `inspect.signature`, with a `ForwardRef` for each lazy annotation that cannot be
-    evaluated. Raises `TypeError` and `ValueError` if there is no signature.
-    """
-    options = {"annotation_format": _LAZY["format"]} if _LAZY else {}
-    return inspect.signature(function, follow_wrapped=follow_wrapped, **options)
-
-
-def annotations_of(target: Any) -> dict[str, Any]:
-    """Return the annotations of a function, or those that a class itself has, unresolved."""
-    try:
-        return inspect.get_annotations(target, **_LAZY)
-    except TypeError:  # it cannot have any
-        return {}
 
 
 def layers_of(function: Any) -> Iterator[Any]:

@@ -1,19 +1,30 @@
 """Converts exceptions of handlers to values for the wire, and back on the asker's node.
 
-An exception keeps its type if both nodes know it: errors of Holon, a list of built-in ones, and
-classes marked by `register_error`. Any other becomes a `RemoteError` with the name of the type, the
-text and the traceback, except that a `Rejected` becomes its nearest built-in class. Data from
-a peer never causes a constructor to run or a module to be imported.
+An exception keeps its type if both nodes know it: errors of Holon, built-in ones, and classes
+marked by `register_error`. Any other becomes a `RemoteError` with the name of the type, the text
+and the traceback, except that a `Rejected` becomes its nearest built-in class. That also holds for
+its causes, and for the members of a group. Data from a peer never causes the constructor of an
+exception to run, or a module to be imported.
+
+An exception is sent as a record of `error_records`, within the summary that releases up to 0.3 read
+and send: its class, and its plain arguments and attributes.
 """
 
 from __future__ import annotations
 
 import builtins
 import traceback
+from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, TypeVar
+
+from holon_transports import CodecError
+from holon_transports.codec import dumps, loads
 
 from holon_actors.actors.errors import InvalidAddress, RemoteError
 from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.remote.error_classes import STAND_IN, identity_of
+from holon_actors.actors.remote.error_records import RECORD, Reader, Record, Writer
 from holon_actors.errors import ConfigError, HolonError, Rejected, builtin_base, rejection_class
 from holon_actors.util.secret_errors import without_secrets
 from holon_actors.util.tracebacks import application_frames
@@ -31,53 +42,21 @@ _FACTS_MAX = 32
 # Among the attributes: the class for a node that lacks the user's subclass. No error gets it.
 _REJECTION = "_rejection"
 _PLAIN = (str, int, float, bool, bytes, type(None))
+# Among the attributes too: the record. Another form needs another key.
+_RECORD_KEY = "_record/1"
+_RECORD_BYTES_MAX = 64 * 1024  # a coordinator keeps errors, and a result may have many
+# A future cannot fail with `StopIteration`, and the other one would end the caller's stream.
 _BUILTINS = frozenset(
-    cls.__name__
-    for cls in (
-        ArithmeticError,
-        AssertionError,
-        AttributeError,
-        BlockingIOError,
-        BrokenPipeError,
-        BufferError,
-        ChildProcessError,
-        ConnectionAbortedError,
-        ConnectionError,
-        ConnectionRefusedError,
-        ConnectionResetError,
-        EOFError,
-        Exception,
-        FileExistsError,
-        FileNotFoundError,
-        FloatingPointError,
-        IndexError,
-        InterruptedError,
-        IsADirectoryError,
-        KeyError,
-        LookupError,
-        MemoryError,
-        NameError,
-        NotADirectoryError,
-        NotImplementedError,
-        OSError,
-        OverflowError,
-        PermissionError,
-        ProcessLookupError,
-        RecursionError,
-        ReferenceError,
-        RuntimeError,
-        TimeoutError,
-        TypeError,
-        ValueError,
-        ZeroDivisionError,
-    )
-)
+    name
+    for name, cls in vars(builtins).items()
+    if isinstance(cls, type) and issubclass(cls, Exception)
+) - {"StopIteration", "StopAsyncIteration"}
 
 
 def register_error(cls: E) -> E:
     """Let an exception class keep its type between nodes that both know it.
 
-    Its `args` and attributes are sent if they are plain values, strings, numbers and addresses.
+    Its `args` and attributes are sent as a job stores them, up to 64 KB.
     Usable as a decorator. Raises `ConfigError` if `cls` is not an exception class.
     """
     if not issubclass(cls, Exception):
@@ -91,20 +70,83 @@ def describe(error: BaseException) -> list[Any]:
     traceback. A class with `__holon_sent_as__` is sent as that base class, which older nodes know.
     """
     error = without_secrets(error)
-    cls = vars(type(error)).get("__holon_sent_as__", type(error))
+    cls = _sent_class(error)
     name = _wire_name(cls)
     args = [_plain(arg) for arg in _args_of(error)[:_FACTS_MAX]] if name is not None else []
     facts = {k: _plain(v) for k, v in vars(error).items() if _is_fact(k, v)} if name else {}
     if isinstance(error, Rejected):
         facts = {_REJECTION: stable_name(rejection_class(error)), **facts}
-    return [
-        name,
-        stable_name(cls),
-        _text(error),
-        args,
-        dict(list(facts.items())[:_FACTS_MAX]),
-        _traceback_of(error),
-    ]
+    facts = dict(list(facts.items())[:_FACTS_MAX])
+    with suppress(CodecError):  # such as a name that UTF-8 cannot encode: the summary remains
+        facts[_RECORD_KEY] = dumps(_Writer(_RECORD_BYTES_MAX).record(error, 0))
+    return [name, stable_name(cls), _text(error), args, facts, _traceback_of(error)]
+
+
+def _sent_class(error: BaseException) -> type[BaseException]:
+    cls: Any = type(error)
+    if STAND_IN in vars(cls) and cls.__qualname__ == cls.__base__.__qualname__:
+        cls = cls.__base__
+    sent: type[BaseException] = vars(cls).get("__holon_sent_as__", cls)
+    return sent
+
+
+class _Writer(Writer):
+    """Adds the wire names to a record. Of a class that has none, it sends no arguments and no
+    attributes. The summary has the traceback.
+    """
+
+    def _details(self, error: BaseException) -> list[Callable[[Any, Record], Record]]:
+        if _wire_name(_sent_class(error)) is not None:
+            return [self._names, self._notes, self._arguments, self._attributes]
+        return [self._names, self._notes]
+
+    def _names(self, error: BaseException, before: Record) -> Record:
+        cls = _sent_class(error)
+        rejection = stable_name(rejection_class(error)) if isinstance(error, Rejected) else None
+        return {"name": _wire_name(cls), "type": stable_name(cls), "rejection": rejection}
+
+    def _notes(self, error: BaseException, before: Record) -> Record:
+        notes = map(str, getattr(error, "__notes__", ()))
+        own = [note for note in notes if not _is_traceback(note)]
+        return {"notes": [self._text(note) for note in self._within_limits(own)]}
+
+    def _is_kept(self, error: BaseException, name: str) -> bool:
+        """Leave out what Holon has noted on an exception for this process."""
+        is_registered = "__holon_error__" in vars(_sent_class(error))
+        return not name.startswith(("_holon", "__") if is_registered else "_")
+
+    def _attribute(self, value: Any) -> bytes | None:
+        data = None if isinstance(value, Address) else super()._attribute(value)
+        return self._encoded(_plain(value)) if data is None and _is_fact("", value) else data
+
+
+def _is_traceback(note: str) -> bool:
+    return note.startswith(_ELSEWHERE) or "raceback (most recent call last):" in note
+
+
+class _Reader(Reader):
+    """Makes only exceptions of the classes that have a wire name."""
+
+    def _of_best_class(self, record: Record, members: list[Exception]) -> Exception:
+        error, text = None, str(record["text"])
+        if (cls := _find(record.get("name", ""))) is not None:
+            error = self._of_class(cls, record, members, is_own=True)
+        elif (cls := _find(record.get("rejection", ""))) is not None:
+            error = self._made(cls, record, [])
+            error.args = (text,)
+        if error is None:
+            return RemoteError(str(record["type"]), text, "")
+        facts = vars(error)
+        for key in [key for key in facts if key.startswith(("_holon", "__"))]:
+            del facts[key]
+        if STAND_IN in vars(type(error)):
+            facts[RECORD] = {"classes": identity_of(type(error).__mro__[1]), "text": text}
+        if "address" in facts:
+            facts["address"] = _address(facts["address"])
+        return error
+
+
+_READER = _Reader("checked")
 
 
 def _traceback_of(error: BaseException) -> str:
@@ -146,13 +188,27 @@ def rebuild(value: Any) -> BaseException:
         name, type_name, text, args, facts, trace = value
     except (TypeError, ValueError):
         return RemoteError("unknown", f"an error that cannot be decoded: {value!r:.200}", "")
-    error = _known(name, args, facts)
+    error = _of_record(name, facts, str(trace))
+    if error is None:
+        error = _known(name, args, facts)
     if error is None and isinstance(facts, dict) and _REJECTION in facts:
         error = _known(facts[_REJECTION], [str(text)], facts)
     if error is None:
         error = RemoteError(str(type_name), str(text), str(trace))
     if trace:
-        vars(error)["__notes__"] = [f"{_ELSEWHERE}{trace}"]  # a frozen class rejects `add_note`
+        notes = vars(error).setdefault("__notes__", [])  # a frozen class rejects `add_note`
+        notes.append(f"{_ELSEWHERE}{trace}")
+    return error
+
+
+def _of_record(name: Any, facts: Any, trace: str) -> BaseException | None:
+    """Return the exception of the record in a summary, or None if it has none that can be read."""
+    try:
+        error = _READER.restored(loads(facts[_RECORD_KEY]) | {"name": name or ""})
+    except Exception:  # noqa: BLE001  # a peer may send anything
+        return None
+    if type(error) is RemoteError and name != _wire_name(RemoteError):
+        error.traceback_text = trace
     return error
 
 
@@ -190,7 +246,7 @@ def _find(name: str) -> type[BaseException] | None:
     spellings, alike = set(other_spellings(name)), None
     while pending:
         cls = pending.pop()
-        if cls in seen:
+        if cls in seen or STAND_IN in vars(cls):
             continue
         seen.add(cls)
         if _wire_name(cls) == name or name in former_names(cls):

@@ -6,15 +6,14 @@ The first byte is the format number, the second has flags, and the rest is writt
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import suppress
-from functools import lru_cache, partial
+from functools import lru_cache
 from typing import Any
 
 from holon_transports import CodecError
-from holon_transports.codec.registry import REGISTRY, hinted_classes
+from holon_transports.codec.registry import allowed_classes
 from holon_transports.codec.stored import (
-    REGISTRY_LOCK,
     Classes,
     Extensions,
     class_count,
@@ -35,11 +34,10 @@ from holon_actors.flows import Err, Flow, FlowInputError
 from holon_actors.flows.inputs import CallArguments, NamedInput
 from holon_actors.flows.json_input import InputTypes
 from holon_actors.flows.named_texts import read_named_texts
-from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.schema import ExternalInput, coerce_input, invalid_input
 from holon_actors.flows.shape import entry_of
+from holon_actors.serving.hinted_classes import allow_classes, allow_hinted_classes
 from holon_actors.typed_values.adapters import adapter_of, check_of, has_secrets
-from holon_actors.typed_values.hints import hints_of
 from holon_actors.typed_values.json_fitting import MISFIT, Fitting
 from holon_actors.typed_values.json_values import (
     ContentError,
@@ -77,7 +75,6 @@ _HEADER_SIZE = 2
 _VALIDATED = 1  # a job's input that the flow's hints have accepted
 _EXACT_JSON = 2  # the value is a JSON string with more digits than a float has, or with bytes
 
-_CLASSES = "_stored_classes"  # in a flow: its classes, and the registry's generation that has them
 _INPUT_TYPES = "_stored_input_types"
 
 
@@ -90,50 +87,16 @@ class ValueTooLarge(CodecError):
 
 def allow_flow(flow: Flow[Any, Any]) -> None:
     """Allow the classes that the hints of a flow and its parts name. Cheap when it is repeated."""
-    classes, generation = flow.__dict__.get(_CLASSES, (None, None))
-    if generation == REGISTRY.generation:
-        return
-    if classes is None:
-        classes = [cls for hint in _hints_in(flow) for cls in _classes_in(hint)]
-    flow.__dict__[_CLASSES] = classes, _allow(classes)
+    allow_hinted_classes(flow, owners=True)
 
 
 def allow_type(hint: Any) -> None:
     """Allow the classes that a type hint names, directly or through their fields."""
-    _allow(_cached(_classes_in, hint))
-
-
-def _allow(classes: list[type]) -> int:
-    with REGISTRY_LOCK:
-        for cls in classes:
-            REGISTRY.add_hinted(cls)
-        return REGISTRY.generation
+    allow_classes(_cached(_classes_in, hint))
 
 
 def _classes_in(hint: Any) -> list[type]:
-    try:
-        classes = hinted_classes([hint])
-    except Exception:  # noqa: BLE001  # a lazy alias may raise anything
-        return []
-    # A function that declares the model `Page[Item]` may return a `Page`.
-    origins = (getattr(cls, "__pydantic_generic_metadata__", {}).get("origin") for cls in classes)
-    return [*classes, *filter(None, origins)]
-
-
-def _hints_in(flow: Flow[Any, Any]) -> Iterator[Any]:
-    for body in dict.fromkeys(stage.body for stage in stages_of(flow)):
-        function: Any = body.wrapped_function
-        while isinstance(function, partial):
-            function = function.func
-        if isinstance(function, Flow):
-            yield from _hints_in(function)
-        elif function is not None:
-            # A constructor returns its class, and a method may return `Self`.
-            owner = getattr(function, "__self__", function)
-            yield owner if isinstance(owner, type) else type(owner)
-            resources = getattr(body, "needs", ())
-            with suppress(Exception):  # an annotation is any expression
-                yield from [h for name, h in hints_of(function).items() if name not in resources]
+    return allowed_classes([hint])
 
 
 def _cached(make: Callable[[Any], Any], hint: Any) -> Any:

@@ -12,7 +12,7 @@ import typing
 from collections.abc import Callable
 from typing import Any
 
-from holon_transports.codec._hints import is_typed_dict, required_keys, resolved_hints
+from holon_transports.codec._hints import is_typed_dict, required_keys, resolved_hints, value_of
 
 __all__ = ["ANYTHING", "LEAVES", "Check", "check_of"]
 
@@ -96,7 +96,7 @@ def _plain(hint: Any) -> Any:
         if isinstance(hint, typing.NewType):
             hint = hint.__supertype__
         elif type(hint).__name__ == "TypeAliasType":
-            hint = hint.__value__
+            hint = value_of(hint)
         elif type(typing.get_origin(hint)).__name__ == "TypeAliasType":
             hint = _applied(typing.get_origin(hint), typing.get_args(hint))
         elif typing.get_origin(hint) in _WRAPPERS:
@@ -108,10 +108,9 @@ def _plain(hint: Any) -> Any:
 def _applied(alias: Any, parts: tuple[Any, ...]) -> Any:
     """Return the value of a generic `type X[T] = ...` with its type parameters filled in."""
     given = dict(zip(alias.__type_params__, parts, strict=False))
-    free = getattr(alias.__value__, "__parameters__", ())
-    return (
-        alias.__value__[tuple(given.get(name, Any) for name in free)] if free else alias.__value__
-    )
+    value = value_of(alias)
+    free = getattr(value, "__parameters__", ())
+    return value[tuple(given.get(name, Any) for name in free)] if free else value
 
 
 _WRAPPERS = (typing.Annotated, typing.Final, typing.Required, typing.NotRequired)

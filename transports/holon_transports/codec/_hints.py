@@ -7,16 +7,24 @@ be resolved (a class local to a function, a name imported only for type checkers
 from __future__ import annotations
 
 import dataclasses
-import inspect
 import sys
 import types
 import typing
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from typing import Any
 
+from holon_actors.util.annotations import annotations_of
 from holon_transports.codec._models import is_model
 
-__all__ = ["field_hints", "is_typed_dict", "reached_classes", "required_keys", "resolved_hints"]
+__all__ = [
+    "field_hints",
+    "is_typed_dict",
+    "reached_classes",
+    "required_keys",
+    "resolved_hints",
+    "value_of",
+]
 
 
 def resolved_hints(cls: type) -> tuple[dict[str, Any], bool]:
@@ -33,13 +41,21 @@ def _one_by_one(cls: type) -> dict[str, Any]:
     hints: dict[str, Any] = {}
     for base in reversed(cls.__mro__):
         names = dict(vars(sys.modules.get(base.__module__, types)))
-        for name, annotation in inspect.get_annotations(base).items():
+        for name, annotation in annotations_of(base).items():
             holder = types.SimpleNamespace(__annotations__={name: annotation})
             try:
                 hints[name] = typing.get_type_hints(holder, names, dict(vars(base)))[name]
             except Exception:  # noqa: BLE001  # as above
                 hints[name] = Any
     return hints
+
+
+def value_of(alias: Any) -> Any:
+    """Return the type that a `type X = ...` names, which is evaluated only now, or else `Any`."""
+    try:
+        return alias.__value__
+    except NameError:
+        return Any
 
 
 def is_typed_dict(hint: Any) -> bool:
@@ -51,8 +67,9 @@ def required_keys(cls: Any) -> frozenset[str]:
     """Return the required keys of a `TypedDict`, which itself overlooks a `NotRequired` in an
     annotation that is a string.
     """
+    declared = annotations_of(cls)
     return frozenset(
-        key for key in cls.__required_keys__ if "NotRequired[" not in str(cls.__annotations__[key])
+        key for key in cls.__required_keys__ if "NotRequired[" not in str(declared[key])
     )
 
 
@@ -70,7 +87,7 @@ def field_hints(cls: Any) -> list[Any]:
     elif issubclass(cls, tuple):
         names = getattr(cls, "_fields", ())
     elif is_typed_dict(cls):
-        names = cls.__annotations__
+        names = annotations_of(cls)
     else:
         return []
     hints = resolved_hints(cls)[0]
@@ -106,8 +123,9 @@ def _aliased(part: Any) -> Iterator[Any]:
     if isinstance(part, typing.NewType):
         yield part.__supertype__
     elif isinstance(part, typing.TypeVar):
-        yield from part.__constraints__
-        if part.__bound__ is not None:
-            yield part.__bound__
+        with suppress(NameError):  # they are lazy in `class Box[T: Item]`
+            yield from part.__constraints__
+            if part.__bound__ is not None:
+                yield part.__bound__
     elif type(part).__name__ == "TypeAliasType":  # `type X = ...` of Python 3.12
-        yield part.__value__
+        yield value_of(part)

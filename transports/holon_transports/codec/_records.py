@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import dataclasses
 import enum
-import inspect
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from functools import lru_cache
@@ -18,6 +17,7 @@ from operator import is_
 from typing import Any
 
 from holon_actors.errors import builtin_base
+from holon_actors.util.annotations import signature_of
 from holon_transports.codec._checks import LEAVES, check_of
 from holon_transports.codec._hints import resolved_hints
 from holon_transports.codec._lowering import LOWERERS
@@ -214,7 +214,7 @@ def _default_of(field: dataclasses.Field[Any]) -> Callable[[], Any] | None:
 
 def _takes(cls: type, names: Collection[str]) -> bool:
     try:
-        inspect.signature(cls).bind(**dict.fromkeys(names))
+        signature_of(cls).bind(**dict.fromkeys(names))
     except (TypeError, ValueError):
         return False
     return True

@@ -17,6 +17,7 @@ from operator import attrgetter
 from types import CodeType
 from typing import Any, Literal
 
+from holon_actors.util.annotations import signature_of
 from holon_actors.util.lazy_items import has_lazy_fields, with_lists
 from holon_transports.codec import _models
 from holon_transports.codec._checks import ANYTHING, Check, check_of
@@ -256,7 +257,7 @@ def _positional(cls: type, fields: tuple[Field, ...], name: str) -> bool:
     """Return whether the constructor takes the fields by position. Raises `CodecError` if it does
     not even take them by name.
     """
-    parameters = inspect.signature(cls).parameters.values()
+    parameters = signature_of(cls).parameters.values()
     names = [field.name for field in fields]
     takes = {p.name for p in parameters if p.kind not in _VARIADIC}
     needs = {p.name for p in parameters if p.default is p.empty and p.kind not in _VARIADIC}
