@@ -47,6 +47,28 @@ def has_secrets(hint: Any) -> bool:
     return adapter is not None and secret_type(adapter.core_schema) is not None
 
 
+def runs_own_code(hint: Any) -> bool:
+    """Return whether a check of a type runs a validator or a `__post_init__` of the application."""
+    adapter = adapter_of(hint, any_class=True)
+    return adapter is not None and _has_own_code(adapter.core_schema)
+
+
+def _has_own_code(schema: Any) -> bool:
+    if isinstance(schema, list | tuple):
+        return any(map(_has_own_code, schema))
+    if not isinstance(schema, dict):
+        return False
+    if schema.get("type") in ("model", "dataclass") and (
+        schema.get("post_init") or schema.get("custom_init")
+    ):
+        return True
+    if schema.get("type") in ("no-info", "with-info"):
+        function = getattr(schema["function"], "func", schema["function"])
+        return not str(getattr(function, "__module__", "")).startswith("pydantic")
+    skipped = ("metadata", "serialization", "default") if "type" in schema else ()
+    return any(_has_own_code(part) for key, part in schema.items() if key not in skipped)
+
+
 def _check_by(adapter: TypeAdapter[Any], hint: Any, keep_undeclared: bool, by_name: bool) -> Check:
     schema = with_arrays(with_compact_dates(adapter.core_schema), hint)
     if keep_undeclared:
