@@ -124,15 +124,15 @@ def pack_parts(items: Any, *, any_class: bool = False) -> Iterator[tuple[Packed,
         yield from pack_parts(sliced(items, first, min(first + step, count)), any_class=any_class)
 
 
-def unpack(packed: Packed, *, at_client: bool = False) -> Any:
-    """Return the value. Raises `CodecError`. `at_client`, it may have the classes of the inputs
-    that this process has sent.
+def unpack(packed: Packed, *, at_worker: bool = False) -> Any:
+    """Return the value. Raises `CodecError`. It may have the classes of the inputs that this
+    process has sent, except `at_worker`, where it is not the reply to one.
     """
     try:
         decoder = _decoders.pop()
     except IndexError:
         decoder = Decoder(VALUE_LIMITS)
-    decoder.role = "result" if at_client else "value"
+    decoder.role = "value" if at_worker else "result"
     (item,) = decoder.items(packed.content)
     value = decoder.value(item[0], item[1], packed.buffers or ())
     if not decoder.classes:

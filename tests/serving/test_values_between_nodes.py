@@ -278,9 +278,9 @@ def test_a_class_sent_by_name_is_allowed_in_results_only() -> None:
     with pytest.raises(CodecError, match="not a message class"):
         pack(Parcel(1))
     packed = pack(Parcel(1), any_class=True)
-    assert unpack(packed, at_client=True) == Parcel(1)
+    assert unpack(packed) == Parcel(1)
     with pytest.raises(CodecError, match="not a message class"):
-        unpack(packed)
+        unpack(packed, at_worker=True)
 
 
 @pytest.mark.system

@@ -79,7 +79,7 @@ class OpenedJob:
         missing = self.received.missing(piece.start, piece.stop)
         if piece.value is None or missing == [(piece.start, piece.stop)]:
             return [piece]
-        data = unpack(piece.value, at_client=True)
+        data = unpack(piece.value)
         at = piece.start
         parts = [
             AddInput(
@@ -103,7 +103,7 @@ class OpenedJob:
         value: Any = None
         size = 0
         if message.results is not None:
-            value, size = unpack(message.results, at_client=True), size_of(message.results)
+            value, size = unpack(message.results), size_of(message.results)
             self.result_bytes += size
         is_slice = self.opened.slice_of is not None
         for start, stop in message.fresh:

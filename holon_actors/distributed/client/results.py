@@ -63,7 +63,7 @@ async def _fetch(contact: Contact, job: OpenedJob, first: int) -> None:
         job.start_over()
         contact.follow(job)
         return
-    value = unpack(results, at_client=True)
+    value = unpack(results)
     is_slice = job.opened.slice_of is not None
     job.results[first] = stop, value if is_slice else value[first - part.start : stop - part.start]
 

@@ -273,7 +273,7 @@ class BatchRunner:
 
 def _decoded(packed: Packed) -> Any:
     """Decode an input. What its validators set in the context does not stay in the worker."""
-    return copy_context().run(unpack, packed)
+    return copy_context().run(unpack, packed, at_worker=True)
 
 
 def _plain(value: Any) -> Any:

@@ -76,7 +76,7 @@ class Offers:
                 leaves.append(self._stages.get(name) or self._server.catalog.find(name, version))
                 return leaves[-1].flow
 
-            made = build(unpack(batch.composition), find)
+            made = build(unpack(batch.composition, at_worker=True), find)
             # Statistics go by name, and clients could send any number of names.
             served = ServedFlow(leaves[0].name if leaves else "composition", made)
         self._built[key] = served
