@@ -158,6 +158,7 @@ if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when th
     from holon_actors.flows import (
         ISOLATIONS as ISOLATIONS,
         AmbiguousFlow as AmbiguousFlow,
+        Args as Args,
         AsyncFlow as AsyncFlow,
         AsyncFunction as AsyncFunction,
         CallInfo as CallInfo,

@@ -9,6 +9,7 @@ from typing import Any
 from holon_actors import distributed
 from holon_actors.blocking._exchange import exchanged
 from holon_actors.blocking._loop import EndedByBlock, Loop
+from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.jobs import JobInfo, JobStatus, Progress
 
 __all__ = ["Coordinator", "Job"]
@@ -65,7 +66,7 @@ class Coordinator(EndedByBlock):
             self._loop.close()
             raise
 
-    def execute(self, served: Any, data: Any = None, **options: Any) -> Any:
+    def execute(self, served: Any, data: Any = NO_INPUT, **options: Any) -> Any:
         """Run a flow on the workers and return its result. See
         `holon_actors.distributed.Coordinator.execute` for arguments and errors.
         """
@@ -77,7 +78,7 @@ class Coordinator(EndedByBlock):
             self._loop, lambda source: self._coordinator.map(served, source, **options), items
         )
 
-    def submit(self, served: Any, data: Any = None, **options: Any) -> Job:
+    def submit(self, served: Any, data: Any = NO_INPUT, **options: Any) -> Job:
         """Submit a job, and return it once it is accepted."""
         return Job(self._loop, self._loop.run(self._coordinator.submit(served, data, **options)))
 

@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 from holon_actors import viz
 from holon_actors.blocking._loop import EndedByBlock, Loop
 from holon_actors.flows import Flow
+from holon_actors.flows.inputs import NO_INPUT
 
 __all__ = ["Debugger"]
 
@@ -59,7 +60,7 @@ class Debugger(EndedByBlock):
 
     # --- running ---
 
-    def run(self, value: Any = None, *, stop_first: bool = False) -> viz.DebugState:
+    def run(self, value: Any = NO_INPUT, *, stop_first: bool = False) -> viz.DebugState:
         """Run the flow until it pauses or finishes, and return the state."""
         return self._wait_for(lambda: self._debugger.run(value, stop_first=stop_first))
 

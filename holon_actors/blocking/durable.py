@@ -26,6 +26,7 @@ from holon_actors.durable.client import (
     reject_connection,
 )
 from holon_actors.flows import Flow
+from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.jobs import JobStatus, Progress
 from holon_actors.serving.catalog import Flows
 from holon_actors.storage.store import Store
@@ -169,26 +170,26 @@ class DurableEngine:
 
     @overload
     def execute(
-        self, flow_or_name: Flow[Any, T], data: Any = None, **options: Unpack[JobOptions]
+        self, flow_or_name: Flow[Any, T], data: Any = NO_INPUT, **options: Unpack[JobOptions]
     ) -> T: ...
     @overload
     def execute(
-        self, flow_or_name: Any, data: Any = None, **options: Unpack[JobOptions]
+        self, flow_or_name: Any, data: Any = NO_INPUT, **options: Unpack[JobOptions]
     ) -> Any: ...
-    def execute(self, flow_or_name: Any, data: Any = None, **options: Any) -> Any:
+    def execute(self, flow_or_name: Any, data: Any = NO_INPUT, **options: Any) -> Any:
         """Submit a job and return its result, or raise its error."""
         reject_connection(options)
         return self.submit(flow_or_name, data, **options).result()
 
     @overload
     def submit(
-        self, flow_or_name: Flow[Any, T], data: Any = None, **options: Unpack[JobOptions]
+        self, flow_or_name: Flow[Any, T], data: Any = NO_INPUT, **options: Unpack[JobOptions]
     ) -> DurableJob[T]: ...
     @overload
     def submit(
-        self, flow_or_name: Any, data: Any = None, **options: Unpack[JobOptions]
+        self, flow_or_name: Any, data: Any = NO_INPUT, **options: Unpack[JobOptions]
     ) -> DurableJob[Any]: ...
-    def submit(self, flow_or_name: Any, data: Any = None, **options: Any) -> DurableJob[Any]:
+    def submit(self, flow_or_name: Any, data: Any = NO_INPUT, **options: Any) -> DurableJob[Any]:
         """Store a job, and return it once it is durable. See
         `holon_actors.durable.DurableEngine.submit` for arguments and errors.
         """

@@ -12,6 +12,7 @@ from holon_actors.blocking._loop import EndedByBlock, Loop
 from holon_actors.blocking.ref import ActorRef
 from holon_actors.flows import Flow, ResourceError
 from holon_actors.flows.durations import Duration
+from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.typed_values.units import to_seconds
 
 __all__ = ["Engine", "Execution"]
@@ -148,31 +149,33 @@ class Engine(EndedByBlock):
         """Open the resources of these flows now. See `holon_actors.Engine.prepare`."""
         self._loop.run(self._engine.prepare(*flows))
 
-    def execute(self, flow: Flow[Any, T], value: Any = None, **options: Any) -> T:
+    def execute(self, flow: Flow[Any, T], value: Any = NO_INPUT, **options: Any) -> T:
         """Run a flow and return its result. See `holon_actors.Engine.execute` for arguments and
         errors.
         """
         return self._loop.run(self._engine.execute(flow, value, **options))
 
-    def submit(self, flow: Flow[Any, T], value: Any = None, **options: Any) -> Execution[T]:
+    def submit(self, flow: Flow[Any, T], value: Any = NO_INPUT, **options: Any) -> Execution[T]:
         """Queue a flow and return its execution. See `holon_actors.Engine.submit` for arguments and
         errors.
         """
         return Execution(self._loop, self._loop.call(self._engine.submit, flow, value, **options))
 
-    def future(self, flow: Flow[Any, T], value: Any = None, **options: Any) -> Future[T]:
+    def future(self, flow: Flow[Any, T], value: Any = NO_INPUT, **options: Any) -> Future[T]:
         """Like `submit`, but return a `concurrent.futures.Future`, for example to wait for futures
         of several kinds.
         """
         self._loop.check_process()
         return self._engine.submit_threadsafe(flow, value, **options)
 
-    def submit_threadsafe(self, flow: Flow[Any, T], value: Any = None, **options: Any) -> Future[T]:
+    def submit_threadsafe(
+        self, flow: Flow[Any, T], value: Any = NO_INPUT, **options: Any
+    ) -> Future[T]:
         """The same as `future`, under the name that `holon_actors.Engine` has for it."""
         return self.future(flow, value, **options)
 
     def stream(
-        self, flow: Flow[Any, Any], value: Any = None, **options: Any
+        self, flow: Flow[Any, Any], value: Any = NO_INPUT, **options: Any
     ) -> Generator[Any, None, None]:
         """Run a flow that is a generator, and yield its items. Closing the generator stops the
         flow. See `holon_actors.Engine.stream` for arguments and errors.

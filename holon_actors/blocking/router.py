@@ -7,6 +7,7 @@ from typing import Any
 
 from holon_actors import mesh
 from holon_actors.blocking._loop import EndedByBlock, Loop
+from holon_actors.flows.inputs import NO_INPUT
 
 __all__ = ["Router"]
 
@@ -25,19 +26,19 @@ class Router(EndedByBlock):
             self._loop.close()
             raise
 
-    def call(self, service: str, data: Any = None, **options: Any) -> Any:
+    def call(self, service: str, data: Any = NO_INPUT, **options: Any) -> Any:
         """Run a flow on a node and return its result. See `holon_actors.mesh.Router.call` for
         arguments and errors.
         """
         return self._loop.run(self._router.call(service, data, **options))
 
-    def hedge(self, service: str, data: Any = None, **options: Any) -> Any:
+    def hedge(self, service: str, data: Any = NO_INPUT, **options: Any) -> Any:
         """Like `call`, but ask a second node if the first is slow. See
         `holon_actors.mesh.Router.hedge`.
         """
         return self._loop.run(self._router.hedge(service, data, **options))
 
-    def stream(self, service: str, data: Any = None, **options: Any) -> Iterator[Any]:
+    def stream(self, service: str, data: Any = NO_INPUT, **options: Any) -> Iterator[Any]:
         """Yield the items of a flow that is a generator. See `holon_actors.mesh.Router.stream`."""
         items = self._loop.call(self._router.stream, service, data, **options)
         yield from self._loop.iterate(items)

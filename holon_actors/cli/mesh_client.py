@@ -12,6 +12,7 @@ from holon_actors.cli.attach.connection import Access, client_name, linked, secu
 from holon_actors.cli.attach.errors import NodeNotAnswering
 from holon_actors.cli.errors import FlowFailed
 from holon_actors.errors import HolonError
+from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.mesh import CallTimeout, Router, StaticDiscovery
 from holon_actors.mesh.discovery.node_facts import with_peer
 from holon_actors.mesh.messages import Answered, CallFlow, Describe
@@ -68,7 +69,8 @@ async def stream_flow(endpoint: str, call: CallFlow, access: Access) -> AsyncGen
         "json": call.json,
         "named": call.named,
     }
-    async with router, aclosing(router.stream(call.flow, call.input, **options)) as items:
+    data = NO_INPUT if call.no_input else call.input
+    async with router, aclosing(router.stream(call.flow, data, **options)) as items:
         try:
             async for item in items:
                 yield item

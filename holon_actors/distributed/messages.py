@@ -135,6 +135,7 @@ class RunBatch:
     hash_key: str | None = None
     priority: int = 0
     job: str | None = None  # its id
+    no_input: bool = False  # see `OpenJob`
 
 
 @plain_message(name="holon.work.RecallBatch")
@@ -257,6 +258,7 @@ class OpenJob:
     depth: int = 0  # of jobs whose tasks wait for this one
     holds_slot: bool = False  # its client is a task that keeps its slot while it waits
     input_digests: dict[str, str] | None = None  # of a job whose id the caller has chosen
+    no_input: bool = False  # the caller has passed none: the only item is for older workers
 
     @property
     def gives_list(self) -> bool:

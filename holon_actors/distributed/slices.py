@@ -17,8 +17,10 @@ from holon_actors.distributed.table_slices import (
     sliced_table,
     table_bytes,
 )
+from holon_actors.flows import Flow
+from holon_actors.flows.inputs import Args, parameters_of
 
-__all__ = ["check_partitionable", "join", "join_neighbours", "joining", "sliced"]
+__all__ = ["check_partitionable", "input_of_slice", "join", "join_neighbours", "joining", "sliced"]
 
 COPY_BYTES = 4 * 2**20  # at a time: a few milliseconds, or 30 if the memory was never used
 JOIN_BYTES = 2**20  # slices this large are worth a call of their own, without a copy
@@ -139,3 +141,12 @@ def _copied_bytes(part: Any) -> int:
     if library_of(part) is not None:
         return table_bytes(part)
     return len(part) if isinstance(part, str | bytes) else int(getattr(part, "nbytes", 0))
+
+
+def input_of_slice(flow: Flow[Any, Any], name: str, data: Any, others: dict[str, Any]) -> Any:
+    """Return the input that gives a slice to the parameter `name`, beside other arguments."""
+    parameters = parameters_of(flow.signature)
+    if not others and parameters.shape != "many":
+        return data
+    named = {**others, name: data}
+    return Args(**named) if parameters.shape == "one" and name in parameters.names else named

@@ -99,6 +99,9 @@ if TYPE_CHECKING:  # with the imports above the one list of public names; see `l
         FlowGraph as FlowGraph,
         FlowNode as FlowNode,
     )
+    from holon_actors.flows.inputs import (
+        Args as Args,
+    )
     from holon_actors.flows.job_output import (
         emit as emit,
         set_progress as set_progress,

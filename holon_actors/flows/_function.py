@@ -15,7 +15,7 @@ from holon_actors.flows._naming import find_importable, undecorated
 from holon_actors.flows._plain_functions import never_awaited, sync_of_one
 from holon_actors.flows.contract import Contract
 from holon_actors.flows.function_calls import RunningFunction, is_internal, through_engine
-from holon_actors.flows.inputs import CallArguments, Parameters, bind_input
+from holon_actors.flows.inputs import CALLS, CallArguments, Parameters, bind_input
 from holon_actors.flows.resources import Resource
 from holon_actors.interprocess.module_places import portable
 from holon_actors.typed_values.field_defaults import with_field_defaults
@@ -120,9 +120,10 @@ class FunctionBody(Body):
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         label = wiring.label
         flow = self._name_for_engines(wiring)
+        function = self.callable_as(label)
+        invoke = self._invoker(function, label)
         if self._takes_one_positional and flow is not None and not self.is_generator:
-            return sync_of_one(self.callable_as(label), label, RunningFunction(flow))
-        invoke = self._invoker(label)
+            return sync_of_one(function, invoke, label, RunningFunction(flow))
 
         def run(value: Any) -> Any:
             result = invoke(value)
@@ -135,7 +136,7 @@ class FunctionBody(Body):
         return through_engine(run, flow, "generate" if self.is_generator else "call")
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
-        invoke = self._invoker(wiring.label)
+        invoke = self._invoker(self.callable_as(wiring.label), wiring.label)
         flow = self._name_for_engines(wiring)
         if flow is None or wiring.meta is None:
             return invoke
@@ -148,15 +149,17 @@ class FunctionBody(Body):
     def _takes_one_positional(self) -> bool:
         return self.parameters.shape == "one" and bool(self.parameters.positional)
 
-    def _invoker(self, label: str) -> Callable[[Any], Any]:
+    def _invoker(self, function: Callable[..., Any], label: str) -> Callable[[Any], Any]:
         """Return the function as a callable of one input, with short cuts for common inputs."""
-        function, parameters = self.callable_as(label), self.parameters
+        parameters = self.parameters
         if self._takes_one_positional:
 
             def invoke_one(value: Any) -> Any:
-                if type(value) is CallArguments:
-                    return function(*value.args, **value.kwargs)
-                return function(value)
+                if type(value) not in CALLS:
+                    return function(value)
+                if type(value) is not CallArguments:
+                    value = bind_input(label, parameters, value)
+                return function(*value.args, **value.kwargs)
 
             return invoke_one
         least, most = parameters.positional_bounds

@@ -9,14 +9,17 @@ from typing import Any
 from holon_actors.flows._body import SyncCall
 from holon_actors.flows.errors import FlowOutputError
 from holon_actors.flows.function_calls import PLAIN_CALLS, RunningFunction, running_function
-from holon_actors.flows.inputs import CallArguments
+from holon_actors.flows.inputs import CALLS
 
 _PARTS = "_holon_plain_function"  # the attribute with the arguments of `sync_of_one`
 
 
-def sync_of_one(function: Callable[..., Any], label: str, own: RunningFunction) -> SyncCall:
+def sync_of_one(
+    function: Callable[..., Any], invoke: SyncCall, label: str, own: RunningFunction
+) -> SyncCall:
     """Return the callable of a sync function with one parameter. This is by far the most common
     body, so a call costs only one frame: it does the work of `through_engine` and `PLAIN_CALLS`.
+    `invoke` calls it with an input that is not its argument.
     """
     current: Callable[[], Any] = running_function.get
 
@@ -27,8 +30,7 @@ def sync_of_one(function: Callable[..., Any], label: str, own: RunningFunction) 
         elif calls is not None and type(calls) is not RunningFunction:
             return calls.call(own, run, value)
         try:
-            several = type(value) is CallArguments
-            result = function(*value.args, **value.kwargs) if several else function(value)
+            result = invoke(value) if type(value) in CALLS else function(value)
         finally:
             if token is not None:
                 running_function.reset(token)
@@ -36,7 +38,7 @@ def sync_of_one(function: Callable[..., Any], label: str, own: RunningFunction) 
             raise never_awaited(label, result)
         return result
 
-    setattr(run, _PARTS, (function, label, own))
+    setattr(run, _PARTS, (function, invoke, label, own))
     return run
 
 
@@ -50,7 +52,7 @@ def inlined_pipe(
     """
     if not all(hasattr(call, _PARTS) for call in calls):
         return general
-    parts: list[tuple[Callable[..., Any], str, RunningFunction]]
+    parts: list[tuple[Callable[..., Any], SyncCall, str, RunningFunction]]
     parts = [getattr(call, _PARTS) for call in calls]
     stages = tuple((at, *part) for at, part in enumerate(parts))
     current, enter = running_function.get, running_function.set
@@ -60,10 +62,9 @@ def inlined_pipe(
             return general(value)
         at = 0
         try:
-            for at, function, label, own in stages:  # noqa: B007  read by the handler
+            for at, function, invoke, label, own in stages:  # noqa: B007  read by the handler
                 enter(own)
-                several = type(value) is CallArguments
-                value = function(*value.args, **value.kwargs) if several else function(value)
+                value = invoke(value) if type(value) in CALLS else function(value)
                 if type(value) is CoroutineType:
                     raise never_awaited(label, value)
         except Exception as error:

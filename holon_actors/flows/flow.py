@@ -34,7 +34,7 @@ from holon_actors.flows import _fluent, wiring
 from holon_actors.flows._body import Body
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows._naming import find_importable, importable
-from holon_actors.flows.inputs import CallArguments
+from holon_actors.flows.inputs import Args, CallArguments
 from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.probe import Recorder, active_probe
 from holon_actors.flows.stages import NO_SETTINGS, Limit, Settings, attempt_of
@@ -114,7 +114,7 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
         """True for a function, also with `retries` or `timeout`, and False for a composition."""
         return attempt_of(self)._direct is not None
 
-    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+    def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         """Call the flow like a function, with the parameters of its first stage.
 
         If a composition is called with exactly one positional argument, the argument is its input.
@@ -132,16 +132,26 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
         """Run the flow on one input. Returns an awaitable if the flow is async.
 
         If the first stage has several parameters, a list or tuple is passed as its positional
-        arguments and a dict as its keyword arguments.
+        arguments and a dict as its keyword arguments. `Args` binds as a Python call does.
 
         Raises:
             FlowInputError: the input does not match the parameters.
         """
+        if type(value) is Args:
+            from holon_actors.flows.plain_input import plain_input  # noqa: PLC0415
+
+            value = plain_input(self, value)
         if active_probe.get() is None:
             return self._root(value)
         if isinstance(probe := active_probe.get(), Recorder):
             return probe.call(self, value)
         return self._traced_root(value)
+
+    def args(self, /, *args: Any, **kwargs: Any) -> Args:
+        """Return the arguments of a call as an input: `jobs.submit(f, f.args(1, force=True))`.
+        Type checkers compare them with the parameters of the function.
+        """
+        return Args(*args, **kwargs)
 
     @cached_property
     def compiled(self) -> Callable[[Any], Any]:
@@ -366,6 +376,7 @@ class SyncFunction(SyncFlow[In, Out], Generic[P, In, Out]):
     if TYPE_CHECKING:
 
         def __call__(self, *args: P.args, **kwargs: P.kwargs) -> Out: ...
+        def args(self, /, *args: P.args, **kwargs: P.kwargs) -> Args: ...
 
         @overload
         def __or__(self, other: Sleep, /) -> AsyncFunction[P, In, Out]: ...
@@ -404,6 +415,7 @@ class AsyncFunction(AsyncFlow[In, Out], Generic[P, In, Out]):
     if TYPE_CHECKING:
 
         def __call__(self, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, Out]: ...
+        def args(self, /, *args: P.args, **kwargs: P.kwargs) -> Args: ...
 
         @overload
         def __or__(self, other: Sleep, /) -> AsyncFunction[P, In, Out]: ...

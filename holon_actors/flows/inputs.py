@@ -9,6 +9,9 @@ The rule is the same for engines, the command line and the stages of a pipe. A f
 
 A parameter that receives a resource is no input, and the rule does not see it.
 
+Two inputs bypass the rule. `Args` binds as a Python call does. `NO_INPUT` leaves the parameters at
+their defaults, and stands for None if one of them has no default.
+
 Keyword-only parameters with a default are settings, not inputs: they are not counted, though a dict
 may contain them if there are several parameters. `*args` counts as several parameters. Built-in
 functions that need at most one argument, such as `sum` and `str.split`, count as having one
@@ -23,9 +26,10 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 from inspect import Signature
-from typing import Any, Literal
+from typing import Any, Final, Literal
 
 from holon_actors.flows.errors import FlowInputError
+from holon_actors.util.wire_names import wire_named
 
 Shape = Literal["none", "one", "many"]
 
@@ -33,8 +37,52 @@ _MISSING = "missing from the input"
 _SPREAD = "a list is unpacked into the parameters; to pass one list, wrap it in another: [[...]]"
 
 
+@wire_named("holon_actors.flows.inputs.Args")
+@dataclass(frozen=True, init=False, repr=False)
+class Args:
+    """An input that binds exactly as a Python call does: `Args([1, 2], force=True)`.
+
+    Nothing in it is unpacked, and it can set keyword-only parameters, but none that takes a
+    resource. Its values are validated like any input. A composition gives it to its first stage.
+    `f.args(...)` returns one, and has the signature of `f` for type checkers.
+
+    Attributes: `args` (a tuple) and `kwargs` (a dict).
+    """
+
+    args: tuple[Any, ...]
+    kwargs: dict[str, Any]
+
+    def __init__(self, /, *args: Any, **kwargs: Any) -> None:
+        object.__setattr__(self, "args", args)
+        object.__setattr__(self, "kwargs", kwargs)
+
+    def __hash__(self) -> int:
+        return hash((self.args, frozenset(self.kwargs.items())))
+
+    def __repr__(self) -> str:
+        return f"Args{CallArguments(self.args, self.kwargs)!r}"
+
+
+class NoInput:
+    """The type of `NO_INPUT`."""
+
+    __slots__ = ()
+
+    def __repr__(self) -> str:
+        return "<no input>"
+
+    def __reduce__(self) -> str:
+        return "NO_INPUT"
+
+
+# The default of every parameter that takes the input of a flow.
+NO_INPUT: Final = NoInput()
+
+
 class CallArguments:
-    """The arguments of a direct call such as `pipeline(5, y=3)`, for the first stage."""
+    """Arguments that are passed as they are: those of a direct call such as `pipeline(5, y=3)`,
+    and those that binding and validation have made of an input.
+    """
 
     __slots__ = ("args", "kwargs")
     __match_args__ = ("args", "kwargs")  # `with_lists` looks into these
@@ -55,13 +103,36 @@ class NamedInput(dict[str, Any]):
     __slots__ = ()
 
 
+# The types of the inputs that are never the value of a parameter.
+CALLS: Final = frozenset({Args, CallArguments, NoInput})
+
+
 def single(value: Any, flow: str) -> Any:
-    """Return `value`. Raises FlowInputError if `value` holds several arguments, as the flow needs
-    one.
+    """Return the one value of an input, for a combinator that needs it. Raises `FlowInputError` if
+    the input has several arguments.
     """
-    if type(value) is CallArguments:
-        raise FlowInputError(flow, None, f"takes one input, but was called with {value!r}")
-    return value
+    if type(value) not in CALLS:
+        return value
+    if value is NO_INPUT:
+        return None
+    if type(value) is Args and len(value.args) == 1 and not value.kwargs:
+        return value.args[0]
+    count = len(value.args) + len(value.kwargs)
+    reason = f"takes one positional input, but was called with {count} arguments"
+    raise FlowInputError(flow, None, reason + "".join(f", {name}=..." for name in value.kwargs))
+
+
+def without_flow(given: Any) -> Any:
+    """Return the plain input that resembles a call, where the flow is not known: for digests, and
+    to show it. Any other input is returned as it is.
+    """
+    if type(given) not in CALLS:
+        return given
+    if given is NO_INPUT or not (given.args or given.kwargs):
+        return None
+    if given.args and given.kwargs:
+        return {"args": list(given.args), "kwargs": given.kwargs}
+    return given.args[0] if len(given.args) == 1 else list(given.args) or given.kwargs
 
 
 @dataclass(frozen=True)
@@ -162,6 +233,12 @@ def bind_input(name: str, parameters: Parameters, value: Any) -> CallArguments:
         return value
     if type(value) is NamedInput:
         return _bind_keywords(name, parameters, value)
+    if type(value) is Args:
+        return _bind_call(name, parameters, value)
+    if value is NO_INPUT:
+        if not parameters.required:
+            return CallArguments((), {})
+        value = None
     match parameters.shape:
         case "none":
             return CallArguments((), {})
@@ -171,6 +248,34 @@ def bind_input(name: str, parameters: Parameters, value: Any) -> CallArguments:
             return CallArguments((), {parameters.inputs[0]: value})
         case _:
             return _bind_many(name, parameters, value)
+
+
+def by_parameter(
+    parameters: Parameters, call: CallArguments
+) -> tuple[dict[str, Any], tuple[Any, ...]]:
+    """Return bound arguments by name, and those for `*args`."""
+    named = dict(zip(parameters.positional, call.args, strict=False))
+    return named | call.kwargs, call.args[len(named) :]
+
+
+def _bind_call(name: str, parameters: Parameters, call: Args) -> CallArguments:
+    room = len(parameters.positional)
+    if len(call.args) > room and not parameters.takes_rest:
+        names = f" ({', '.join(parameters.positional)})" if room else ""
+        reason = f"takes at most {room} positional arguments{names}, got {len(call.args)}"
+        raise FlowInputError(name, None, reason)
+    given = set(parameters.positional[: len(call.args)])
+    for key in call.kwargs:
+        if key in parameters.positional_only:
+            if not parameters.takes_any_keyword:
+                raise FlowInputError(name, key, "is positional-only, but was passed by name")
+        elif key in given:
+            raise FlowInputError(name, key, "was passed both by position and by name")
+        else:
+            _check_name(name, parameters, key)
+            given.add(key)
+    _check_complete(name, parameters, given)
+    return CallArguments(call.args, call.kwargs)
 
 
 def _bind_many(name: str, parameters: Parameters, value: Any) -> CallArguments:
@@ -208,15 +313,24 @@ def _bind_keywords(name: str, parameters: Parameters, values: Mapping[Any, Any])
     for key in values:
         if not isinstance(key, str):
             raise FlowInputError(name, None, f"keyword names must be strings, got {key!r}")
-        if key in parameters.resources or (key not in known and not parameters.takes_any_keyword):
-            wanted = ", ".join(sorted(known))
-            raise FlowInputError(name, key, f"no such parameter; valid parameters: {wanted}")
-    missing = _missing(parameters, values)
+        _check_name(name, parameters, key)
+    _check_complete(name, parameters, values)
+    return _place(name, parameters, values)
+
+
+def _check_name(name: str, parameters: Parameters, key: str) -> None:
+    known = parameters.names
+    if key in parameters.resources or (key not in known and not parameters.takes_any_keyword):
+        wanted = ", ".join(sorted(known)) or "none"
+        raise FlowInputError(name, key, f"no such parameter; valid parameters: {wanted}")
+
+
+def _check_complete(name: str, parameters: Parameters, given: Collection[str]) -> None:
+    missing = _missing(parameters, given)
     if missing:
         error, *others = (FlowInputError(name, each, _MISSING, kind="missing") for each in missing)
         error.others = tuple(others)
         raise error
-    return _place(name, parameters, values)
 
 
 def _place(name: str, parameters: Parameters, values: Mapping[str, Any]) -> CallArguments:

@@ -8,9 +8,10 @@ that pydantic cannot check, accepts any value; the others are checked.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from functools import partial
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from functools import cache, partial
 from inspect import Parameter
+from operator import is_
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows._function import FunctionBody
@@ -19,11 +20,15 @@ from holon_actors.flows.combinators.failure import InvalidInput, ResultBody
 from holon_actors.flows.combinators.items import FilterBody, MapBody
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.inputs import (
+    CALLS,
+    NO_INPUT,
+    Args,
     CallArguments,
     NamedInput,
     Parameters,
     bind_input,
 )
+from holon_actors.flows.plain_input import plain_input
 from holon_actors.flows.shape import entry_of, outcome_of
 from holon_actors.typed_values.adapters import Check, adapter_of, check_of
 from holon_actors.typed_values.responses import sent_hint
@@ -33,6 +38,7 @@ if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
 
 UNSETTABLE = "a keyword-only parameter with a default is a setting, which this call cannot set"
+_SET_WITH_ARGS = "; in Python pass Args({name}=...), or remove the * before the parameter"
 _NO_KEYWORDS: dict[str, Any] = {}
 
 
@@ -51,6 +57,7 @@ class ExternalInput:
 def coerce_input(flow: Flow[Any, Any], value: Any) -> Any:
     """Return `value` validated and coerced by the type hints of `flow`, ready for `flow.apply`.
 
+    - Calls. `Args` is bound as a Python call is, and then validated. Defaults are not validated.
     - Unresolvable hints. If Holon cannot resolve a hint, such as a type imported under
       `TYPE_CHECKING`, it skips that one parameter or dataclass field and still validates the
       others.
@@ -74,29 +81,44 @@ def coerce_input(flow: Flow[Any, Any], value: Any) -> Any:
         FlowInputError: the value is invalid; the message names the flow, the parameter and the
             reason.
     """
-    if type(value) is ExternalInput:
-        if type(value.value) is NamedInput:
-            if "_coerce_named" not in flow.__dict__:
-                flow.__dict__["_coerce_named"] = _coercer(flow, external=True, named=True)
-            return flow.__dict__["_coerce_named"](value.value)
-        coerce = flow.__dict__.get("_coerce_external") or prepare_input(flow, external=True)
-        return coerce(value.value)
-    coerce = flow.__dict__.get("_coerce")
-    if coerce is None:
-        coerce = prepare_input(flow)
-    return coerce(value)
+    external = type(value) is ExternalInput
+    if external:
+        value = value.value
+    if type(value) in CALLS or (external and type(value) is NamedInput):
+        name = "_coerce_call_external" if external else "_coerce_call"
+        if name not in flow.__dict__:
+            flow.__dict__[name] = _whole(flow, _call_coercer(flow, external))
+        return flow.__dict__[name](value)
+    coerce = flow.__dict__.get("_coerce_external" if external else "_coerce")
+    return (coerce or prepare_input(flow, external=external))(value)
 
 
 def prepare_input(flow: Flow[Any, Any], *, external: bool = False) -> Check:
     """Make what `coerce_input` uses for this flow. The first time imports pydantic, which takes so
     long that servers do it before they take calls.
     """
-    coerce = flow.__dict__["_coerce_external" if external else "_coerce"] = _whole(flow, external)
+    coerce = _whole(flow, _coercer(flow, external))
+    flow.__dict__["_coerce_external" if external else "_coerce"] = coerce
     return coerce
 
 
-def _whole(flow: Flow[Any, Any], external: bool) -> Check:
-    check = _coercer(flow, external)
+def _call_coercer(flow: Flow[Any, Any], external: bool) -> Check:
+    """Return the check of the inputs that name arguments, and of `NO_INPUT`."""
+    of_value = cache(partial(_coercer, flow, external))
+    of_arguments = cache(partial(_coercer, flow, external, named=True))
+
+    def coerce(value: Any) -> Any:
+        if type(value) is CallArguments:  # of a peer or a store, and not bound by this flow
+            value = Args(*value.args, **value.kwargs)
+        value = plain_input(flow, value)
+        if value is NO_INPUT:
+            return value  # defaults are not validated
+        return (of_arguments if type(value) in (CallArguments, NamedInput) else of_value)()(value)
+
+    return coerce
+
+
+def _whole(flow: Flow[Any, Any], check: Check) -> Check:
     if not (isinstance(flow.body, ResultBody) and flow.body.takes_invalid_input):
         return check
 
@@ -112,7 +134,8 @@ def _whole(flow: Flow[Any, Any], external: bool) -> Check:
 def _coercer(flow: Flow[Any, Any], external: bool, named: bool = False) -> Check:
     entry = entry_of(flow)
     if isinstance(entry.body, MapBody | FilterBody):
-        return _each(_coercer(entry.body.parts[0].flow, external))
+        item = entry.body.parts[0].flow
+        return _each(_coercer(item, external), _call_coercer(item, external))
     if isinstance(entry.body, ParallelBody):
         return _agreed([_coercer(branch, external, named) for branch in entry.body.branches])
     if not isinstance(entry.body, FunctionBody):
@@ -135,7 +158,7 @@ def _coercer(flow: Flow[Any, Any], external: bool, named: bool = False) -> Check
 def _none(name: str, parameters: Parameters) -> Check:
     def coerce(value: Any) -> Any:
         if type(value) is dict and (named := sorted(parameters.settings & value.keys())):
-            raise FlowInputError(name, named[0], UNSETTABLE)
+            raise FlowInputError(name, named[0], UNSETTABLE + _SET_WITH_ARGS.format(name=named[0]))
         return value
 
     return coerce
@@ -145,25 +168,55 @@ def _as_it_is(value: Any) -> Any:
     return value
 
 
-def _each(check: Check) -> Check:
+def _each(check: Check, check_call: Check) -> Check:
+    """Return the check of the items of any iterable. Unless they are in memory, they are checked
+    while they are read, as reading may block.
+    """
     if check is _as_it_is:
         return check
 
-    def coerce(value: Any) -> Any:
-        if type(value) is not list:
-            return value
-        fitting: list[Any] = []
+    def checked(items: Iterable[Any]) -> list[Any]:
+        valid: list[Any] = []
         try:
-            for item in value:
-                fitting.append(check(item))  # noqa: PERF401  the handler needs the number
+            for item in items:
+                valid.append(check_call(item) if type(item) in CALLS else check(item))  # noqa: PERF401  the handler needs the number
         except FlowInputError as error:
-            reason = f"{error.reason}, in item {len(fitting)} of the input"
-            raise FlowInputError(
-                error.flow, error.parameter, reason, kind=error.kind
-            ) from error.__cause__
-        return fitting
+            raise _of_item(error, len(valid)) from error.__cause__
+        return valid
+
+    def coerce(value: Any) -> Any:
+        if type(value) is list or hasattr(value, "__length_hint__"):
+            return checked(value)
+        if isinstance(value, Collection):
+            valid = checked(items := list(value))
+            return value if all(map(is_, valid, items)) else valid
+        if not isinstance(value, Iterable):
+            return value  # the combinator rejects it
+        lazy = _CheckedItems(value, check_call)
+        return iter(lazy) if isinstance(value, Iterator) else lazy
 
     return coerce
+
+
+class _CheckedItems:
+    """Can be read as often as its source."""
+
+    def __init__(self, source: Iterable[Any], check: Check) -> None:
+        self._source = source
+        self._check = check
+
+    def __iter__(self) -> Iterator[Any]:
+        for at, item in enumerate(self._source):
+            try:
+                valid = self._check(item)
+            except FlowInputError as error:
+                raise _of_item(error, at) from error.__cause__
+            yield valid
+
+
+def _of_item(error: FlowInputError, at: int) -> FlowInputError:
+    reason = f"{error.reason}, in item {at} of the input"
+    return FlowInputError(error.flow, error.parameter, reason, kind=error.kind)
 
 
 def _agreed(branches: list[Check]) -> Check:

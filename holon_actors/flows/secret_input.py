@@ -5,10 +5,19 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.flows.inputs import CallArguments, NamedInput
+from holon_actors.flows.errors import FlowInputError
+from holon_actors.flows.inputs import (
+    NO_INPUT,
+    Args,
+    CallArguments,
+    NamedInput,
+    bind_input,
+    by_parameter,
+    parameters_of,
+)
 from holon_actors.flows.json_input import InputTypes
 from holon_actors.flows.schema import ExternalInput
-from holon_actors.util.secret_types import SecretType, secret_type
+from holon_actors.util.secret_types import MASK, SecretType, secret_type
 
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
@@ -29,10 +38,27 @@ def masked_input(flow: Flow[Any, Any], value: Any) -> Any:
         return masked_items(flow, value.inputs)
     if type(value) is ExternalInput:
         value = value.value
+    if type(value) is Args:
+        return _masked_call(flow, value)
+    if value is NO_INPUT:
+        return None
     if type(value) is CallArguments:
         return value  # validation has made it, or Python code that has the secrets' own classes
     secrets = _secrets_of(flow, by_name=type(value) is NamedInput)
     return value if secrets is None else secrets.masked(value)
+
+
+def _masked_call(flow: Flow[Any, Any], call: Args) -> Any:
+    """Arguments that do not match the parameters are all masked: any may be meant for a secret."""
+    secrets = _secrets_of(flow, by_name=True)
+    if secrets is None:
+        return call
+    parameters = parameters_of(flow.signature)
+    try:
+        named, rest = by_parameter(parameters, bind_input(flow.label, parameters, call))
+    except FlowInputError:
+        return MASK
+    return MASK if rest else secrets.masked(named)
 
 
 def note_item_flow(whole: Flow[Any, Any], item_flow: Flow[Any, Any]) -> Flow[Any, Any]:

@@ -8,6 +8,7 @@ from typing import Any, Literal
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows.durations import Duration
+from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.flows.probe import Recorder, active_probe
 from holon_actors.typed_values.setting_checks import require
 
@@ -16,7 +17,7 @@ __all__ = ["submit"]
 
 async def submit(
     flow_or_name: Callable[..., Any] | str,
-    data: Any = None,
+    data: Any = NO_INPUT,
     *,
     id: str | None = None,  # noqa: A002  # the name that users expect
     timeout: Duration | None = None,

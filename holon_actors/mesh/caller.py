@@ -30,6 +30,7 @@ from holon_actors.actors.remote.own_messages import is_undelivered
 from holon_actors.actors.system import is_simulated
 from holon_actors.errors import ConfigError
 from holon_actors.flows import FlowInputError, current_context
+from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.flows.running import current_caller
 from holon_actors.mesh.attempts import End, may_retry, outcome_of
 from holon_actors.mesh.balancing import Outcome, Pick
@@ -355,7 +356,7 @@ class Caller:
         return CallFlow(
             next(self._numbers),
             calling.found.flow,
-            calling.data,
+            None if calling.data is NO_INPUT else calling.data,
             calling.version,
             None if left_s == math.inf else left_s,
             calling.key and calling.key_for_node(),
@@ -367,6 +368,7 @@ class Caller:
             retried_above=execution is not None and execution.retried_above,
             json=calling.json,
             named=calling.named,
+            no_input=calling.data is NO_INPUT,
             baggage="" if trace is None else trace.baggage,
             caller=current_caller.get(),
         )

@@ -48,6 +48,7 @@ class CallFlow:
     # `ConfirmItems`.
     ahead_bytes: int = 0
     named: bool = False  # see `serving.Call`
+    no_input: bool = False  # `input` is None, but the caller has passed nothing
 
 
 @dataclass(slots=True)

@@ -17,6 +17,7 @@ from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Context, current_context
 from holon_actors.flows.durations import Duration
+from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.flows.running import current_caller
 from holon_actors.mesh.caller import Caller, Calling, of_flow
 from holon_actors.mesh.discovery.base import NodeAddress, check_discovery
@@ -232,7 +233,7 @@ class MeshNode(FlowHost):
 
     # --- the mesh, as this node sees it ---
 
-    async def call(self, service: str, data: Any = None, **options: Any) -> Any:
+    async def call(self, service: str, data: Any = NO_INPUT, **options: Any) -> Any:
         """Call a flow on any node that `discovery` finds; without discovery, on this node. May be
         awaited on any event loop. See `Router.call`.
         """
@@ -331,7 +332,7 @@ def _instance_at(endpoint: str) -> str:
     return f"{socket.gethostname()}-{endpoint.partition('://')[2].rpartition(':')[2]}"
 
 
-async def call(service: str, data: Any = None, **options: Any) -> Any:
+async def call(service: str, data: Any = NO_INPUT, **options: Any) -> Any:
     """Call a service from a flow, through the node that shares the flow's engine. It does not
     matter how the flow was called. See `Router.call`.
 

@@ -12,6 +12,7 @@ from typing import Any, Protocol
 from holon_actors.actors import Actor, ActorRef, AlreadyReplied, DeferredReply, Terminated
 from holon_actors.actors.remote.error_codec import describe
 from holon_actors.actors.remote.flow_control import has_room, tell_always, wait_room
+from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.mesh.messages import (
     Answered,
     CallFlow,
@@ -60,7 +61,7 @@ class Node(Protocol):
         """Pass on a call of a flow that the node does not serve."""
         ...
 
-    async def call(self, service: str, data: Any = None, **options: Any) -> Any:
+    async def call(self, service: str, data: Any = NO_INPUT, **options: Any) -> Any:
         """Call a service for a flow that runs here."""
         ...
 
@@ -272,7 +273,7 @@ def call_of(message: CallFlow) -> Call:
     return Call(
         flow=message.flow,
         version=message.version,
-        input=message.input,
+        input=NO_INPUT if message.no_input else message.input,
         timeout=message.timeout_s,
         idempotency_key=message.key,
         trace=TraceContext.parse(message.trace, message.trace_state, message.baggage),

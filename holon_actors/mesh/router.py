@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.actors import ActorSystem
 from holon_actors.errors import ConfigError
 from holon_actors.flows.durations import Duration
+from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.mesh.balancing import Balancer, BalancerSettings, StrategyName
 from holon_actors.mesh.balancing.strategies import check_strategy
 from holon_actors.mesh.caller import Caller, Calling
@@ -107,7 +108,7 @@ class Router(SystemUser, Startable):
     async def call(
         self,
         service: str,
-        data: Any = None,
+        data: Any = NO_INPUT,
         *,
         timeout: Duration | None = None,
         version: str | None = None,
@@ -153,7 +154,7 @@ class Router(SystemUser, Startable):
         with hop(f"call {service}"):
             return await caller.run(calling)
 
-    async def hedge(self, service: str, data: Any = None, **options: Any) -> Any:
+    async def hedge(self, service: str, data: Any = NO_INPUT, **options: Any) -> Any:
         """Like `call`, but also calls a second node if the first takes longer than usual. The first
         result wins, and the other call is cancelled. `options` are those of `call`, except
         `idempotency_key`.
@@ -162,7 +163,9 @@ class Router(SystemUser, Startable):
         """
         return await hedged(self._caller, await self._begin(service, data, **options))
 
-    def stream(self, service: str, data: Any = None, **options: Any) -> AsyncGenerator[Any, None]:
+    def stream(
+        self, service: str, data: Any = NO_INPUT, **options: Any
+    ) -> AsyncGenerator[Any, None]:
         """Yield the items of a generator flow as they arrive. `options` are those of `call`, except
         `idempotency_key`; the timeout covers the whole stream.
 

@@ -15,7 +15,7 @@ from itertools import islice
 from traceback import TracebackException
 from typing import Any
 
-from holon_actors.flows.inputs import CallArguments
+from holon_actors.flows.inputs import NO_INPUT, CallArguments
 from holon_actors.flows.schema import ExternalInput
 from holon_actors.runtime.trace import Span
 
@@ -122,6 +122,8 @@ class _InputRepr(reprlib.Repr):
             return f"{kind.__name__}.{x.name}"
         if isinstance(x, bytes | bytearray):
             return repr(x) if len(x) <= self.maxother else f"<{len(x)} bytes>"
+        if x is NO_INPUT:
+            return ""
         if isinstance(x, CallArguments):
             named_values = (f"{key}={self.repr1(each, level)}" for key, each in x.kwargs.items())
             return ", ".join([*(self.repr1(each, level) for each in x.args), *named_values])

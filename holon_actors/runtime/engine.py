@@ -25,6 +25,7 @@ from holon_actors.actors import ActorRef, ActorSystem, OneForOne, SystemNotRunni
 from holon_actors.actors.system import is_simulated
 from holon_actors.flows import Flow, Isolation, ResourceError
 from holon_actors.flows.durations import Duration
+from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.flows.meta import ISOLATIONS
 from holon_actors.flows.resource_set import ResourceSet
 from holon_actors.runtime import preparation
@@ -362,7 +363,7 @@ class Engine:
     async def execute(
         self,
         flow: Flow[Any, T],
-        value: Any = None,
+        value: Any = NO_INPUT,
         *,
         timeout: Duration | None = None,
         priority: PriorityLevel = "normal",
@@ -381,7 +382,7 @@ class Engine:
     def submit(
         self,
         flow: Flow[Any, T],
-        value: Any = None,
+        value: Any = NO_INPUT,
         *,
         timeout: Duration | None = None,
         priority: PriorityLevel = "normal",
@@ -419,7 +420,7 @@ class Engine:
         return execution
 
     def stream(
-        self, flow: Flow[Any, Any], value: Any = None, **options: Any
+        self, flow: Flow[Any, Any], value: Any = NO_INPUT, **options: Any
     ) -> AsyncGenerator[Any, None]:
         """Run a flow that is a generator, and yield its items as it produces them. `options` are
         those of `submit`; a timeout applies to the whole stream.
@@ -432,7 +433,7 @@ class Engine:
         return stream(partial(submit_stream, self, flow, value, **options))
 
     def submit_threadsafe(
-        self, flow: Flow[Any, T], value: Any = None, **options: Any
+        self, flow: Flow[Any, T], value: Any = NO_INPUT, **options: Any
     ) -> concurrent.futures.Future[T]:
         """Like `submit`, but for other threads, including worker threads of this engine.
 

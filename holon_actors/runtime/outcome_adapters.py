@@ -1,4 +1,4 @@
-"""Lets `Ok` and `Err` be sent between processes. The codec imports this module at their first use.
+"""Lets `Ok`, `Err` and `Args` be sent to other nodes. The codec imports this at their first use.
 
 The exception of an `Err` is sent like one that was raised: see `actors.remote.error_codec`.
 """
@@ -11,6 +11,7 @@ from holon_transports import CodecError
 from holon_transports.codec.adapters import adapter, shape_of
 
 from holon_actors.actors.remote.error_codec import describe, rebuild
+from holon_actors.flows.inputs import Args
 from holon_actors.flows.results import Err, Ok
 from holon_actors.util.wire_names import stable_name
 
@@ -30,4 +31,12 @@ def _err(error: list[Any]) -> Err:
     return Err(rebuilt)
 
 
-ADAPTERS = (shape_of(Ok, stable_name(Ok)), adapter(Err, stable_name(Err), _described, _err))
+def _args(args: list[Any], kwargs: dict[str, Any]) -> Args:
+    return Args(*args, **kwargs)
+
+
+ADAPTERS = (
+    shape_of(Ok, stable_name(Ok)),
+    adapter(Err, stable_name(Err), _described, _err),
+    adapter(Args, stable_name(Args), lambda call: [list(call.args), call.kwargs], _args),
+)

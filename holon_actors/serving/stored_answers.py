@@ -15,6 +15,8 @@ from holon_transports.codec.values import dumps_result, loads_result
 
 from holon_actors.actors.remote.error_codec import describe, rebuild
 from holon_actors.flows import FlowInputError
+from holon_actors.flows.inputs import NO_INPUT, Args, CallArguments
+from holon_actors.flows.plain_input import plain_input
 from holon_actors.runtime import ExecutionTimeout
 from holon_actors.serving.call import Answer, Call, Code
 from holon_actors.serving.catalog import ServedFlow
@@ -240,6 +242,11 @@ class StoredAnswers:
             return hashlib.blake2b(data, digest_size=16).hexdigest()
 
         value = call.json or (call.input if call.key_input is None else call.key_input)
+        if value is NO_INPUT:
+            value = None  # as callers of earlier releases send it
+        elif type(value) is Args:
+            value = plain_input(served.flow, value)
+            value = call.input if type(value) is CallArguments else value
         fingerprint, in_order = digest(value), _sorted(value)
         return fingerprint, fingerprint if in_order is value else digest(in_order)
 

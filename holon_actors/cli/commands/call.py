@@ -17,6 +17,7 @@ from holon_actors.cli.mesh_client import call_flow, stream_flow
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import input_format_option, input_option, max_input_option
 from holon_actors.cli.output.writing import render, terminal_width
+from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.mesh.messages import CallFlow
 from holon_actors.serving import StreamNeeded
 from holon_actors.typed_values.json_values import exact_json, is_exact, without_marks
@@ -69,7 +70,7 @@ def command(
     if idempotency_key == "":
         raise InputRejected("--key", "the key is empty")
     given = untyped_input_of(sources, max_input, input_format, as_json=as_json)
-    data = given.value
+    data = None if given.value is NO_INPUT else given.value
     call = CallFlow(
         1,
         service,
@@ -80,6 +81,7 @@ def command(
         route=True,
         json=exact_json(data) if is_exact(data) else "",
         named=given.is_named,
+        no_input=given.value is NO_INPUT,
     )
     width = None if as_json else terminal_width()
 

@@ -6,7 +6,6 @@ import re
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from inspect import Parameter
 from pathlib import Path
 from pkgutil import iter_modules
 from typing import Any
@@ -14,6 +13,7 @@ from typing import Any
 from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.output.writing import data_only_stdout
 from holon_actors.flows import Flow, load_flow, load_flows
+from holon_actors.flows.inputs import NO_INPUT, parameters_of
 from holon_actors.flows.loading import _load, load_function
 from holon_actors.flows.resources import Resource
 
@@ -30,7 +30,6 @@ __all__ = [
 ]
 
 _NOT_IMPORTED = re.compile(r"__main__|tests|test_.*|conftest")
-VARIADIC = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
 
 
 def load_one(target: str) -> Flow[Any, Any]:
@@ -107,12 +106,12 @@ def input_when_none_given(flow: Flow[Any, Any]) -> Any:
 
     Raises InputRejected if a parameter has no default.
     """
-    parameters = [p for p in flow.signature.parameters.values() if p.kind not in VARIADIC]
-    needed = [p.name for p in parameters if p.default is Parameter.empty]
+    parameters = parameters_of(flow.signature)
+    needed = [name for name in parameters.inputs if name in parameters.required]
     if needed:
         names = ", ".join(needed)
         raise InputRejected(f"flow {flow.meta.name!r}", f"needs input for {names}: pass --input")
-    return parameters[0].default if len(parameters) == 1 else {}
+    return NO_INPUT
 
 
 @contextmanager

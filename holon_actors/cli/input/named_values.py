@@ -16,6 +16,7 @@ from holon_actors.cli.input.arguments import FlowInput, data_of, inline_document
 from holon_actors.cli.input.documents import is_file
 from holon_actors.cli.output.reporting import shortened
 from holon_actors.flows import FlowInputError
+from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.flows.json_input import FittedInput
 from holon_actors.flows.named_texts import PADDING, read_named_texts
 
@@ -61,7 +62,7 @@ def read_untyped(
     Raises InputMissing and InputRejected.
     """
     if not sources:
-        return UntypedInput(None), ()
+        return UntypedInput(NO_INPUT), ()
     last, notes = sources[-1], _note_on_unused(sources)
     if last == "-" or is_file(last):
         return UntypedInput(data_of(last, limit, form)), notes

@@ -30,6 +30,7 @@ from holon_actors.distributed.messages import EACH, PROTOCOL, OpenJob
 from holon_actors.distributed.nested_jobs import current_nesting
 from holon_actors.distributed.reports import DescribeJobs, JobDetails, LogLine
 from holon_actors.flows import current_context
+from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.flows.running import current_caller
 from holon_actors.interprocess.task_output import current_output
 from holon_actors.jobs import STATUSES, JobInfo, JobNotFound, Progress
@@ -53,7 +54,7 @@ class JobApi:
     async def execute(
         self,
         served: Any,
-        data: Any = None,
+        data: Any = NO_INPUT,
         *,
         partition: str | None = None,
         reduce: Reduce | None = None,
@@ -88,7 +89,7 @@ class JobApi:
     async def submit(
         self,
         served: Any,
-        data: Any = None,
+        data: Any = NO_INPUT,
         *,
         id: str | None = None,  # noqa: A002  # the name that users expect
         partition: str | None = None,

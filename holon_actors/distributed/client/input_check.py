@@ -9,11 +9,12 @@ from holon_transports import CodecError
 
 from holon_actors.distributed.messages import OpenJob
 from holon_actors.distributed.packed import pack
-from holon_actors.distributed.slices import sliced
+from holon_actors.distributed.slices import input_of_slice, sliced
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, FlowInputError
 from holon_actors.flows._function import FunctionBody
-from holon_actors.flows.inputs import bind_input
+from holon_actors.flows.inputs import NO_INPUT, Args, bind_input, by_parameter, parameters_of
+from holon_actors.flows.plain_input import plain_input
 from holon_actors.flows.schema import coerce_input
 from holon_actors.flows.shape import entry_of
 
@@ -102,11 +103,10 @@ class InputCheck:
         if not isinstance(body, FunctionBody):
             return None
         call = bind_input(self._flow.meta.name, body.parameters, coerce_input(self._flow, item))
-        positional = body.parameters.positional
-        named = dict(zip(positional, call.args, strict=False)) | call.kwargs
+        named, rest = by_parameter(body.parameters, call)
         omitted = body.parameters.names - named.keys()
         named |= {name: body.contract.defaults[name] for name in omitted}
-        return named, call.args[len(positional) :]
+        return named, rest
 
     def partition(self, name: str, data: Any, others: dict[str, Any] | None) -> None:
         """Check the parameter that gets slices. Raises `FlowInputError`."""
@@ -119,5 +119,17 @@ class InputCheck:
             text = f"partition={name!r}: the flow has no such parameter; parameters: {there}"
             raise FlowInputError(self._flow.meta.name, None, text)
         sample = sliced(data, 0, _SAMPLE)
-        by_name = others or parameters.shape == "many"
-        coerce_input(self._flow, {**(others or {}), name: sample} if by_name else sample)
+        coerce_input(self._flow, input_of_slice(self._flow, name, sample, others or {}))
+
+    def by_name(self, call: Args) -> dict[str, Any]:
+        """Return arguments by the names of their parameters. Raises `FlowInputError`."""
+        name, parameters = self._flow.meta.name, parameters_of(self._flow.signature)
+        named, rest = by_parameter(parameters, bind_input(name, parameters, call))
+        if rest:
+            raise FlowInputError(name, parameters.rest, "takes no arguments beside a partition")
+        return named
+
+    @property
+    def needs_defaults(self) -> bool:
+        """True if a call without input differs from one with None."""
+        return plain_input(self._flow, NO_INPUT) is NO_INPUT

@@ -21,6 +21,7 @@ from typing import Any, NamedTuple
 from uuid import UUID
 
 from holon_actors.distributed.client.input_check import InputCheck
+from holon_actors.flows.inputs import NO_INPUT
 
 __all__ = ["digests_of", "inputs_differ"]
 
@@ -36,7 +37,7 @@ _BYTES_PER_VALUE = 100
 def digests_of(data: Any, check: InputCheck | None, *, each: bool) -> dict[str, str] | None:
     """Return the digests of an input, or None if it cannot be compared. It reads no iterator."""
     try:
-        given = _Describer().describe(data)
+        given = _Describer().describe(None if data is NO_INPUT else data)
     except (_NotComparable, RecursionError):
         return None
     digests = {_GIVEN: _hash(given.content), _STRUCTURE: _hash(given.structure)}

@@ -16,6 +16,7 @@ from holon_actors.distributed.packed import Packed, detached
 from holon_actors.distributed.slices import check_partitionable, sliced
 from holon_actors.distributed.table_slices import library_of
 from holon_actors.errors import ConfigError
+from holon_actors.flows.inputs import NO_INPUT, Args
 
 __all__ = ["send_job"]
 
@@ -27,16 +28,30 @@ async def send_job(
     already. Raises `FlowInputError` and `CodecError`, which name the task.
     """
     if partition is not None:
-        return await _send_slices(contact, job, data, partition, check)
+        return await _send_slices(contact, job, _by_name(data, partition, check), partition, check)
     if job.opened.each:
-        return await _send_items(contact, job, data, check)
+        return await _send_items(contact, job, None if data is NO_INPUT else data, check)
     if check is not None:
         check.items([data], 0)
+    if data is NO_INPUT:
+        job.opened = replace(job.opened, no_input=True)
+        # An older worker cannot read `Args`. That is better than to replace a default with None.
+        data = Args() if check is not None and check.needs_defaults else None
     ((value, _),) = packed_items([data], 0, job.opened.flow, any_class=check is None)
     known = await _open(contact, job)
     if known is job:
         contact.send_input(job, _own(job, value), 1, complete=True)
     return known
+
+
+def _by_name(data: Any, partition: str, check: InputCheck | None) -> Any:
+    """Return `Args` as a dict, in which the partition is found by its name."""
+    if type(data) is not Args:
+        return None if data is NO_INPUT else data
+    named = data.kwargs if check is None else check.by_name(data)
+    if partition not in named or (check is None and data.args):
+        raise ConfigError(f"partition={partition!r}: pass the arguments of Args(...) by name")
+    return named
 
 
 async def _open(contact: Contact, job: OpenedJob) -> OpenedJob:

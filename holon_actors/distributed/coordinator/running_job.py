@@ -125,4 +125,5 @@ class RunningJob:
             hash_key=opened.hash_key,
             priority=opened.priority,
             job=opened.id,
+            no_input=opened.no_input,
         )

@@ -21,10 +21,10 @@ from holon_actors.distributed.messages import (
 )
 from holon_actors.distributed.nested_jobs import Nesting, current_nesting
 from holon_actors.distributed.packed import Packed, pack, pack_parts, unpack
-from holon_actors.distributed.slices import join_neighbours, sliced
+from holon_actors.distributed.slices import input_of_slice, join_neighbours, sliced
 from holon_actors.distributed.worker.task_log import TaskLog
 from holon_actors.flows import Err, Flow
-from holon_actors.flows.inputs import parameters_of
+from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.flows.running import Origin
 from holon_actors.mesh.plain_results import without_classes
 from holon_actors.runtime import CpuTimeExceeded, Execution, MemoryLimitExceeded, WorkerCrashed
@@ -93,6 +93,8 @@ class BatchRunner:
             self._done(message.start, None, error)
             return
         self._items = parts[0] if len(parts) == 1 else [item for part in parts for item in part]
+        if message.no_input:
+            self._items = [NO_INPUT]
         self._run_rest()
 
     def _run_slice(self, parameter: str) -> None:
@@ -101,16 +103,12 @@ class BatchRunner:
         self._call(self._input_of_slice(parameter, data))
 
     def _input_of_slice(self, parameter: str, data: Any) -> Any:
-        """Return the input of the flow. If it has several parameters, the slice goes by name."""
         message = self._message
         others = {} if message.others is None else _decoded(message.others)
-        return {**others, parameter: data} if others or self._takes_several() else data
-
-    def _takes_several(self) -> bool:
         try:
-            return parameters_of(self._flow().signature).shape == "many"
+            return input_of_slice(self._flow(), parameter, data, others)
         except FlowNotServed:
-            return False  # the call will be refused
+            return data  # the call will be refused
 
     def _flow(self) -> Flow[Any, Any]:
         message = self._message

@@ -45,6 +45,7 @@ from holon_actors.durable.replay import Registry
 from holon_actors.durable.rows import Head, StagedCall, StagedEvent
 from holon_actors.flows import Flow
 from holon_actors.flows.durations import Duration
+from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.jobs import FINISHED, JobInfo, JobStatus, Progress
 from holon_actors.runtime.options import PriorityLevel
 from holon_actors.storage.store import Store
@@ -220,16 +221,16 @@ class JobClient:
 
     @overload
     async def execute(
-        self, flow_or_name: Flow[Any, T], data: Any = None, **options: Unpack[JobOptions]
+        self, flow_or_name: Flow[Any, T], data: Any = NO_INPUT, **options: Unpack[JobOptions]
     ) -> T: ...
     @overload
     async def execute(
-        self, flow_or_name: Any, data: Any = None, **options: Unpack[JobOptions]
+        self, flow_or_name: Any, data: Any = NO_INPUT, **options: Unpack[JobOptions]
     ) -> Any: ...
     async def execute(
         self,
         flow_or_name: Any,
-        data: Any = None,
+        data: Any = NO_INPUT,
         *,
         id: str | None = None,  # noqa: A002
         timeout: Duration | None = None,
@@ -244,16 +245,16 @@ class JobClient:
 
     @overload
     async def submit(
-        self, flow_or_name: Flow[Any, T], data: Any = None, **options: Unpack[JobOptions]
+        self, flow_or_name: Flow[Any, T], data: Any = NO_INPUT, **options: Unpack[JobOptions]
     ) -> DurableJob[T]: ...
     @overload
     async def submit(
-        self, flow_or_name: Any, data: Any = None, **options: Unpack[JobOptions]
+        self, flow_or_name: Any, data: Any = NO_INPUT, **options: Unpack[JobOptions]
     ) -> DurableJob[Any]: ...
     async def submit(
         self,
         flow_or_name: Any,
-        data: Any = None,
+        data: Any = NO_INPUT,
         *,
         id: str | None = None,  # noqa: A002
         timeout: Duration | None = None,

@@ -41,7 +41,7 @@ from holon_actors.durable.codec.packing import (
 )
 from holon_actors.flows import Flow, FlowInputError
 from holon_actors.flows._function import FunctionBody
-from holon_actors.flows.inputs import CallArguments, Parameters, bind_input
+from holon_actors.flows.inputs import CallArguments, NoInput, Parameters, bind_input
 from holon_actors.flows.schema import ExternalInput
 from holon_actors.flows.shape import entry_of
 from holon_actors.interprocess.error_parts import error_text
@@ -511,6 +511,7 @@ _REDUCERS: tuple[tuple[Any, Reducer], ...] = (
     (re.Pattern, _as("pattern", lambda value: [value.pattern, value.flags])),
     (partial, _as("partial", lambda value: [value.func, value.args, value.keywords])),
     (CallArguments, _arguments),
+    (NoInput, lambda value, depth_left: _call([], {})),
     (ExternalInput, lambda value, depth_left: _content(value.value, depth_left)),
 )
 

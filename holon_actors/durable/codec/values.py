@@ -31,7 +31,7 @@ from holon_actors.durable.codec.stored_errors import (
     load_error,
 )
 from holon_actors.flows import Err, Flow, FlowInputError
-from holon_actors.flows.inputs import CallArguments, NamedInput
+from holon_actors.flows.inputs import NO_INPUT, Args, CallArguments, NamedInput, without_flow
 from holon_actors.flows.json_input import InputTypes
 from holon_actors.flows.named_texts import read_named_texts
 from holon_actors.flows.schema import ExternalInput, coerce_input, invalid_input
@@ -74,6 +74,8 @@ VALUE_BYTES_MAX = 16 * 1024 * 1024
 _HEADER_SIZE = 2
 _VALIDATED = 1  # a job's input that the flow's hints have accepted
 _EXACT_JSON = 2  # the value is a JSON string with more digits than a float has, or with bytes
+# The caller has passed no input. The value is a call without arguments, for earlier releases.
+_NO_INPUT = 4
 
 _INPUT_TYPES = "_stored_input_types"
 
@@ -124,10 +126,7 @@ def _arguments_of(call: CallArguments) -> list[Any]:
 
 
 def _plain_arguments(parts: list[Any]) -> Any:
-    args, kwargs = parts
-    if args and kwargs:
-        return {"args": args, "kwargs": kwargs}
-    return args[0] if len(args) == 1 else args or kwargs
+    return without_flow(CallArguments(*parts)) if any(parts) else {}
 
 
 # The class, its stored name, what is stored of a value, the value of that, and its plain form.
@@ -163,7 +162,12 @@ def dump_input(value: object, *, validated: bool) -> bytes:
     """Return the bytes of a job's input. It is `validated` if `coerce_input` has returned it.
     Raises as `dump` does.
     """
-    return _dump(value, _VALIDATED if validated else 0, any_class=not validated)
+    flags = _VALIDATED if validated else 0
+    if value is NO_INPUT:
+        value, flags = CallArguments((), {}), flags | _NO_INPUT
+    elif type(value) is Args:
+        value = CallArguments(value.args, value.kwargs)
+    return _dump(value, flags, any_class=not validated)
 
 
 def is_validated(data: bytes) -> bool:
@@ -196,6 +200,8 @@ def _as_exact_json(value: object) -> str | None:
 
 def _load(data: bytes, classes: Classes, *, exact: bool = False) -> Any:
     check_format(data)
+    if data[1] & _NO_INPUT:
+        return None
     value = decode(data[_HEADER_SIZE:], _PLAIN if classes == "text" else _TYPED, classes)
     if not data[1] & _EXACT_JSON:
         return value
@@ -344,6 +350,8 @@ def load_input(data: bytes, flow: Flow[Any, Any]) -> Any:
     """
     allow_flow(flow)
     check_format(data)
+    if data[1] & _NO_INPUT:
+        return coerce_input(flow, NO_INPUT)
     if not data[1] & _VALIDATED:
         return _validated(data, flow)
     try:
@@ -376,11 +384,9 @@ def _validated(data: bytes, flow: Flow[Any, Any]) -> Any:
 
 
 def _coerced(flow: Flow[Any, Any], value: Any) -> Any:
-    if type(value) is CallArguments:
-        return coerce_input(flow, _as_input(flow, value))
     if type(value) is ExternalInput and type(value.value) is NamedInput:  # of `holon submit NAME`
         return coerce_input(flow, read_named_texts(flow, value.value).value)
-    if type(value) in (NamedInput, ExternalInput):
+    if type(value) in (CallArguments, NamedInput, ExternalInput):
         return coerce_input(flow, value)
     types = flow.__dict__.get(_INPUT_TYPES)
     if types is None:
@@ -390,19 +396,3 @@ def _coerced(flow: Flow[Any, Any], value: Any) -> Any:
     except ContentError as error:
         raise FlowInputError(flow.label, None, str(error)) from error
     return coerce_input(flow, fitted)
-
-
-def _as_input(flow: Flow[Any, Any], call: CallArguments) -> Any:
-    """Return arguments in a form that `coerce_input` takes. For a function with one parameter, it
-    would take them for the value of that parameter.
-    """
-    parameters = getattr(entry_of(flow).body, "parameters", None)
-    if parameters is None or parameters.shape != "one" or not parameters.positional:
-        return call
-    if len(call.args) == 1 and not call.kwargs:
-        return call.args[0]
-    named = dict(zip(parameters.positional, call.args, strict=False))
-    if len(call.args) > 1 or named.keys() & call.kwargs.keys():
-        count = len(call.args) + len(call.kwargs)
-        raise FlowInputError(flow.label, None, f"takes one input, but got {count}")
-    return ExternalInput(NamedInput(named | call.kwargs))

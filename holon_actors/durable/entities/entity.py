@@ -12,6 +12,7 @@ from holon_actors.durable.connection import current_engine
 from holon_actors.durable.entities.effects import Effects, current_turn
 from holon_actors.durable.entities.refs import ASK_TIMEOUT_S, EntityRef, bound_ref
 from holon_actors.flows.durations import Duration, seconds_of
+from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.typed_values.setting_checks import check_integer, require
 
 __all__ = ["Entity", "JobUpdate"]
@@ -161,7 +162,7 @@ class Entity(Generic[S]):
     def submit(
         self,
         flow: Any,
-        data: Any = None,
+        data: Any = NO_INPUT,
         id: str | None = None,  # noqa: A002
         notify: bool = False,
     ) -> str:

@@ -40,6 +40,7 @@ class Registry:
         # The flows that the engine may not run, each with the labels that it lacks, if any.
         self.missing_labels: dict[str, list[str]] = {}
         self.on_change: Callable[[], None] = lambda: None
+        self.warned_schedules: set[str] = set()  # their time replaces a default
         self._runnable: dict[str, dict[str | None, AnyFlow]] = {}
         self._runnable_names: tuple[str, ...] | None = None  # as each poll asks for them
         self._fallbacks: dict[str, dict[str | None, AnyFlow]] = {}

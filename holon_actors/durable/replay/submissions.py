@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any
 
+from holon_actors.durable.codec.job_input import plain_form
 from holon_actors.durable.replay.calls import Step, current_place
 from holon_actors.durable.replay.compiling import step_name
 from holon_actors.durable.rows import Record
@@ -34,10 +35,12 @@ class Submission:
 async def submit_as_step(submission: Submission) -> str:
     """Return the id of the submitted job."""
     target = submission.target
-    step = _step_for(target if isinstance(target, str) else step_name(to_flow(target)))
+    known = None if isinstance(target, str) else to_flow(target)
+    step = _step_for(target if known is None else step_name(known))
     program = current_place.get().program
     names = (submission.options[each] for each in ("id", "key"))
-    identity = [submission.data, *(each if isinstance(each, str) else None for each in names)]
+    data = plain_form(known, submission.data)
+    identity = [data, *(each if isinstance(each, str) else None for each in names)]
     digest = program.digest(step.name, step.flow, identity)
     call = program.request("step", step.name, digest, step, submission, has_effects=True)
     job_id: str = await program.result_of(call)

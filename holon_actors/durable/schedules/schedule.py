@@ -52,7 +52,7 @@ class Schedule:
             once.
         name: identifies the schedule in the store. By default it is the flow's name.
         input: the input of each job. By default it is the scheduled time, as an aware `datetime`,
-            or nothing if the flow has no parameter.
+            or nothing if the flow has no parameter. `Args()` keeps the function's defaults.
         timeout: the `timeout` of each job.
         catchup: which of the missed times get a job later: the "latest", "all", or none ("skip").
         overlap: whether to create a job while the previous one is unfinished and not paused.

@@ -22,6 +22,7 @@ from holon_actors.durable.rows import (
 )
 from holon_actors.durable.schedules.planning import replacing
 from holon_actors.durable.schedules.schedule import Schedule
+from holon_actors.durable.schedules.scheduled_jobs import warn_if_time_replaces_default
 from holon_actors.errors import ConfigError
 from holon_actors.flows import FlowInputError
 from holon_actors.storage.store import Row, Write
@@ -111,6 +112,8 @@ def _definition_of(schedule: Schedule, registry: Registry) -> _Definition:
         except FlowInputError as error:
             error.add_note(f"The input of schedule {schedule.name!r} is its `input=`, or its time.")
             raise
+        if not schedule._has_input:
+            warn_if_time_replaces_default(schedule.name, flow, registry.warned_schedules)
         flow = job.head.flow
     input_row = pack(*encode_input(None, schedule._input)) if schedule._has_input else None
     times = schedule._times

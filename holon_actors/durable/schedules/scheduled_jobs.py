@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterable
 from datetime import datetime
 from typing import Any
@@ -14,9 +15,17 @@ from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.shape import entry_of
 from holon_actors.jobs import FINISHED
 
-__all__ = ["BATCH_BYTES", "default_input", "holds_up_schedule", "rows_of_jobs"]
+__all__ = [
+    "BATCH_BYTES",
+    "default_input",
+    "holds_up_schedule",
+    "rows_of_jobs",
+    "warn_if_time_replaces_default",
+]
 
 BATCH_BYTES = 4 << 20  # of the inputs in one commit
+
+_log = logging.getLogger("holon_actors.durable")
 
 
 def default_input(flow: Flow[Any, Any], times: Times, time: int) -> datetime | None:
@@ -25,6 +34,22 @@ def default_input(flow: Flow[Any, Any], times: Times, time: int) -> datetime | N
     if isinstance(body, FunctionBody) and body.parameters.shape == "none":
         return None
     return moment_of(time, times.zone)
+
+
+def warn_if_time_replaces_default(schedule: str, flow: Flow[Any, Any], warned: set[str]) -> None:
+    """Warn about a schedule without input, unless its name is in `warned`, to which it is added."""
+    body = entry_of(flow).body
+    if schedule in warned or not isinstance(body, FunctionBody):
+        return
+    for name in {*body.parameters.positional[:1]} - body.parameters.required:
+        warned.add(schedule)
+        _log.warning(
+            "schedule %r has no input=, so its due time replaces the default of the parameter %r"
+            " of flow %r: pass input=Args() to keep the default",
+            schedule,
+            name,
+            flow.meta.name,
+        )
 
 
 def holds_up_schedule(head: Head) -> bool:

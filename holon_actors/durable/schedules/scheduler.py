@@ -37,6 +37,7 @@ from holon_actors.durable.schedules.scheduled_jobs import (
     BATCH_BYTES,
     holds_up_schedule,
     rows_of_jobs,
+    warn_if_time_replaces_default,
 )
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, FlowInputError
@@ -82,6 +83,8 @@ def declare(
         except FlowInputError as error:
             error.add_note(f"The input of schedule {each.name!r} is its `input=`, or its time.")
             raise
+        if not each._has_input:
+            warn_if_time_replaces_default(each.name, flows[each].flow, registry.warned_schedules)
     return flows
 
 

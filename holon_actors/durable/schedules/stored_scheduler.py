@@ -39,6 +39,7 @@ from holon_actors.durable.schedules.scheduled_jobs import (
     default_input,
     holds_up_schedule,
     rows_of_jobs,
+    warn_if_time_replaces_default,
 )
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
@@ -283,6 +284,9 @@ class StoredScheduler:
         schedule = firing.schedule
         row_version = self._connection.new_row_version()
         given = rows.get(schedule_rows.input_key(schedule.name))
+        if schedule.input_hash is None:
+            warned = self._registry.warned_schedules
+            warn_if_time_replaces_default(schedule.name, firing.flow, warned)
         ids = {time: job_id_of(schedule.name, time) for time in firing.plan.jobs}
         jobs = [
             _job(firing, job_id, time, given, self._connection.rng.randbytes(16))

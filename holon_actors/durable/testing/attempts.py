@@ -20,7 +20,7 @@ from holon_actors.durable.replay import Call, Step, Submission
 from holon_actors.durable.rows import Head
 from holon_actors.durable.testing.waiting_thread import WaitingThread
 from holon_actors.flows._function import FunctionBody
-from holon_actors.flows.inputs import AS_IT_IS, CallArguments, Parameters, bind_input
+from holon_actors.flows.inputs import AS_IT_IS, NO_INPUT, CallArguments, Parameters, bind_input
 from holon_actors.flows.shape import entry_of
 from holon_actors.runtime import Engine, WrongIsolation
 from holon_actors.runtime.execution import Execution
@@ -193,7 +193,7 @@ class Attempt:
         """Return a copy of its argument, or of a dict by parameter if it has several."""
         value = self.call.value
         if type(value) is Submission:
-            value = value.data
+            value = None if value.data is NO_INPUT else value.data
         else:
             with suppress(Exception):  # the step itself reports an input that does not fit
                 value = _input_of(self.step, _arguments(self.step, value))

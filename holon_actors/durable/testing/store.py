@@ -14,6 +14,7 @@ from holon_actors.durable.rows import Head, JobInput, Record, keys
 from holon_actors.durable.testing.clock import VirtualClock, VirtualConnection
 from holon_actors.durable.testing.timeline import Call, Timeline, duration_text, shown
 from holon_actors.flows.current_time import whole_milliseconds
+from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.jobs import FINISHED
 from holon_actors.storage.memory_store import Table
 from holon_actors.storage.store import Range, Row, Snapshot, Write
@@ -53,7 +54,7 @@ class ObservedStore:
     def note_input(self, nonce: bytes, data: Any) -> None:
         """See `Driver.note_input`."""
         with suppress(Exception):  # the stored input stands in for one that cannot be copied
-            self._inputs[nonce] = deepcopy(data)
+            self._inputs[nonce] = None if data is NO_INPUT else deepcopy(data)
 
     def rows_in(self, wanted: Range) -> Sequence[Row]:
         """Read without counting as an operation."""

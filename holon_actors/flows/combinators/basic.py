@@ -67,8 +67,9 @@ class TapBody(Body):
         (call,) = wiring.calls
 
         def run(value: Any) -> Any:
-            call(single(value, label))
-            return value
+            result = single(value, label)
+            call(value)
+            return result
 
         return run
 
@@ -77,8 +78,9 @@ class TapBody(Body):
         (call,) = wiring.calls
 
         async def run(value: Any) -> Any:
-            await call(single(value, label))
-            return value
+            result = single(value, label)
+            await call(value)
+            return result
 
         return run
 
@@ -127,9 +129,10 @@ class ValidateBody(Body):
         (holds,) = wiring.calls
 
         def run(value: Any) -> Any:
-            if not holds(single(value, label)):
+            result = single(value, label)
+            if not holds(value):
                 raise self._error(label)
-            return value
+            return result
 
         return run
 
@@ -138,9 +141,10 @@ class ValidateBody(Body):
         (holds,) = wiring.calls
 
         async def run(value: Any) -> Any:
-            if not await holds(single(value, label)):
+            result = single(value, label)
+            if not await holds(value):
                 raise self._error(label)
-            return value
+            return result
 
         return run
 

@@ -28,8 +28,7 @@ _EachAsync = Callable[[int, Any], Coroutine[Any, Any, Any]]
 
 def items_of(value: Any, label: str) -> Iterable[Any]:
     """Return `value` if it is iterable. Raises FlowInputError."""
-    if not isinstance(value, Iterable):
-        single(value, label)
+    if not isinstance(value, Iterable) and not isinstance(value := single(value, label), Iterable):
         raise FlowInputError(label, None, f"expected an iterable, got {type(value).__name__}")
     return value
 

@@ -25,7 +25,7 @@ from holon_actors.flows.combinators._types import (
 from holon_actors.flows.combinators.pacing import PacedBody, Turns, TurnStore
 from holon_actors.flows.decorator import Several, to_flow
 from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, build
-from holon_actors.flows.inputs import CallArguments, bind_input, read_parameters
+from holon_actors.flows.inputs import NO_INPUT, CallArguments, bind_input, read_parameters
 from holon_actors.flows.rates import parse_rate
 from holon_actors.flows.running import current_caller, current_step, shared_step
 
@@ -89,6 +89,8 @@ class StoredBody(Body):
 
         def key_of(value: Any) -> Any:
             if self.key is None or parameters is None:
+                if value is NO_INPUT:
+                    return [(), {}]
                 return [value.args, value.kwargs] if type(value) is CallArguments else value
             bound = bind_input(f"{wiring.label}(key=...)", parameters, value)
             return self.key(*bound.args, **bound.kwargs)

@@ -25,7 +25,7 @@ from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, Functio
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, Out, P, SyncFunction, build
-from holon_actors.flows.inputs import CallArguments
+from holon_actors.flows.inputs import Args, CallArguments
 from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.running import current_step
 from holon_actors.flows.stages import NO_SETTINGS
@@ -271,7 +271,9 @@ class ChildBody(AroundBody):
 class _AroundFunction(AsyncFlow[Any, Any]):
     """Is called as its function is: a single list or dict is not unpacked into the parameters."""
 
-    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+    def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
+        if len(args) == 1 and type(args[0]) is Args and not kwargs:
+            return self.apply(args[0])
         return self.apply(CallArguments(args, kwargs))
 
 

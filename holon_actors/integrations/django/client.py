@@ -11,6 +11,7 @@ from django.db import DEFAULT_DB_ALIAS, connections, transaction
 from holon_actors import blocking, durable
 from holon_actors.blocking.transactions import AfterCommit
 from holon_actors.flows import resource
+from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.integrations.django.store_settings import project_store
 
 __all__ = ["atomic", "jobs"]
@@ -97,7 +98,7 @@ class _ProjectClient(_DirectClient):
     def send_event(self, *args: Any, connection: Any = None, **options: Any) -> bool:
         return super().send_event(*args, connection=_or_current(connection), **options)
 
-    def execute(self, flow_or_name: Any, data: Any = None, **options: Any) -> Any:
+    def execute(self, flow_or_name: Any, data: Any = NO_INPUT, **options: Any) -> Any:
         return _DirectClient().execute(flow_or_name, data, **options)
 
     def ref(self, entity: type[durable.Entity[Any]] | str, key: str) -> blocking.EntityRef:

@@ -14,7 +14,7 @@ from math import inf
 from typing import Any
 
 from holon_actors.errors import ConfigError
-from holon_actors.flows.inputs import NamedInput
+from holon_actors.flows.inputs import NO_INPUT, NamedInput
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.content import UNTYPED
 from holon_actors.integrations.http.binding import NO_BODY
@@ -109,7 +109,9 @@ class FlowApp:
                 return self.counted(request, problem(406, text))
             call = request.call = self._call_of(endpoint, request)
             call.input = await _input(endpoint, request, fields, reading, files)
-            if files is not None and call.idempotency_key is not None:
+            if call.input is NO_INPUT:
+                call.key_input = endpoint.binding.default_input
+            elif files is not None and call.idempotency_key is not None:
                 call.key_input = await with_digests(call.input)
             return await self._respond(endpoint, request, call, writing, files)
         except BodyTooLarge as error:

@@ -16,7 +16,7 @@ from holon_actors.flows import Flow
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.combinators.basic import identity
 from holon_actors.flows.combinators.branching import ParallelBody
-from holon_actors.flows.inputs import NamedInput, Parameters
+from holon_actors.flows.inputs import NO_INPUT, NamedInput, Parameters
 from holon_actors.flows.json_input import InputTypes
 from holon_actors.flows.route import Route
 from holon_actors.flows.schema import UNSETTABLE, schema_of
@@ -133,6 +133,13 @@ class Binding:
             return self._fitted(query)
         return self._input(self._only_parameter(query)) if self.whole else self._only(query)
 
+    @property
+    def default_input(self) -> Any:
+        """The default of the only parameter, or None. It stands for no input under an idempotency
+        key, so that a request without a body and one with the default are the same.
+        """
+        return self.defaults.get(next(iter(self.parameters.inputs), ""))
+
     def _known(self, fields: Mapping[str, Any]) -> dict[str, Any]:
         for name in fields:
             if name in self._unsettable:
@@ -145,7 +152,7 @@ class Binding:
         values = [value for value in values if value is not NO_BODY]
         if len(values) > 1 and self.is_declared:
             raise ContentError(f"the flow takes one value, and the request has {len(values)}")
-        return next(iter(values), None)
+        return next(iter(values), NO_INPUT)
 
     def _only_parameter(self, fields: Mapping[str, Any]) -> dict[str, Any]:
         """An only parameter takes the field of its name, the fields of its model, or the only
@@ -206,12 +213,14 @@ class Binding:
             if name in named:
                 return self._fitted(named[name])
             if name in self.defaults:
-                return self.defaults[name]
+                return NO_INPUT
             if self.is_declared:
                 return NamedInput()  # the error names what is missing
         return None
 
     def _fitted(self, value: Any) -> Any:
+        if value is NO_INPUT:
+            return value
         if self._types.exact:
             return self._types.fit(value).value
         return without_marks(value) if self.exact else value

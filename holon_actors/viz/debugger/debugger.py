@@ -9,6 +9,7 @@ from typing import Any, Self
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, coerce_input
+from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.viz.debugger.breakpoints import Breakpoint
 from holon_actors.viz.debugger.control import Control
 from holon_actors.viz.debugger.errors import DebuggerError, NoSuchNode, NotPaused, StillRunning
@@ -110,7 +111,7 @@ class Debugger:
 
     # --- running ---
 
-    async def run(self, value: Any = None, *, stop_first: bool = False) -> DebugState:
+    async def run(self, value: Any = NO_INPUT, *, stop_first: bool = False) -> DebugState:
         """Run the flow on `value`, until it first pauses or finishes, and return the state.
 
         An error of the flow is not raised: the status is then "failed", and `result` raises it. The

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, Literal
 
 from holon_actors.flows import Flow
-from holon_actors.flows.inputs import CallArguments
+from holon_actors.flows.inputs import NO_INPUT, Args, CallArguments
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["NodeRun", "Status", "as_one_input"]
@@ -87,6 +87,8 @@ def as_one_input(value: Any) -> Any:
     """Return arguments that were bound to several parameters as the input that stands for them: a
     dict, a tuple or a single value. Any other value is returned as it is.
     """
+    if value is NO_INPUT:
+        return Args()
     if type(value) is not CallArguments or (value.args and value.kwargs):
         return value
     if value.kwargs:

@@ -54,6 +54,7 @@ _PROVIDERS = {
     **{name: f"holon_transports.codec._{name}" for name in LIBRARIES},
     # An `Err` needs the errors of actors, which are in a layer above the transports.
     _OUTCOMES: "holon_actors.runtime.outcome_adapters",
+    "holon_actors.flows.inputs": "holon_actors.runtime.outcome_adapters",
     # A `Response`, by its module and by the start of its wire name.
     "holon_actors.typed_values.responses": "holon_actors.serving.response_adapters",
     "holon": "holon_actors.serving.response_adapters",
