@@ -118,7 +118,7 @@ def single(value: Any, flow: str) -> Any:
     if type(value) is Args and len(value.args) == 1 and not value.kwargs:
         return value.args[0]
     count = len(value.args) + len(value.kwargs)
-    reason = f"takes one positional input, but was called with {count} arguments"
+    reason = f"takes one input, but was called with {count} arguments"
     raise FlowInputError(flow, None, reason + "".join(f", {name}=..." for name in value.kwargs))
 
 

@@ -343,8 +343,10 @@ def _needs_in_hints(function: Any) -> dict[str, _Need | Resource[Any]]:
     has_texts = any(isinstance(each, str | ForwardRef) for each in annotations.values())
     names = _names_around(function) if has_texts else {}
     for name, hint in annotations.items():
-        if isinstance(hint, str | ForwardRef):
-            hint = _value_of(getattr(hint, "__forward_arg__", hint), function, names)
+        if isinstance(hint, ForwardRef):
+            hint = hint.__forward_arg__
+        if isinstance(hint, str):
+            hint = _value_of(hint, function, names)
         if type(hint) is not type and (need := needed_by_hint(without_aliases(hint))) is not None:
             found[name] = need
     if found:
