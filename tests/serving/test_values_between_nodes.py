@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from dataclasses import InitVar, dataclass, field
 from datetime import date
 from enum import Enum
+from pathlib import Path
 from typing import Annotated, Any, Generic, NamedTuple, Self, TypeVar
 
 import pytest
@@ -27,6 +28,7 @@ from pydantic.dataclasses import dataclass as pydantic_dataclass
 from holon_actors import (
     CodecError,
     Coordinator,
+    DurableEngine,
     FlowInputError,
     MeshNode,
     RemoteError,
@@ -126,6 +128,21 @@ class Rule(BaseModel):
         return self
 
 
+@dataclass
+class Fee:
+    cents: int
+
+    def __post_init__(self) -> None:
+        if self.cents > 100:
+            raise ValueError("too much")
+        self.cents += 100
+
+
+@dataclass
+class LateFee(Fee):
+    days: int
+
+
 class Size(Enum):
     SMALL = "s"
 
@@ -143,6 +160,11 @@ class Page(BaseModel, Generic[T]):
 @flow
 def echo(value: Account | Amounts | Invoice | Slotted | Checked | Span | Search | Rule | Shirt):
     return value
+
+
+@flow
+def charge(item: Fee | Shirt) -> Fee | Shirt:
+    return item
 
 
 @flow
@@ -326,6 +348,14 @@ async def test_an_error_keeps_its_members_causes_notes_and_attributes(call: Call
     with pytest.raises(UnicodeDecodeError, match="byte 0xff") as decoding:
         await call("fail", "decode")
     assert decoding.value.object == b"\xff"
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("given", [Fee(5), LateFee(5, 2), Shirt(size=Size.SMALL, count=1)])
+async def test_a_job_gets_the_same_instance_by_flow_and_by_name(given: Any, tmp_path: Path) -> None:
+    async with DurableEngine(str(tmp_path / "jobs.db"), [charge]) as engine:
+        for target in (charge, "charge"):
+            assert await (await engine.submit(target, given)) == given
 
 
 def test_the_attributes_of_an_unregistered_error_are_not_sent() -> None:

@@ -379,7 +379,7 @@ def load_as_given(data: bytes) -> Any:
 
 def _validated(data: bytes, flow: Flow[Any, Any]) -> Any:
     with suppress(FlowInputError):
-        return _coerced(flow, _load(data, "checked", exact=True))
+        return _coerced(flow, _load(data, "given", exact=True))
     return _coerced(flow, _load(data, "none", exact=True))
 
 

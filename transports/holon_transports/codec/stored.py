@@ -25,7 +25,7 @@ from holon_transports.codec._frames import Unframer
 from holon_transports.codec._lowering import SIMPLE
 from holon_transports.codec._marks import Code, Mark
 from holon_transports.codec._records import KINDS, NOTES, Record, record_of, without_class
-from holon_transports.codec._scripts import same_named, script_name
+from holon_transports.codec._scripts import closest, same_named, script_name
 from holon_transports.codec._shapes import Field, Shape, can_travel
 from holon_transports.codec.adapters import adapter_for
 from holon_transports.codec.decoder import Decoder
@@ -58,6 +58,7 @@ Classes = Literal[
     "exact",  # as "all", and so is a stored field that its class no longer has
     "known",  # those that are known and fit
     "checked",  # those that are known under exactly their stored name, and accept their fields
+    "given",  # as "checked", and their loaded subclasses; only the types of fields are checked
     "none",
     "text",  # none, and a description replaces any value that cannot be decoded
 ]
@@ -99,6 +100,7 @@ _FLAT_BYTES = 1024
 _FIRST_CLASS = b"\x92\x01"  # the beginning of an item of the first defined class
 _FLAT_MIDDLE = b"\xa1+\x90" + _FIRST_CLASS  # from the definition's last field, `NOTES`, on
 _RESTORING = ("all", "exact", "known")
+_CHECKING = ("checked", "given")
 _flat_records: dict[object, Record] = {}
 
 
@@ -243,7 +245,7 @@ def stored_name(cls: type) -> str:
 def is_found_by_name(cls: type) -> bool:
     """Return False if stored values of a class are decoded as another class with its name."""
     try:
-        return _record_named(stored_name(cls), False, REGISTRY.generation).cls is cls
+        return _record_named(stored_name(cls), "all", REGISTRY.generation).cls is cls
     except CodecError:
         return False
 
@@ -387,7 +389,7 @@ def _shape_of(cls: type, name: str) -> Shape:
 
 
 @lru_cache(1024)
-def _record_named(name: str, exactly: bool, generation: int) -> Record:
+def _record_named(name: str, classes: Classes, generation: int) -> Record:
     """Return the class that a stored name means here. Raises `CodecError`."""
     with REGISTRY_LOCK:
         is_known = REGISTRY.find(name) is not None
@@ -395,9 +397,12 @@ def _record_named(name: str, exactly: bool, generation: int) -> Record:
         load_own_classes(name)
     with REGISTRY_LOCK:
         cls = REGISTRY.find(name)
-        if cls is None and not exactly:
+        if cls is None and classes != "checked":
             own = (each for each in REGISTRY.classes() if not each.__module__.startswith(_HOLON))
-            cls = next(reversed(same_named(name, subclasses(own))), None)
+            alike = same_named(name, subclasses(own))
+            if classes == "given":
+                alike = [each for each in alike if _is_named(each, name)]
+            cls = next(reversed(alike), None)
     if cls is None:
         raise CodecError(
             "the class of a stored value is not known here: name it in a type hint of the step. If"
@@ -405,6 +410,11 @@ def _record_named(name: str, exactly: bool, generation: int) -> Record:
             message=name,
         )
     return record_of(cls)
+
+
+def _is_named(cls: type, name: str) -> bool:
+    """Return whether a class has a stored name, also if its file is a script in one process."""
+    return stored_name(cls) == name or closest(name, [cls]) is cls
 
 
 class _Decoder(Decoder):
@@ -429,9 +439,9 @@ class _Decoder(Decoder):
         return lambda _, fields, left: shape.build({"value": self.lift(fields[0], left - 1)})
 
     def _record(self, definition: Definition) -> Record:
-        record = _record_named(definition.name, self._classes == "checked", REGISTRY.generation)
+        record = _record_named(definition.name, self._classes, REGISTRY.generation)
         kinds = {record.kind, definition.kind}
-        if len(kinds) > 1 and (self._classes == "checked" or "member" in kinds):
+        if len(kinds) > 1 and (self._classes in _CHECKING or "member" in kinds):
             reason = f"a {definition.kind} is stored, but the class is a {record.kind}"
             raise CodecError(reason, message=definition.name)
         return record
@@ -458,7 +468,7 @@ class _LenientDecoder(_Decoder):
 
     def _record_maker(self, definition: Definition) -> Maker:
         record = None
-        if self._classes in ("known", "checked"):
+        if self._classes in ("known", *_CHECKING):
             with suppress(CodecError):
                 record = self._record(definition)
         return partial(self._make, definition, record)
@@ -471,10 +481,16 @@ class _LenientDecoder(_Decoder):
         if record is not None:
             kept = {name: values[name] for name in record.fields if name in values}
             with suppress(Exception):  # of the user's class
-                return record.restore(kept, notes, checked=self._classes == "checked")
-            if self._classes == "checked":
+                return record.restore(kept, notes, checked=self._checks(record, kept))
+            if self._classes in _CHECKING:
                 values = record.for_validation(values)
         return without_class(definition.kind, values, notes, for_display=self._classes == "text")
+
+    def _checks(self, record: Record, values: dict[str, Any]) -> bool:
+        """A model has validated its fields, also one that does not look like its hint."""
+        if self._classes == "given":
+            return record.kind != "pydantic" and bool(record.misfits(values))
+        return self._classes == "checked"
 
     def value(self, class_id: Any, payload: Any, buffers: Sequence[Buffer] = ()) -> Any:
         if class_id and self._classes == "text":  # a reused decoder would bypass `message`
