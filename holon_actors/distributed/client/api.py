@@ -290,7 +290,8 @@ class JobApi:
         job = OpenedJob(opening)
         if timeout is not None and not opening.durable:
             job.until = asyncio.get_running_loop().time() + timeout + SPARE_S
-        return job, target.check
+        check = target.check
+        return job, check if check is None or opening.durable else check.while_waiting
 
     def _code_of(self, served: Any) -> Any:
         """Return the code of a flow, if workers have to be sent it."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from functools import cached_property
 from typing import Any
 
 from holon_transports import CodecError
@@ -15,8 +16,10 @@ from holon_actors.flows import Flow, FlowInputError
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.inputs import NO_INPUT, Args, bind_input, by_parameter, parameters_of
 from holon_actors.flows.plain_input import plain_input
+from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.schema import coerce_input
 from holon_actors.flows.shape import entry_of
+from holon_actors.typed_values.adapters import runs_own_code
 
 __all__ = ["InputCheck", "check_opening", "check_reduce", "check_wait"]
 
@@ -74,8 +77,19 @@ def check_reduce(reduce: Any, partition: str | None, *, each: bool = False) -> N
 class InputCheck:
     """Knows what a flow takes. Of one that is known by its name only the workers know it."""
 
-    def __init__(self, flow: Flow[Any, Any]) -> None:
+    def __init__(self, flow: Flow[Any, Any], *, validates: bool = True) -> None:
         self._flow = flow
+        self._validates = validates
+
+    @cached_property
+    def while_waiting(self) -> InputCheck:
+        """The check for a client that waits for the result, and so learns of a worker's error. It
+        leaves an input with the application's validators to the worker, so that they run once.
+        """
+        bodies = (stage.body for stage in stages_of(entry_of(self._flow)))
+        hints = (body.contract.hints for body in bodies if isinstance(body, FunctionBody))
+        inputs = (hint for each in hints for name, hint in each.items() if name != "return")
+        return InputCheck(self._flow, validates=not any(map(runs_own_code, inputs)))
 
     def items(self, items: list[Any], first: int) -> None:
         """Check the items of a map. Raises `FlowInputError`, which names the task."""
@@ -86,7 +100,7 @@ class InputCheck:
     def first_invalid(self, items: list[Any], first: int) -> tuple[int, FlowInputError] | None:
         """Return the index and the error of the first invalid item, if there is one."""
         flow = self._flow
-        for index, item in enumerate(items):
+        for index, item in enumerate(items if self._validates else ()):
             try:
                 coerce_input(flow, item)
             except FlowInputError as error:
@@ -118,6 +132,8 @@ class InputCheck:
             there = ", ".join(parameters.names) or "none"
             text = f"partition={name!r}: the flow has no such parameter; parameters: {there}"
             raise FlowInputError(self._flow.meta.name, None, text)
+        if not self._validates:
+            return
         sample = sliced(data, 0, _SAMPLE)
         coerce_input(self._flow, input_of_slice(self._flow, name, sample, others or {}))
 
