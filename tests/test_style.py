@@ -262,6 +262,56 @@ def test_private_functions_of_asyncio_are_imported_from_one_module() -> None:
     assert found == ["holon_actors/util/asyncio_private.py"]
 
 
+# Besides `flows/`, which binds inputs, and `runtime/outcomes.py`, which classifies outcomes.
+KNOW_INPUT_ERRORS = {
+    # They bind an input themselves.
+    "cli/each.py",
+    "cli/input/arguments.py",
+    "cli/input/named_values.py",
+    "distributed/client/input_check.py",
+    "durable/codec/digests.py",
+    "durable/codec/values.py",
+    "durable/host/checking.py",
+    "durable/schedules/schedule_client.py",
+    "durable/schedules/scheduler.py",
+    "integrations/grpc/methods.py",
+    "integrations/grpc/reflection.py",
+    "mesh/service_table.py",
+    # They list the invalid fields of an answer that has its code.
+    "integrations/grpc/statuses.py",
+    "integrations/http/problems.py",
+    # They decide on a retry, or check a saved history.
+    "durable/admin/history_checks.py",
+    "mesh/caller.py",
+    "runtime/recovery.py",
+}
+
+
+def _tests_for(name: str, tree: ast.Module) -> bool:
+    """Return whether a module uses a class other than to make an instance, or in a type hint."""
+    harmless: set[ast.AST] = set()
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Call):
+            harmless.add(node.func)
+        for hint in (getattr(node, "annotation", None), getattr(node, "returns", None)):
+            harmless.update(ast.walk(hint) if hint else ())
+    return any(
+        name in (getattr(node, "id", None), getattr(node, "attr", None)) and node not in harmless
+        for node in ast.walk(tree)
+    )
+
+
+def test_one_module_classifies_the_outcome_of_a_call(modules) -> None:
+    others = {
+        path: tree
+        for path, tree in modules.items()
+        if not path.startswith("flows/") and path != "runtime/outcomes.py"
+    }
+    testing = {path for path, tree in others.items() if _tests_for("FlowInputError", tree)}
+    assert testing - KNOW_INPUT_ERRORS == set()
+    assert [path for path, tree in others.items() if _tests_for("by_validate", tree)] == []
+
+
 def test_every_module_says_what_it_is_for(modules) -> None:
     assert [path for path, tree in modules.items() if not ast.get_docstring(tree)] == []
 

@@ -140,7 +140,11 @@ class Interrupted(HolonError):
 
 
 def _failure(flow: str, error: BaseException, where: str) -> str:
+    from holon_actors.runtime.errors import FlowExited  # noqa: PLC0415  # not for --help
+
     at = f" at {where}" if where else ""
+    if isinstance(error, FlowExited) and error.__cause__ is not None:
+        error = error.__cause__
     if isinstance(error, HolonError):  # its text already names the flow
         return f"{error}{at}"
     text = str(error)

@@ -10,23 +10,26 @@ from __future__ import annotations
 import asyncio
 import re
 import traceback
+from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import holon_actors
 from holon_actors.cli.errors import FlowFailed, FlowTimedOut
+from holon_actors.cli.streamed_run import Show, StreamedRun
 from holon_actors.flows import Flow, failure_path
 from holon_actors.flows.resources import Resource
+from holon_actors.flows.shape import is_generator
 from holon_actors.runtime import (
     Engine,
     ErrorRecovery,
     Execution,
-    ExecutionTimeout,
     FlowExited,
     ResourceLimits,
     Span,
 )
+from holon_actors.runtime.outcomes import CallOutcome, is_stop_request, outcome_of_error
 from holon_actors.util.secret_errors import without_secrets
 
 __all__ = ["FinishedRun", "RunOptions", "error_from", "make_engine", "run_flow"]
@@ -72,38 +75,37 @@ def make_engine(plan: RunOptions, **settings: Any) -> Engine:
 
 
 async def run_flow(
-    engine: Engine, flow: Flow[Any, Any], value: Any, plan: RunOptions
+    engine: Engine, flow: Flow[Any, Any], value: Any, plan: RunOptions, show: Show | None = None
 ) -> FinishedRun:
-    """Run `flow` on one input. Raises FlowTimedOut or FlowFailed, with the spans if the run was
-    traced.
+    """Run `flow` on one input. The result of a generator is the list of its items, unless they go
+    to `show`. Raises FlowTimedOut or FlowFailed, with the spans if the run was traced, and the
+    errors of `show`.
     """
     loop = asyncio.get_running_loop()
     started = loop.time()
-    options = _given({"timeout": plan.timeout_s, "isolation": plan.isolation})
+    options = _given({"timeout": plan.timeout_s, "isolation": plan.isolation, "trace": plan.trace})
     execution: Execution[Any] | None = None
+    streamed = StreamedRun(show) if is_generator(flow) else None
     try:
-        execution = engine.submit(flow, value, trace=plan.trace, **options)
-        result = await execution
-    except (KeyboardInterrupt, GeneratorExit):
-        raise
-    # A flow may raise SystemExit, which must end the flow and not the command.
+        async with AsyncExitStack() as stack:
+            if streamed is None:
+                execution = engine.submit(flow, value, **options)
+            else:
+                execution = await streamed.submit(engine, flow, value, stack, **options)
+            result = await execution
     except BaseException as error:
-        if isinstance(error, asyncio.CancelledError) and _is_cancelled():
+        if is_stop_request(error) or isinstance(error, GeneratorExit):
             raise
+        if streamed is not None and streamed.output_error is not None:
+            raise streamed.output_error from None
         raise error_from(flow, error, plan, _spans(execution)) from error
 
     return FinishedRun(
-        result=result,
+        result=result if streamed is None else streamed.result(),
         duration_s=loop.time() - started,
         attempts=execution.attempts,
         spans=_spans(execution),
     )
-
-
-def _is_cancelled() -> bool:
-    """Return whether the command itself was cancelled, and not only the flow."""
-    task = asyncio.current_task()
-    return task is not None and task.cancelling() > 0
 
 
 def error_from(
@@ -113,11 +115,10 @@ def error_from(
     from.
     """
     name, error = flow.meta.name, without_secrets(error)
-    if isinstance(error, FlowExited) and error.__cause__ is not None:
-        error = error.__cause__  # has the node and the line
-    if isinstance(error, ExecutionTimeout) and plan.timeout_s is not None:
+    if outcome_of_error(error) is CallOutcome.TIMED_OUT and plan.timeout_s is not None:
         return FlowTimedOut(f"flow {name!r}", plan.timeout_s, spans)
-    places = [failure_path(error) or "", _line_of(error)]
+    raised = (error.__cause__ if isinstance(error, FlowExited) else None) or error
+    places = [failure_path(raised) or "", _line_of(raised)]
     return FlowFailed(name, error, ", ".join(place for place in places if place), spans)
 
 

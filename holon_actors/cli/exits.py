@@ -1,7 +1,7 @@
 """Maps errors to exit codes.
 
-Scripts rely on the codes, so they must not change. An error without a row here gives exit code 1:
-the command did not do what was asked.
+Scripts rely on the codes, so they must not change. The error of a call gets the code of its
+outcome. Any other error without a row here gives 1: the command did not do what was asked.
 """
 
 from __future__ import annotations
@@ -46,7 +46,9 @@ def exit_code_of(error: BaseException) -> int:
         case errors.Interrupted(signal_number=signal_number):
             return SIGNAL_BASE + signal_number
         case errors.FlowFailed(error=cause):
-            return _code_of_cause(cause)
+            return _code_of_call(cause)
+        case Exception(in_flow=True):  # type: ignore[misc]
+            return _code_of_call(error)
         case attach_errors.Declined(kind=kind):
             return _DECLINED.get(kind, ExitCode.FAILED)
         case Exception(of_entity=True):  # type: ignore[misc]
@@ -66,15 +68,18 @@ def _code_of_entity(error: BaseException) -> ExitCode:
     return codes.get(type(error)) or _code_by_class(error)
 
 
-def _code_of_cause(cause: BaseException) -> ExitCode:
-    """Return the exit code for an error that a flow raised. Only wrong input or a wrong isolation
-    counts as a usage error, as a flow may raise anything.
-    """
-    from holon_actors.flows import FlowInputError  # noqa: PLC0415 - not for --help
-    from holon_actors.runtime import WrongIsolation  # noqa: PLC0415 - as above
+def _code_of_call(error: BaseException) -> ExitCode:
+    """Return the exit code for the error of a call of a flow."""
+    from holon_actors.runtime import outcomes  # noqa: PLC0415 - not for --help
 
-    misused = isinstance(cause, (FlowInputError, WrongIsolation))
-    return ExitCode.USAGE if misused else ExitCode.FAILED
+    is_of_input = outcomes.is_failed_check(error)
+    return {
+        outcomes.CallOutcome.INVALID_INPUT: ExitCode.USAGE,
+        outcomes.CallOutcome.REJECTED: ExitCode.USAGE if is_of_input else ExitCode.FAILED,
+        outcomes.CallOutcome.FAILED: ExitCode.FAILED,
+        outcomes.CallOutcome.TIMED_OUT: ExitCode.TIMEOUT,
+        outcomes.CallOutcome.CANCELLED: ExitCode.FAILED,
+    }[outcomes.outcome_of_error(error)]
 
 
 def _code_by_class(error: BaseException) -> ExitCode:
@@ -82,7 +87,7 @@ def _code_by_class(error: BaseException) -> ExitCode:
         if isinstance(error, classes):
             return code
 
-    return ExitCode.FAILED
+    return _code_of_call(error)
 
 
 def _table() -> Iterator[tuple[tuple[type[BaseException], ...], ExitCode]]:
@@ -94,10 +99,9 @@ def _table() -> Iterator[tuple[tuple[type[BaseException], ...], ExitCode]]:
     yield (errors.InputMissing, errors.OutputRejected, click.FileError), ExitCode.NOT_FOUND
     yield (click.UsageError, ConfigError, errors.InputRejected), ExitCode.USAGE
 
-    from holon_actors.flows import FlowInputError, FlowLoadError  # noqa: PLC0415 - as above
+    from holon_actors.flows import FlowLoadError  # noqa: PLC0415 - as above
 
     yield (FlowLoadError,), ExitCode.NOT_FOUND
-    yield (FlowInputError,), ExitCode.USAGE
 
     from holon_actors import mesh  # noqa: PLC0415 - as above
 
@@ -123,10 +127,9 @@ def _table() -> Iterator[tuple[tuple[type[BaseException], ...], ExitCode]]:
     yield (errors.EntityTypeNotFound, MessageNotFound), ExitCode.NOT_FOUND
 
     from holon_actors import viz  # noqa: PLC0415 - as above
-    from holon_actors.runtime import WrongIsolation  # noqa: PLC0415 - as above
 
     yield (viz.NoSuchNode, viz.RecordingError), ExitCode.NOT_FOUND
-    yield (viz.NotPaused, viz.StillRunning, WrongIsolation), ExitCode.USAGE
+    yield (viz.NotPaused, viz.StillRunning), ExitCode.USAGE
 
     from holon_actors.integrations.consuming.letters import (  # noqa: PLC0415 - as above
         LetterNotFound,

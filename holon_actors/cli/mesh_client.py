@@ -17,6 +17,7 @@ from holon_actors.mesh import CallTimeout, Router, StaticDiscovery
 from holon_actors.mesh.discovery.node_facts import with_peer
 from holon_actors.mesh.messages import Answered, CallFlow, Describe
 from holon_actors.mesh.node_actor import ACTOR_NAME
+from holon_actors.runtime.outcomes import mark_in_flow
 from holon_actors.serving import Code, OutcomeUnknown
 
 __all__ = ["call_flow", "describe", "stream_flow"]
@@ -42,6 +43,7 @@ async def call_flow(endpoint: str, call: CallFlow, access: Access) -> Any:
         raise OutcomeUnknown(call.flow)
     error = rebuild(answered.error)
     if answered.code in (Code.FAILED.value, Code.REJECTED.value):
+        mark_in_flow(error)  # nodes before 0.4.0 do not
         raise FlowFailed(call.flow, error, endpoint) from error
     raise error
 

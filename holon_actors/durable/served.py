@@ -40,11 +40,12 @@ from holon_actors.jobs import FINISHED, JobNotFound, JobTimeout
 from holon_actors.runtime import Engine, EngineClosed
 from holon_actors.runtime.flow_spans import tracer_of
 from holon_actors.runtime.options import level_of
+from holon_actors.runtime.outcomes import error_of_run, is_in_flow
 from holon_actors.serving import errors
+from holon_actors.serving.answers import answer_to_error
 from holon_actors.serving.call import Answer, Call, Code
 from holon_actors.serving.catalog import ServedFlow
 from holon_actors.serving.jobs import JobState, job_id_of
-from holon_actors.serving.rejections import is_rejection, rejection_code
 from holon_actors.storage.store import Row
 from holon_actors.telemetry.tracer import Tracer
 from holon_actors.trace_context import current_trace
@@ -473,11 +474,12 @@ def _answer_of(outcome: Outcome, flow: AnyFlow) -> Answer:
     if not outcome.is_error:
         return Answer(Code.OK, values.load_as(outcome.data, Any))
     error = load_error(outcome.data)
-    if is_rejection(error):
-        return Answer(rejection_code(error, flow), error=error)
     if isinstance(error, OutcomeUnknown):
         return Answer(Code.OUTCOME_UNKNOWN, error=errors.OutcomeUnknown(flow.meta.name))
-    return Answer(Code.TIMED_OUT if isinstance(error, JobTimeout) else Code.FAILED, error=error)
+    if isinstance(error, JobTimeout) and not is_in_flow(error):
+        return Answer(Code.TIMED_OUT, error=error)
+    # Once more, as engines before 0.4.0 store errors without the mark.
+    return answer_to_error(error_of_run(error, flow), flow.meta.name)
 
 
 def _sent_value(data: bytes) -> Any:

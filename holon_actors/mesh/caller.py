@@ -47,6 +47,7 @@ from holon_actors.mesh.node_link import Check
 from holon_actors.mesh.service_table import BUSY, KnownNode, Service, ServiceTable
 from holon_actors.runtime import WrongThread, time_remaining
 from holon_actors.runtime.nesting import current_execution
+from holon_actors.runtime.outcomes import mark_in_flow
 from holon_actors.serving import Code, OutcomeUnknown
 from holon_actors.serving.errors import KeyInUse, KeyReused, listed
 from holon_actors.serving.stored_answers import key_of_caller
@@ -477,6 +478,8 @@ def of_flow(error: BaseException, code: str) -> BaseException:
     """Return the error of an answer. If a flow raised the error of a call of its own, that call may
     have had no effect, but the flow has run.
     """
+    if code in (Code.FAILED.value, Code.REJECTED.value):
+        mark_in_flow(error)  # nodes before 0.4.0 do not
     if code == Code.FAILED.value and isinstance(error, MeshError):
         note_may_have_run(error, "the called flow raised this error")
     return error

@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Awaitable, Iterable, Mapping
 from typing import Any
 
-from holon_actors.flows import FlowInputError
 from holon_actors.mesh.errors import (
     CallTimeout,
     NoHealthyEndpoint,
@@ -14,6 +13,7 @@ from holon_actors.mesh.errors import (
     ServiceOverloaded,
 )
 from holon_actors.mesh.service_table import Service, ServiceTable
+from holon_actors.runtime.outcomes import is_in_flow
 from holon_actors.serving import (
     Answer,
     Code,
@@ -22,17 +22,17 @@ from holon_actors.serving import (
     ServedFlow,
     StreamNeeded,
 )
-from holon_actors.serving.rejections import is_rejection
+from holon_actors.serving.answers import code_of_error
 
 __all__ = ["answer_of", "described", "described_flow", "measured", "with_schemas"]
 
+# The errors of the router itself.
 _CODES: tuple[tuple[type[Exception], Code], ...] = (
     (ServiceNotFound, Code.NOT_FOUND),
     (ServiceOverloaded, Code.OVERLOADED),
     (NoHealthyEndpoint, Code.DRAINING),  # the call has not begun anywhere
     (CallTimeout, Code.TIMED_OUT),
     (OutcomeUnknown, Code.OUTCOME_UNKNOWN),
-    (FlowInputError, Code.INVALID_INPUT),
     (StreamNeeded, Code.INVALID_INPUT),
 )
 
@@ -42,8 +42,8 @@ async def answer_of(calling: Awaitable[Any]) -> Answer:
     try:
         return Answer(Code.OK, await calling)
     except Exception as error:  # noqa: BLE001  # whatever the flow has raised
-        code = next((code for kind, code in _CODES if isinstance(error, kind)), Code.FAILED)
-        return Answer(Code.REJECTED if is_rejection(error) else code, error=error)
+        own = (code for kind, code in _CODES if isinstance(error, kind) and not is_in_flow(error))
+        return Answer(next(own, None) or code_of_error(error), error=error)
 
 
 def measured(statistics: FlowStatistics) -> dict[str, Any]:

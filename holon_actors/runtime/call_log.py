@@ -16,12 +16,12 @@ from operator import attrgetter
 from traceback import TracebackException, walk_tb
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.errors import Rejected
-from holon_actors.flows.errors import FlowInputError, failure_path
+from holon_actors.flows.errors import failure_path
 from holon_actors.flows.secret_input import masked_input, masked_items
 from holon_actors.runtime.call_counts import INTERVAL_S, INTERVALS, CallCounts
 from holon_actors.runtime.call_samples import HIDDEN, CallSample, input_text
 from holon_actors.runtime.node_timings import SPANS_MAX, NodeTimings, Sampler
+from holon_actors.runtime.outcomes import is_rejection
 from holon_actors.runtime.trace import Span, Trace
 from holon_actors.util.secret_errors import without_secrets
 
@@ -181,7 +181,7 @@ class CallLog:
         if error is None:
             if took_s > flow.slow_s[spans is not None]:
                 flow.add_slow(self._sample(name, took_s, value, spans, job))
-        elif isinstance(error, Rejected) or _is_invalid(error):
+        elif is_rejection(error):
             flow.counts.rejected += 1
         else:
             flow.counts.failed += 1
@@ -286,10 +286,6 @@ class CallLog:
         kept = (each for each in (*failures, *flow.slow_samples()) if each.number == number)
         found = next((each.describe(with_input=with_input) for each in kept), None)
         return {"id": self.id, "now": self.clock(), "call": found}
-
-
-def _is_invalid(error: BaseException) -> bool:
-    return isinstance(error, FlowInputError) and error.by_validate
 
 
 def _cause_of(flow: _FlowCalls, error: BaseException) -> _Cause:

@@ -119,12 +119,12 @@ class CpuTimeExceeded(EngineError):
 
 @wire_named("holon_actors.runtime.errors.FlowExited")
 class FlowExited(EngineError):
-    """The flow called `sys.exit()`, or raised SystemExit or KeyboardInterrupt. Its caller gets this
-    error instead, as either of the two would exit the whole program. Servers also respond with this
-    error if the flow itself raised CancelledError.
+    """The flow called `sys.exit()`, or itself raised SystemExit, KeyboardInterrupt, CancelledError
+    or GeneratorExit. Its caller gets this error instead, as each of them would exit the caller's
+    task or program.
 
-    `code` is the exit code as given to `sys.exit()`; None for a KeyboardInterrupt. `__cause__` is
-    the original exception.
+    `code` is the exit code as given to `sys.exit()`, else None. `__cause__` is the original
+    exception.
     """
 
     def __init__(self, flow: str, error: BaseException) -> None:

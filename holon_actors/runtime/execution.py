@@ -13,6 +13,7 @@ from contextvars import Context
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from holon_actors.runtime.nesting import current_execution
+from holon_actors.runtime.outcomes import error_of_run
 from holon_actors.runtime.status import MOVES, Status
 from holon_actors.util.deprecation import deprecated
 
@@ -38,12 +39,13 @@ class Execution(asyncio.Future[T]):
     """A flow that an engine runs, and its outcome. Created by `Engine.submit`.
 
     `await execution` returns the flow's result or raises its error, `ExecutionTimeout`, or
-    `CancelledError`.
+    `CancelledError` if the execution was cancelled.
     """
 
     __slots__ = (
         "_status",
         "attempts",
+        "called",
         "context",
         "crashes",
         "deadline",
@@ -94,6 +96,7 @@ class Execution(asyncio.Future[T]):
         self.host = host  # the engine's workload; a released name
         self.number = number
         self.flow = flow
+        self.called: Flow[Any, Any] = flow  # of a stream, `flow` only reads the items of this one
         self.value = value
         self.isolation = isolation
         self.context = context
@@ -160,11 +163,6 @@ class Execution(asyncio.Future[T]):
     def _fail(self, error: BaseException, status: Status = "failed") -> None:
         """End with an error."""
         self._become(status)
-        if isinstance(error, StopIteration):
-            # A future rejects StopIteration, which would end the awaiting coroutine.
-            wrapped = RuntimeError(f"flow {self.flow.meta.name!r} raised {error!r}")
-            wrapped.__cause__ = error
-            error = wrapped
         super().set_exception(error)
 
     def _drop(self) -> None:
@@ -225,7 +223,7 @@ class Execution(asyncio.Future[T]):
     @deprecated
     def fail(self, error: BaseException, status: Status = "failed") -> None:
         """End with an error."""
-        self._fail(error, status)
+        self._fail(error_of_run(error, self.called), status)
 
     @deprecated
     def drop(self) -> None:

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from holon_actors.runtime.engine import Engine
     from holon_actors.runtime.isolation import Placement
 
-__all__ = ["stream", "submit_stream"]
+__all__ = ["is_in_process", "items_of", "pass_on_from_loop", "stream", "submit_stream"]
 
 _AHEAD = 16  # items that a flow may be ahead of its reader
 
@@ -99,6 +99,7 @@ def submit_stream(
         placement=placement.of_wrapper(pump, pump.meta.isolation),
         **options,
     )
+    execution.called = streamed
     engine._workload.accept(execution, execution.submitted)
     execution.add_done_callback(outlet.close)
     return execution
@@ -165,18 +166,27 @@ def _free_slot(execution: Execution[Any], lease: object) -> None:
         execution.host.wait_begins(execution, OutsideWait(None))
 
 
+def is_in_process(streamed: Flow[Any, Any], placement: Placement) -> bool:
+    """Return whether a flow makes its generator in a worker process."""
+    return "process" in (placement.isolation, *_own_isolations(streamed))
+
+
+def _own_isolations(streamed: Flow[Any, Any]) -> list[str]:
+    return [each.settings.isolation for each in outcome_chain(streamed)][1:]
+
+
 def _pump(
     streamed: Flow[Any, Any], value: Any, placement: Placement, engine: Engine, outlet: _Outlet
 ) -> Flow[Any, None]:
     name, hops = streamed.meta.name, engine._engine_state.hops
     # The generator runs where it is read, not where its stage has made it.
-    own = [each.settings.isolation for each in outcome_chain(streamed)][1:]
-    if "process" in (placement.isolation, *own):
+    own = _own_isolations(streamed)
+    if is_in_process(streamed, placement):
         raise WrongIsolation(name, "process", "a stream cannot be sent between processes")
     in_thread = placement.isolation == "thread"
 
     def pass_on(made: Any) -> None:
-        with _items_of(name, made) as items:
+        with items_of(name, made) as items:
             for item in items:
                 outlet.put_from_thread(item)
 
@@ -196,22 +206,23 @@ def _pump(
         if is_blocking and engine._isolations.has_threads:
             await hops.awaited(partial(hops.in_thread, pass_on), made)
         else:
-            await _pass_on_from_loop(name, made, outlet)
+            await pass_on_from_loop(name, made, outlet.put)
 
     if in_thread and not is_async_generator(streamed):
         return flow(internal(in_its_thread), name=name, isolation="thread")
     return flow(internal(on_the_loop), name=name, isolation="loop")
 
 
-async def _pass_on_from_loop(name: str, made: Any, outlet: _Outlet) -> None:
+async def pass_on_from_loop(name: str, made: Any, put: Callable[[Any], Awaitable[None]]) -> None:
+    """Await `put(item)` for each item of what a flow has made, and close a generator."""
     if not isinstance(made, AsyncIterator):
-        with _items_of(name, made) as items:
+        with items_of(name, made) as items:
             for item in items:
-                await outlet.put(item)
+                await put(item)
         return
     try:
         async for item in made:
-            await outlet.put(item)
+            await put(item)
     finally:
         if inspect.isasyncgen(made):
             await made.aclose()
@@ -232,7 +243,7 @@ async def stream(
         execution.cancel()
 
 
-def _items_of(name: str, made: Any) -> AbstractContextManager[Iterable[Any]]:
+def items_of(name: str, made: Any) -> AbstractContextManager[Iterable[Any]]:
     """Return what a sync flow has made, for a `with` block that closes a generator at its end."""
     if inspect.isgenerator(made):
         return closing(made)

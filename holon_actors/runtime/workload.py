@@ -19,16 +19,16 @@ from holon_actors.flows.retrying import asked_backoff
 from holon_actors.flows.running import earlier_attempts
 from holon_actors.runtime.call_log import CallLog
 from holon_actors.runtime.common_resources import CommonResources
-from holon_actors.runtime.errors import ExecutionTimeout, FlowExited, WorkerCrashed, annotate
+from holon_actors.runtime.errors import ExecutionTimeout, WorkerCrashed, annotate
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.leases import SlotLease
+from holon_actors.runtime.outcomes import error_of_run
 from holon_actors.runtime.outside_waits import OutsideWait
 from holon_actors.runtime.planner import Planner
 from holon_actors.runtime.recovery import ErrorRecovery, RetryLedger
 from holon_actors.runtime.shared_runs import SharedRuns
 from holon_actors.runtime.stats import Counters
 from holon_actors.runtime.status import Status
-from holon_actors.util.interrupts import EXITS
 from holon_actors.util.retry_log import RetryLog, cause_of, retry_text
 
 __all__ = ["Workload"]
@@ -127,10 +127,6 @@ class Workload:
         if execution.withdrawn:
             self._ended_late(execution)
             return
-        if isinstance(error, EXITS):
-            exited = FlowExited(execution.flow.meta.name, error)
-            exited.__cause__ = error
-            error = exited
         if isinstance(error, WorkerCrashed):
             self.counters.worker_crashes += 1
             execution.crashes += 1
@@ -138,13 +134,7 @@ class Workload:
             return
         execution.lease = execution.stop = None
         _release_context(execution)
-        if isinstance(error, asyncio.CancelledError):
-            # The flow raised CancelledError by itself.
-            self.counters.cancelled += 1
-            execution._become("cancelled")
-            self._remove(execution)
-            execution._drop()
-            return
+        error = error_of_run(error, execution.called)
         self.counters.failed += 1
         self.calls.failed(execution, error)
         self._remove(execution)

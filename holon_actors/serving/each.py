@@ -24,6 +24,12 @@ from holon_actors.flows.schema import ExternalInput
 from holon_actors.flows.secret_input import note_item_flow
 from holon_actors.runtime.call_log import BatchResult
 from holon_actors.runtime.isolation import Placement
+from holon_actors.runtime.outcomes import (
+    CallOutcome,
+    error_of_run,
+    is_stop_request,
+    outcome_of_error,
+)
 from holon_actors.serving.sent_error import SentError
 from holon_actors.util.wire_names import wire_named
 
@@ -85,9 +91,28 @@ def _largest_batch(served: Flow[Any, Any]) -> int:
     return max([own, *(_largest_batch(part.flow) for part in served.body.parts)])
 
 
+def _caught(error: BaseException, served: Flow[Any, Any], batch: Batch) -> Exception:
+    """Return the error of one input whose flow has run, or raise it for the whole execution."""
+    if is_stop_request(error):
+        raise error
+    reported = error_of_run(error, served)
+    is_retried = batch.raises and outcome_of_error(reported) is not CallOutcome.INVALID_INPUT
+    if is_retried or not isinstance(reported, Exception):
+        raise error
+    return reported
+
+
 def _each_sync(served: Flow[Any, Any], apply: Apply | None, external: bool) -> Apply:
-    def one(value: Any) -> Any:
-        return (apply or served.apply)(coerce_input(served, value))
+    def one(value: Any, results: list[Any], batch: Batch) -> Exception | None:
+        try:
+            valid = coerce_input(served, value)
+        except Exception as error:  # noqa: BLE001  # also whatever a validator of the user's raises
+            return error
+        try:
+            results.append((apply or served.apply)(valid))
+        except BaseException as error:  # noqa: BLE001  # the flow's own
+            return _caught(error, served, batch)
+        return None
 
     def run(batch: Any) -> Part:  # a hint of its type would be checked each time
         results: list[Any] = []
@@ -98,11 +123,7 @@ def _each_sync(served: Flow[Any, Any], apply: Apply | None, external: bool) -> A
         for value in map(ExternalInput, batch.inputs) if external else batch.inputs:
             if origins is not None:
                 current_origin.set(origins[len(results)])
-            try:
-                results.append(copy_context().run(one, value))
-            except Exception as error:  # the flow's own
-                if batch.raises:
-                    raise
+            if (error := copy_context().run(one, value, results, batch)) is not None:
                 return Part(results, error)
             if batch.stopped or batch.clock() > ends:
                 break
@@ -112,12 +133,15 @@ def _each_sync(served: Flow[Any, Any], apply: Apply | None, external: bool) -> A
 
 
 def _each_async(served: Flow[Any, Any], apply: Apply | None, external: bool, width: int) -> Apply:
-    async def one(value: Any) -> Part:
+    async def one(value: Any, batch: Batch) -> Part:
         try:
             valid = coerce_input(served, ExternalInput(value) if external else value)
-            return Part([await (apply or served.apply)(valid)])
-        except Exception as error:  # noqa: BLE001  # the flow's own
+        except Exception as error:  # noqa: BLE001  # also whatever a validator of the user's raises
             return Part([], error)
+        try:
+            return Part([await (apply or served.apply)(valid)])
+        except BaseException as error:  # noqa: BLE001  # the flow's own
+            return Part([], _caught(error, served, batch))
 
     async def run(batch: Any) -> Part:
         results: list[Any] = []
@@ -126,15 +150,13 @@ def _each_async(served: Flow[Any, Any], apply: Apply | None, external: bool, wid
         batch.progress = began, results, width
         for start in range(0, len(batch.inputs), width):
             if width == 1:
-                parts = [await steps_in(copy_context(), one(batch.inputs[start]))]
+                parts = [await steps_in(copy_context(), one(batch.inputs[start], batch))]
             else:
                 parts = await gather_all(
-                    [one(each) for each in batch.inputs[start : start + width]]
+                    [one(each, batch) for each in batch.inputs[start : start + width]]
                 )
             for part in parts:
                 if part.error is not None:
-                    if batch.raises:
-                        raise part.error
                     return Part(results, part.error)
                 results += part.results
             if batch.stopped or batch.clock() > ends:

@@ -17,7 +17,7 @@ from functools import partial
 from math import inf
 from typing import Any
 
-from holon_actors.flows import Context, Flow, FlowInputError
+from holon_actors.flows import Context, Flow
 from holon_actors.flows.json_input import InputTypes
 from holon_actors.flows.named_texts import read_named_texts
 from holon_actors.flows.running import (
@@ -27,21 +27,21 @@ from holon_actors.flows.running import (
     earlier_attempts,
 )
 from holon_actors.flows.schema import ExternalInput, prepare_input
-from holon_actors.flows.shape import entry_of
 from holon_actors.flows.stages import is_durable
 from holon_actors.runtime import (
     Engine,
     EngineClosed,
     EngineOverloaded,
     Execution,
-    FlowExited,
     WrongIsolation,
 )
 from holon_actors.runtime.flow_spans import follow_call, tracer_of
 from holon_actors.runtime.isolation import Placement
 from holon_actors.runtime.nesting import retried_elsewhere
+from holon_actors.runtime.outcomes import is_stop_request
 from holon_actors.runtime.streaming import submit_stream
 from holon_actors.runtime.submission import submit_now
+from holon_actors.serving.answers import answer_to_error, code_of_error
 from holon_actors.serving.call import Answer, Call, Code
 from holon_actors.serving.catalog import Catalog, ServedFlow
 from holon_actors.serving.each import each
@@ -50,7 +50,6 @@ from holon_actors.serving.idempotency import IdempotencyStore
 from holon_actors.serving.jobs import Jobs
 from holon_actors.serving.large_results import is_large
 from holon_actors.serving.metrics import read_flows, read_unmatched
-from holon_actors.serving.rejections import is_rejection, rejection_code
 from holon_actors.serving.statistics import FlowStatistics
 from holon_actors.serving.stored_answers import Encoding, StoredAnswers
 from holon_actors.telemetry.metric_values import Readings
@@ -209,7 +208,7 @@ class FlowServer:
             return None
 
         def end(execution: Execution[Any]) -> None:
-            answer = _outcome(execution, served.flow)
+            answer = _answer_of(execution)
             self._running.pop(execution, None)
             self._leave(counting, answer.code)
             answered(answer)
@@ -258,14 +257,12 @@ class FlowServer:
             return execution
         try:
             await execution
-        except asyncio.CancelledError:
-            if not execution.cancelled() or _is_cancelled():
+        except BaseException as error:
+            if not execution.done() or is_stop_request(error) or type(error) is GeneratorExit:
                 raise
-        except Exception:  # noqa: BLE001, S110  # see `_outcome`
-            pass
         finally:
             self._running.pop(execution, None)
-        return await self._converted(call, _outcome(execution, served.flow))
+        return await self._converted(call, _answer_of(execution))
 
     async def _run_as_job(self, jobs: Jobs, call: Call, served: ServedFlow) -> Answer:
         """Store a job in a task, which a drain can cancel while the store is unavailable."""
@@ -273,8 +270,8 @@ class FlowServer:
         self._running[task] = None
         try:
             answer = await task
-        except asyncio.CancelledError:
-            if _is_cancelled():
+        except asyncio.CancelledError as error:
+            if is_stop_request(error):
                 raise
             return Answer(Code.CANCELLED)
         finally:
@@ -450,43 +447,21 @@ def _not_begun(error: Exception) -> Answer:
     """Return the answer to a call that the engine has not accepted."""
     if isinstance(error, WrongIsolation):
         _log.error("%s", error)  # no caller can correct that
-    if isinstance(error, FlowInputError | WrongIsolation):
-        return Answer(Code.INVALID_INPUT, error=error)
     if isinstance(error, EngineOverloaded | TooManyStreams):
         return Answer(Code.OVERLOADED, error=error, retry_after=error.retry_after)
     if isinstance(error, EngineClosed):
         return Answer(Code.DRAINING, error=error, retry_after=DRAIN_RETRY_S)
-    return Answer(Code.REJECTED if is_rejection(error) else Code.FAILED, error=error)
+    return Answer(code_of_error(error), error=error)
 
 
-def _outcome(execution: Execution[Any], served: Flow[Any, Any]) -> Answer:
-    """Return what has become of an execution that is done."""
+def _answer_of(execution: Execution[Any]) -> Answer:
+    """Return the answer for an execution that is done."""
     if execution.cancelled():
-        if execution.withdrawn:
-            return Answer(Code.CANCELLED)  # by the caller, or by `drain`
-        # Another server would be asked after a cancellation, and this one seem to be ill.
-        name = served.meta.name
-        return Answer(Code.FAILED, error=FlowExited(name, asyncio.CancelledError()))
+        return Answer(Code.CANCELLED)  # by the caller, or by `drain`
     error = execution.exception()
     if error is None:
         return Answer(Code.OK, execution.result())
-    if isinstance(error, TimeoutError):
-        # A flow may raise the same of its own.
-        own = execution.status not in ("timed-out", "abandoned")
-        return Answer(Code.FAILED if own else Code.TIMED_OUT, error=error)
-    if is_rejection(error):
-        return Answer(rejection_code(error, served), error=error)
-    if isinstance(error, FlowInputError):
-        # Raised as the flow began. Of a later stage, it is the flow that is wrong.
-        wrong = error.flow in (served.meta.name, entry_of(served).meta.name)
-        return Answer(Code.INVALID_INPUT if wrong else Code.FAILED, error=error)
-    return Answer(Code.FAILED, error=error)
-
-
-def _is_cancelled() -> bool:
-    """True if somebody has cancelled the running task."""
-    task = asyncio.current_task()
-    return task is not None and task.cancelling() > 0
+    return answer_to_error(error, execution.flow.meta.name)
 
 
 class DropLimit:

@@ -18,12 +18,12 @@ from holon_actors.flows import FlowInputError
 from holon_actors.flows.inputs import NO_INPUT, Args, CallArguments
 from holon_actors.flows.plain_input import plain_input
 from holon_actors.runtime import ExecutionTimeout
+from holon_actors.runtime.outcomes import is_rejection
 from holon_actors.serving.call import Answer, Call, Code
 from holon_actors.serving.catalog import ServedFlow
 from holon_actors.serving.errors import KeyInUse, KeyReused, OutcomeUnknown, StoreUnavailable
 from holon_actors.serving.idempotency import IdempotencyStore, Record
 from holon_actors.serving.large_results import is_large
-from holon_actors.serving.rejections import is_rejection
 from holon_actors.typed_values.responses import Response, settings_of, with_settings
 
 __all__ = ["Encoding", "StoredAnswers"]

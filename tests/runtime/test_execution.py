@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from holon_actors.flows import flow
-from holon_actors.runtime import Engine, Execution
+from holon_actors.runtime import Engine, Execution, FlowExited
 from holon_actors.runtime.status import MOVES
 from tests.runtime.sample_flows import add, echo, fail
 
@@ -56,17 +56,17 @@ async def test_an_ended_execution_cannot_be_cancelled() -> None:
         assert execution.status == "succeeded"
 
 
-async def test_a_flow_that_raises_cancelled_error_by_itself_is_cancelled() -> None:
+async def test_a_flow_that_raises_cancelled_error_by_itself_has_failed() -> None:
     @flow
     async def give_up(_: object) -> None:
         raise asyncio.CancelledError
 
     async with Engine() as engine:
         execution = engine.submit(give_up)
-        with pytest.raises(asyncio.CancelledError):
+        with pytest.raises(FlowExited, match="raised CancelledError"):
             await execution
-        assert execution.status == "cancelled"
-        assert engine.stats().cancelled == 1
+        assert execution.status == "failed"
+        assert engine.stats().cancelled == 0
 
 
 async def test_ended_executions_are_not_kept_by_the_engine() -> None:

@@ -24,6 +24,8 @@ from holon_actors.cli.options.params import (
 )
 from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.settings import Settings
+from holon_actors.cli.streamed_run import with_item_list
+from holon_actors.flows.shape import is_generator
 from holon_actors.runtime.common_resources import without_engine
 from holon_actors.viz import Recording
 
@@ -76,6 +78,8 @@ def command(
         flow = load_one(target)
     if isolation is not None:
         flow = flow.with_meta(isolation=isolation)
+    if is_generator(flow):
+        flow = with_item_list(flow)
     value = input_of(flow, sources, max_input, input_format, as_json=as_json)
     with (
         readable_logs(),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any, get_args
 
 import click
@@ -27,6 +28,7 @@ from holon_actors.cli.options.params import (
     timeout_option,
 )
 from holon_actors.cli.output.logs import readable_logs
+from holon_actors.cli.output.pipes import kept_stdout, until_stdout_closes, write_stdout
 from holon_actors.cli.output.progress import progress_bar
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.run_files import RunFiles, run_files_options
@@ -40,6 +42,7 @@ from holon_actors.cli.output.writing import (
 )
 from holon_actors.cli.servers.served_flows import flow_to_call
 from holon_actors.flows import Flow, as_caller
+from holon_actors.flows.shape import is_generator
 from holon_actors.runtime import Span
 from holon_actors.typed_values.to_json import dump_json
 
@@ -90,6 +93,11 @@ takes are ignored, with a warning.
 the failed and the invalid items, numbered from 0. Its JSON error has the type ItemsFailed, `total`,
 and `failed` with `index`, `input`, `type`, `message`. On a cluster, a task that kills its workers
 or has a result that cannot be serialized still fails the whole job.
+
+The items of a generator are printed as they come, with --json one on each line. If it fails, the
+items so far remain. After a retry they start again, with a note on stderr, which is
+`{"attempt": 2}` with --json. With --output, --each or --format table, the result is the list of
+the items, and a generator that fails has none.
 
 You cannot combine --on with the options for isolation, resource limits, retries and traces.
 
@@ -159,7 +167,11 @@ def command(
     plan = RunOptions(trace=trace or report is not None, timeout_s=timeout, **limits)
     if caller is not None:
         click.get_current_context().with_resource(as_caller(caller))
-    if cluster is None:
+    form = "json" if as_json else form
+    is_live = is_generator(flow) and not each and output is None and form != "table"
+    if cluster is None and is_live:
+        running = _print_items(flow, value, plan, files, _ItemPrinter(form, compact=as_json))
+    elif cluster is None:
         running = _run(flow, value, plan, files, each=each, keep_going=keep_going)
     else:
         from holon_actors.cli.cluster_client import run_on  # noqa: PLC0415  # only with --on
@@ -176,12 +188,8 @@ def command(
             _show_times(error.spans, as_json)
         raise
 
-    result, failed = (
-        split_outcomes(flow.meta.name, run.result) if keep_going else (run.result, None)
-    )
-    _write(result, "json" if as_json else form, output, compact=as_json)
-    if failed is not None:
-        raise failed
+    if not is_live:
+        _write_result(flow, run, form, output, compact=as_json, keep_going=keep_going)
     files.write_report(flow.meta.name, run)
     if trace:
         _show_times(run.spans, as_json)
@@ -190,10 +198,49 @@ def command(
         note(f"{flow.meta.name} finished in {run.duration_s:.3f}s{attempts}")
 
 
-def _write(result: Any, form: OutputFormat, output: str | None, *, compact: bool) -> None:
+def _write_result(
+    flow: Flow[Any, Any],
+    run: FinishedRun,
+    form: OutputFormat,
+    output: str | None,
+    *,
+    compact: bool,
+    keep_going: bool,
+) -> None:
+    """Raises `ItemsFailed` after the results of the other items."""
+    result, failed = (
+        split_outcomes(flow.meta.name, run.result) if keep_going else (run.result, None)
+    )
     width = None if output else terminal_width()
     keep_bytes = output is not None
     emit(render(result, form, compact=compact, terminal_width=width, keep_bytes=keep_bytes), output)
+    if failed is not None:
+        raise failed
+
+
+class _ItemPrinter:
+    """Prints the items of a generator to the stdout that the command has now."""
+
+    def __init__(self, form: OutputFormat, *, compact: bool) -> None:
+        self.stdout = click.get_current_context().with_resource(kept_stdout())
+        self._render = partial(render, form=form, compact=compact, terminal_width=terminal_width())
+        self._compact = compact
+        self._attempt: int | None = None
+
+    async def show(self, item: Any, attempt: int) -> None:
+        if self._attempt not in (None, attempt):
+            text = f"the flow starts again, with attempt {attempt}"
+            note(dump_json({"attempt": attempt}) if self._compact else text)
+        self._attempt = attempt
+        await write_stdout(f"{self._render(item)}\n", self.stdout)
+
+
+async def _print_items(
+    flow: Flow[Any, Any], value: Any, plan: RunOptions, files: RunFiles, printer: _ItemPrinter
+) -> FinishedRun:
+    async with make_engine(plan) as engine, until_stdout_closes(printer.stdout):
+        with files.recording(engine):
+            return await run_flow(engine, flow, value, plan, printer.show)
 
 
 async def _run(

@@ -23,6 +23,7 @@ from holon_actors.cli.input.prompt_lines import typed_lines
 from holon_actors.cli.output.reporting import printable, report
 from holon_actors.cli.output.writing import data_only_stdout
 from holon_actors.cli.settings import Settings
+from holon_actors.runtime.outcomes import error_of_run
 from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["DebugPrompt"]
@@ -88,7 +89,8 @@ class DebugPrompt:
         error = self._flow.error if isinstance(self._flow, LiveRun) else None
         if error is None or not isinstance(self._flow, LiveRun):
             return ExitCode.OK
-        return report(error_from(self._flow.flow, error, RunOptions(), ()), self._settings)
+        flow = self._flow.flow
+        return report(error_from(flow, error_of_run(error, flow), RunOptions(), ()), self._settings)
 
     def _print(self, answer: Answer, out: TextIO) -> None:
         click.echo(dump_json(answer.data) if self._settings.json else answer.text, file=out)

@@ -57,8 +57,8 @@ class FlowInput:
         """Return the value of a document as input of the flow, and notes."""
         value, notes = document, document.notes
         if document.other is not None:
-            if self.misfit(self._argument(document)) is not None:
-                value = document.other if self._accepts(document.other) else document
+            if (error := self.misfit(self._argument(document))) is not None:
+                value = document.other if self._fits_better(document.other, error) else document
             elif document.other_note and self._accepts(document.other):
                 notes = (*notes, document.other_note)
         if document.cells and any("" in row.values() for row in document.value):
@@ -74,6 +74,15 @@ class FlowInput:
         except Exception as error:  # noqa: BLE001 - of a user's validator; the run will report it
             return FlowInputError(self.flow.meta.name, None, str(error))
         return None
+
+    def _fits_better(self, other: Document, first_error: FlowInputError) -> bool:
+        """Return whether to use the other reading of a text whose first one is rejected. If only
+        its error is about one record, that is the error to report.
+        """
+        error = self.misfit(self._argument(other))
+        if error is None:
+            return True
+        return other.records and _is_of_item(error) and not _is_of_item(first_error)
 
     def _accepts(self, document: Document) -> bool:
         return self.misfit(self._argument(document)) is None
@@ -226,6 +235,14 @@ def data_of(source: str | None, limit: int, form: Format | None) -> Any:
         raise InputMissing("input file", source, "no such file")
     found = inline_document(source, _INLINE, exact=True)
     return source if found is None else found.value
+
+
+def _is_of_item(error: FlowInputError) -> bool:
+    """Return whether a flow takes a list, and has rejected one of its items."""
+    details = getattr(error.__cause__, "errors", list)()
+    return ", in item " in error.reason or any(
+        type(step) is int for detail in details for step in detail["loc"]
+    )
 
 
 def _refused_cells(error: FlowInputError) -> Iterator[tuple[Any, Any]]:

@@ -11,30 +11,46 @@ import os
 import select
 import stat
 import sys
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
+from typing import TextIO
 
-__all__ = ["until_stdout_closes", "write_stdout"]
+__all__ = ["kept_stdout", "until_stdout_closes", "write_stdout"]
 
 
-def _pipe() -> int | None:
+@contextmanager
+def kept_stdout() -> Iterator[TextIO]:
+    """Yield a file that still writes to stdout while `data_only_stdout` redirects that."""
+    try:
+        descriptor = os.dup(sys.stdout.fileno())
+    except (OSError, ValueError):  # it has no descriptor
+        descriptor = None
+    if descriptor is None:
+        yield sys.stdout
+        return
+    with os.fdopen(descriptor, "w", encoding=sys.stdout.encoding) as stdout:
+        yield stdout
+
+
+def _pipe(stdout: TextIO) -> int | None:
     """Return the descriptor of stdout if it is a pipe that the event loop can watch."""
     with suppress(OSError, ValueError):  # it has no descriptor
-        descriptor = sys.stdout.fileno()
+        descriptor = stdout.fileno()
         if sys.platform != "win32" and stat.S_ISFIFO(os.fstat(descriptor).st_mode):
             return descriptor
     return None
 
 
-async def write_stdout(text: str) -> None:
+async def write_stdout(text: str, stdout: TextIO | None = None) -> None:
     """Write and flush. Raises `BrokenPipeError`."""
-    pipe = _pipe()
+    stdout = stdout or sys.stdout
+    pipe = _pipe(stdout)
     if pipe is None:
-        sys.stdout.write(text)
-        sys.stdout.flush()
+        stdout.write(text)
+        stdout.flush()
         return
     loop = asyncio.get_running_loop()
-    rest = memoryview(text.encode(sys.stdout.encoding))
+    rest = memoryview(text.encode(stdout.encoding))
     while rest:
         is_writable = asyncio.Event()
         loop.add_writer(pipe, is_writable.set)
@@ -46,9 +62,9 @@ async def write_stdout(text: str) -> None:
 
 
 @asynccontextmanager
-async def until_stdout_closes() -> AsyncIterator[None]:
+async def until_stdout_closes(stdout: TextIO | None = None) -> AsyncIterator[None]:
     """Cancel the block and raise `BrokenPipeError` when the reader of stdout closes its pipe."""
-    pipe = _pipe()
+    pipe = _pipe(stdout or sys.stdout)
     if pipe is None:
         yield
         return

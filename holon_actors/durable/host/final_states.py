@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Sequence
 from typing import Any
 
@@ -14,7 +13,6 @@ from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.replay import Finished, Pause, pause_for
 from holon_actors.durable.rows import CLOCKS_DIFFER_S, Event, Head, Outcome, Record, keys
-from holon_actors.runtime.errors import ExecutionCancelled
 
 __all__ = ["finish_job", "pause_job", "report_unread_events"]
 
@@ -44,8 +42,6 @@ def finish_job(
             outcome = rows.finish_stopped(records, now, services.retention_s)
             _name_causes(head, stops + causes + finished.causes.replaced)
             return outcome
-    if isinstance(error, asyncio.CancelledError):
-        error = ExecutionCancelled(head.flow)
     try:
         data = values.dump(finished.result) if error is None else dump_error(error)
     except CodecError as unstorable:

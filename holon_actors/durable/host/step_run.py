@@ -404,7 +404,7 @@ class StepRun:
         except asyncio.CancelledError:
             if self._is_stopped:
                 raise
-            raise ExecutionCancelled(self._step.name) from None  # the step raised it
+            raise ExecutionCancelled(self._step.name) from None  # by the shutdown of its engine
 
     def _finish(self) -> None:
         if self._output is not None:

@@ -22,6 +22,7 @@ from typing import Any, NoReturn
 import holon_actors
 from holon_actors.durable.replay.calls import current_place
 from holon_actors.durable.replay.tasks import JobTask, TaskObserver, suspended_frames
+from holon_actors.runtime.errors import FlowExited
 from holon_actors.util.asyncio_private import (
     enter_task,
     leave_task,
@@ -32,6 +33,7 @@ from holon_actors.util.asyncio_private import (
     shielded_in,
     silence_destruction,
 )
+from holon_actors.util.interrupts import EXITS, is_from_user
 
 __all__ = ["JobLoop", "Unwind", "is_internal", "is_running_job_code"]
 
@@ -76,8 +78,10 @@ class _Watched(Coroutine[Any, Any, Any]):
         self.is_running = True
         try:
             awaited = method(*arguments)
-        except SystemExit as error:  # a task would pass it on to the loop
-            raise RuntimeError(f"the durable function called sys.exit({error.code!r})") from error
+        except EXITS as error:  # a task would pass it on to the loop
+            if is_from_user(error):
+                raise
+            raise FlowExited(self._loop.flow_name, error) from error
         except RuntimeError as error:
             if "is bound to a different event loop" in str(error):
                 self._loop.reject("an asyncio object outside of the job", _raised_in(error))
@@ -105,6 +109,7 @@ class JobLoop(asyncio.AbstractEventLoop):
     """
 
     def __init__(self, observer: TaskObserver) -> None:
+        self.flow_name = ""  # for errors
         self.rejected: str | None = None
         self.is_closing = False
         self.is_unwinding = False  # the job does not continue here, so cancellations mean nothing

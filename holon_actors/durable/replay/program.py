@@ -31,6 +31,7 @@ from holon_actors.flows.inputs import CallArguments
 from holon_actors.flows.probe import Recorder
 from holon_actors.flows.running import StepInfo, current_caller, current_step, earlier_attempts
 from holon_actors.flows.wiring import note_path
+from holon_actors.runtime.outcomes import error_of_run
 from holon_actors.trace_context import TraceContext, current_trace
 from holon_actors.util.asyncio_private import running_loop
 
@@ -88,6 +89,7 @@ class Program(Recorder):
         first: Call | None = None,
     ) -> None:
         self._first = first
+        self._flow = flow
         self.replay = Replay(records, is_forced=head.is_forced)
         self.withdrawn: list[Call] = []  # the code no longer waits for them
         self.unused: list[Permit] = []  # of compositions that have finished
@@ -101,6 +103,7 @@ class Program(Recorder):
         self.failures = Failures(self.replay.records, head.nonce)
         self.code = JobCode(self._run(flow, head, given), context.copy(), self.failures)
         self._loop = self.code.loop
+        self._loop.flow_name = flow.meta.name
 
     async def _run(self, flow: Flow[Any, Any], head: Head, given: JobInput) -> Any:
         first = self._first
@@ -211,12 +214,19 @@ class Program(Recorder):
         errors = [error, *hidden] if isinstance(error, Exception) else hidden
         if not errors:
             unseen = self._calls_among(self.failures.unseen_by(code.main))
-            return Finished(result, error, unseen, code.was_cancelled)
+            return Finished(result, self._reported(error), unseen, code.was_cancelled)
         for other in errors[1 : 1 + _NOTED_MAX]:
             add_note(errors[0], f"cleanup has failed too: {type(other).__name__}: {other}")
         causes = self._calls_among(self.failures.causes_of(errors))
         is_cleanup = bool(hidden) or any(record.is_cleanup for record in causes.failed)
-        return Finished(None, errors[0], causes, code.was_cancelled, is_cleanup)
+        return Finished(None, self._reported(errors[0]), causes, code.was_cancelled, is_cleanup)
+
+    def _reported(self, error: BaseException | None) -> BaseException | None:
+        """Return the error that the callers of the job get for one of its code."""
+        is_stop = self.code.was_cancelled and not isinstance(error, Exception)
+        if error is None or is_stop or not self.has_input:
+            return error
+        return error_of_run(error, self._flow)
 
     def _calls_among(self, causes: Causes) -> Causes:
         calls, backoffs = self.failures.take_backoffs(causes)

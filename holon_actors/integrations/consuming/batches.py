@@ -11,12 +11,11 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
-from holon_actors.flows import FlowInputError
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.consuming.message import Message
 from holon_actors.integrations.consuming.settings import CALL_HEADERS, ConsumerSettings
 from holon_actors.serving import Answer, Batch, Call, Code, FlowServer, Part
-from holon_actors.serving.rejections import is_rejection, rejection_code
+from holon_actors.serving.answers import answer_to_error
 from holon_actors.trace_context import TraceContext
 
 __all__ = ["Answers", "Batches", "Pairs"]
@@ -116,11 +115,9 @@ class Batches:
             for (message, _), result in zip(pairs, results, strict=False)
         ]
         if error is not None:
-            is_input = isinstance(error, FlowInputError)
-            code = Code.INVALID_INPUT if is_input else Code.FAILED
-            if is_rejection(error):
-                code = rejection_code(error, self._settings.flow)
-            answers.append((pairs[done - 1][0], Answer(code, error=error)))
+            answers.append(
+                (pairs[done - 1][0], answer_to_error(error, self._settings.flow.meta.name))
+            )
         self._answered(answers)
         self._begin_soon(pairs[done:])
 

@@ -1,0 +1,158 @@
+"""Reads the items of a generator flow, for the commands.
+
+An engine does not stream from a worker process. There a wrapper reads the generator, and returns
+its items as a list or sends each through a Unix socket.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import pickle
+import socket
+import struct
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import AsyncExitStack, closing, contextmanager, suppress
+from functools import lru_cache
+from tempfile import TemporaryDirectory
+from typing import Any
+
+from holon_actors.flows import Flow, coerce_input, flow
+from holon_actors.flows.function_calls import internal
+from holon_actors.flows.shape import is_async_generator
+from holon_actors.runtime import Engine, Execution
+from holon_actors.runtime.streaming import is_in_process, items_of, pass_on_from_loop, submit_stream
+from holon_actors.runtime.submission import make_execution
+from holon_actors.typed_values.to_json import plain
+
+__all__ = ["Show", "StreamedRun", "with_item_list"]
+
+AnyFlow = Flow[Any, Any]
+Show = Callable[[Any, int], Awaitable[None]]  # takes an item and the number of the attempt
+
+_LENGTH = struct.Struct("!Q")
+
+
+class StreamedRun:
+    """One run of a generator flow. Its items go to `show` as they come, or else into a list."""
+
+    def __init__(self, show: Show | None) -> None:
+        self.output_error: Exception | None = None  # of an item; it has cancelled the execution
+        self._show = show
+        self._items: list[Any] = []
+        self._attempt = 1  # that has made `_items`
+        self._execution: Execution[Any]
+
+    async def submit(
+        self, engine: Engine, streamed: AnyFlow, value: Any, stack: AsyncExitStack, **options: Any
+    ) -> Execution[Any]:
+        """Queue the flow, with the options and errors of `Engine.submit`."""
+        placement = engine._isolations.placement_of(streamed, options.get("isolation"), True)
+        if not is_in_process(streamed, placement):
+            self._execution = submit_stream(engine, streamed, value, self._put, **options)
+            return self._execution
+        address = None if self._show is None else await self._listen(stack)
+        reader = _reader_of(streamed)
+        placement = engine._isolations.placement_of(streamed, "process", True).of_wrapper(reader)
+        given = address, coerce_input(streamed, value)
+        timeout, trace = options.get("timeout"), options["trace"]
+        execution = make_execution(engine, reader, given, timeout, trace=trace, placement=placement)
+        self._execution = execution
+        execution.called = streamed
+        engine._workload.accept(execution, execution.submitted)
+        return execution
+
+    def result(self) -> list[Any]:
+        """Return the items of the attempt that has succeeded, except those that were shown."""
+        is_last = self._attempt == self._execution.attempts
+        return self._execution.result() or (self._items if is_last else [])
+
+    async def _put(self, item: Any) -> None:
+        attempt = self._execution.attempts
+        if attempt != self._attempt:
+            self._attempt, self._items = attempt, []
+        try:
+            if self._show is None:
+                self._items.append(plain(item))  # now, as the flow may change it
+            else:
+                await self._show(item, attempt)
+        except Exception as error:  # noqa: BLE001  # not the flow's, so it must not be retried
+            self.output_error = error
+            self._execution.cancel()
+        await asyncio.sleep(0)  # a flow that never waits can still be cancelled
+
+    async def _listen(self, stack: AsyncExitStack) -> str:
+        address = f"{stack.enter_context(TemporaryDirectory(prefix='holon-'))}/items"
+        server = await asyncio.start_unix_server(self._receive, address)
+        stack.callback(server.close)
+        return address
+
+    async def _receive(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        # asyncio would log the cancellation at the end of the command as an error.
+        ends = asyncio.IncompleteReadError, OSError, asyncio.CancelledError
+        with closing(writer), suppress(*ends):
+            while not self._execution.done():
+                (length,) = _LENGTH.unpack(await reader.readexactly(_LENGTH.size))
+                data = await reader.readexactly(length)
+                await self._put(pickle.loads(data))  # noqa: S301  # only this user can connect
+                writer.write(b".")
+
+
+@contextmanager
+def _outlet(address: str | None, items: list[Any]) -> Iterator[Callable[[Any], None]]:
+    """Yield a function that adds an item to `items`, or returns once `address` has shown it."""
+    if address is None:
+        yield lambda item: items.append(plain(item))
+        return
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.connect(address)
+
+        def send(item: Any) -> None:
+            data = pickle.dumps(plain(item))
+            connection.sendall(_LENGTH.pack(len(data)) + data)
+            connection.recv(1)
+
+        yield send
+
+
+@lru_cache(64)  # a worker process gets the code of each flow once
+def _reader_of(streamed: AnyFlow) -> AnyFlow:
+    """Return a flow that takes an address and a valid input, and reads the items of `streamed`."""
+
+    def read(given: Any) -> list[Any]:
+        address, value = given
+        items: list[Any] = []
+        with _outlet(address, items) as put, items_of(name, streamed.apply(value)) as made:
+            for item in made:
+                put(item)
+        return items
+
+    async def read_async(given: Any) -> list[Any]:
+        address, value = given
+        items: list[Any] = []
+        made = streamed.apply(value)
+        made = await made if inspect.isawaitable(made) else made
+        with _outlet(address, items) as put:
+
+            async def put_async(item: Any) -> None:
+                put(item)
+
+            await pass_on_from_loop(name, made, put_async)
+        return items
+
+    name = streamed.meta.name
+    is_async = streamed.is_async or is_async_generator(streamed)
+    return flow(internal(read_async if is_async else read), name=name)
+
+
+def with_item_list(streamed: AnyFlow) -> AnyFlow:
+    """Return a generator flow with a last stage that reads its items into a list."""
+
+    def items(made: Any) -> list[Any]:
+        return list(made)
+
+    async def async_items(made: Any) -> list[Any]:
+        return [item async for item in made]
+
+    last = flow(async_items if is_async_generator(streamed) else items, name="items")
+    return flow(streamed | last, name=streamed.meta.name)

@@ -1,0 +1,32 @@
+"""Turns the outcome of a call into the `Answer` that all protocols send."""
+
+from __future__ import annotations
+
+import logging
+
+from holon_actors.runtime.outcomes import CallOutcome, is_rejection, outcome_of_error
+from holon_actors.serving.call import Answer, Code
+
+__all__ = ["answer_to_error", "code_of_error"]
+
+_CODES = {
+    CallOutcome.INVALID_INPUT: Code.INVALID_INPUT,
+    CallOutcome.REJECTED: Code.REJECTED,
+    CallOutcome.FAILED: Code.FAILED,
+    CallOutcome.TIMED_OUT: Code.TIMED_OUT,
+    CallOutcome.CANCELLED: Code.CANCELLED,
+}
+
+_log = logging.getLogger("holon_actors")
+
+
+def code_of_error(error: BaseException) -> Code:
+    """Return the code of a call that has ended with `error`."""
+    return _CODES[outcome_of_error(error)]
+
+
+def answer_to_error(error: BaseException, flow: str) -> Answer:
+    """Return the answer to a call whose flow has run and ended with `error`. Logs a rejection."""
+    if is_rejection(error):
+        _log.info("flow %r rejected a call: %s: %r", flow, type(error).__name__, str(error))
+    return Answer(code_of_error(error), error=error)
