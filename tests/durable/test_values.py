@@ -452,7 +452,7 @@ def test_arguments_for_one_parameter_are_validated():
 
     assert shipped({"sku": "a"}) == (Line("a"), 1)
     assert shipped({"sku": "a"}, days="2") == (Line("a"), 2)
-    with pytest.raises(FlowInputError, match="takes one input"):
+    with pytest.raises(FlowInputError, match="takes at most 1 positional"):
         shipped(1, 2)
 
 

@@ -255,3 +255,6 @@ def notify(url: str, *, urgent: bool = False) -> bool:
 reveal_type(notify("a", urgent=True))  # T: bool
 notify(1)  # E: arg-type
 flow(deliver, retries="3")  # E: call-overload
+notify.args("a", urgent=True)
+notify.args("a", urgent="yes")  # E: arg-type
+notify.args()  # E: call-arg
