@@ -66,10 +66,13 @@ def layers_of(function: Any) -> Iterator[Any]:
 
 def annotated_in(function: Callable[..., Any]) -> Any:
     """Return the layer of a callable that has the annotations of its parameters."""
+    found = None
     for layer in layers_of(function):
-        if (isfunction(layer) or ismethod(layer)) and annotations_of(layer):
-            break
-    return layer.__init__ if isinstance(layer, type) else layer  # type: ignore[misc]
+        if not (isfunction(layer) or ismethod(layer)):
+            found = None  # `wraps` has copied no annotations from it, or those of its fields
+        elif found is None and annotations_of(layer):
+            found = layer
+    return layer.__init__ if isinstance(layer, type) else found or layer  # type: ignore[misc]
 
 
 def hints_of(function: Callable[..., Any]) -> dict[str, Any]:

@@ -102,7 +102,6 @@ async def test_a_durable_function_passes_args_to_children_and_submits(engine):
         child = await flows.child(purge)(Args([1], force=True))
         return child, await flows.submit(keep), await flows.submit("purge", Args([2], force=True))
 
-    engine.register(parent)
     child, kept, purged = await engine.execute(parent)
 
     assert child == [[1], True]

@@ -79,7 +79,7 @@ def test_the_values_of_args_are_validated():
         lambda f: f | flows.identity,
         lambda f: f.retry(1).memoize(),
         lambda f: flows.fallback(f, f),
-        lambda f: flows.parallel(f, f) | (lambda both: both[1]),
+        lambda f: flows.parallel([f, f]) | (lambda both: both[1]),
     ],
 )
 def test_a_composition_gives_args_to_its_first_stage(compose):
