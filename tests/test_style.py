@@ -312,6 +312,41 @@ def test_one_module_classifies_the_outcome_of_a_call(modules) -> None:
     assert [path for path, tree in others.items() if _tests_for("by_validate", tree)] == []
 
 
+# What reads a signature or a hint, and the modules that may. All others ask a flow's `Contract`.
+READERS = {
+    "signature": {"util/annotations.py", "integrations/kafka/clients.py"},
+    "get_type_hints": {"typed_values/hints.py"},
+    "hints_of": {
+        "flows/contract.py",
+        "actors/remote/error_classes.py",  # of an exception's constructor
+        "durable/entities/states.py",  # of an entity's handler
+    },
+    "with_real_defaults": {"flows/contract.py"},
+    "field_defaults": {
+        "flows/contract.py",
+        "typed_values/field_defaults.py",
+        "typed_values/hints.py",
+    },
+    "isasyncgenfunction": {"flows/_callables.py"},
+    "isgeneratorfunction": {"flows/_callables.py", "distributed/consensus/apply/applier.py"},
+    "check_of": {
+        "flows/schema.py",
+        "flows/_batch_items.py",  # of an item that comes from an earlier stage
+        "durable/codec/values.py",  # of an event
+        "typed_values/from_json.py",
+        "durable/entities/states.py",
+    },
+}
+
+
+def test_the_function_of_a_flow_is_read_and_its_input_validated_in_one_place(modules) -> None:
+    found: dict[str, set[str]] = {name: set() for name in READERS}
+    for path, tree in modules.items():
+        for name in {call.rpartition(".")[2] for call in _calls(tree)} & READERS.keys():
+            found[name].add(path)
+    assert found == READERS
+
+
 def test_every_module_says_what_it_is_for(modules) -> None:
     assert [path for path, tree in modules.items() if not ast.get_docstring(tree)] == []
 

@@ -38,9 +38,15 @@ def needs_one(value):
     return [value]
 
 
+@flow(durable=True)
+async def parent():
+    child = await flows.child(purge)(Args([1], force=True))
+    return child, await flows.submit(keep), await flows.submit("purge", Args([2], force=True))
+
+
 @pytest.fixture
 async def engine():
-    async with DurableEngine(":memory:", flows=[purge, add, keep, needs_one]) as engine:
+    async with DurableEngine(":memory:", flows=[purge, add, keep, needs_one, parent]) as engine:
         yield engine
 
 
@@ -97,11 +103,6 @@ async def test_submit_many_takes_args(engine):
 
 
 async def test_a_durable_function_passes_args_to_children_and_submits(engine):
-    @flow(durable=True)
-    async def parent():
-        child = await flows.child(purge)(Args([1], force=True))
-        return child, await flows.submit(keep), await flows.submit("purge", Args([2], force=True))
-
     child, kept, purged = await engine.execute(parent)
 
     assert child == [[1], True]
