@@ -276,6 +276,7 @@ KNOW_INPUT_ERRORS = {
     "durable/schedules/scheduler.py",
     "integrations/grpc/methods.py",
     "integrations/grpc/reflection.py",
+    "integrations/http/client.py",
     "mesh/service_table.py",
     # They list the invalid fields of an answer that has its code.
     "integrations/grpc/statuses.py",

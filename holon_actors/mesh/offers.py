@@ -10,6 +10,7 @@ from holon_actors.flows.shape import entry_of
 from holon_actors.flows.stages import is_durable
 from holon_actors.mesh.messages import Offer
 from holon_actors.serving import ServedFlow
+from holon_actors.serving.parameters import parameters_as_list, parameters_from_list
 
 __all__ = ["offer_of", "parameters_of"]
 
@@ -19,15 +20,7 @@ def offer_of(served: ServedFlow) -> Offer:
     body = entry_of(served.flow).body
     parameters: list[Any] | None = None
     if isinstance(body, FunctionBody) and body.parameters.shape == "many":
-        found = body.parameters
-        parameters = [
-            list(found.positional),
-            sorted(found.required),
-            sorted(found.positional_only),
-            sorted(found.keyword_only),
-            found.rest,
-            found.keywords,
-        ]
+        parameters = parameters_as_list(body.parameters)
     return Offer(
         served.name,
         served.version,
@@ -43,15 +36,4 @@ def parameters_of(offer: Offer) -> Parameters | None:
     """Return the parameters that input is checked against before it travels, if there are any. What
     another version tells of them, the node has to check itself.
     """
-    match offer.parameters:
-        case [list(names), list(required), list(positional_only), list(keyword_only), rest, more]:
-            return Parameters(
-                tuple(map(str, names)),
-                frozenset(map(str, required)),
-                frozenset(map(str, positional_only)),
-                frozenset(map(str, keyword_only)),
-                None if rest is None else str(rest),
-                None if more is None else str(more),
-            )
-        case _:
-            return None
+    return parameters_from_list(offer.parameters)

@@ -1,6 +1,7 @@
-"""Inputs as clients send them: under the names by which their models are read.
+"""Values without a declared type, as JSON with the names by which their models are read.
 
-Unlike in `to_json`, bytes stay bytes until the JSON is written. Results have `results.py`.
+Unlike in `to_json`, bytes stay bytes until the JSON is written. Results have `results.py`, and the
+inputs that clients send `requests.py`.
 """
 
 from __future__ import annotations
@@ -21,7 +22,6 @@ from holon_actors.util.lazy_items import dump_model
 __all__ = [
     "json_key",
     "marked",
-    "model_values",
     "served_json",
     "served_plain",
     "walk_served",
@@ -116,11 +116,6 @@ def _convert_other(value: Any) -> Any:
 _walk = json_walker(
     convert_other=_convert_other, convert_key=json_key, keep_bytes=True, sequence_subclasses=True
 )
-
-
-def model_values(model: Any) -> Any:
-    """Return the Python values of a pydantic model, by the names in its schema."""
-    return _with_aliases(model, dump_model(model, by_alias=False))
 
 
 def _is_model(value: Any) -> bool:

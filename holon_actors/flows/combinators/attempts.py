@@ -117,13 +117,11 @@ def _check_effect(attempt: AnyFlow, options: Mapping[str, Any]) -> None:
     raise ConfigError(f"flow {attempt.meta.name!r} has {given}: {reason}")
 
 
-def _as_layer(body: RetriesOption | TimeoutOption) -> AnyFlow:
+def _as_layer(body: RetriesOption | TimeoutOption) -> Any:
     attempt = body.per_attempt
-    made: AnyFlow
     if goes_by_kind(attempt) and not isinstance(attempt.body, FunctionBody):
         meta = attempt.given_meta and replace(attempt.given_meta, name=body.kind)
-        made = build(body, meta, NO_SETTINGS)
-    else:
-        made = build(body, attempt.meta, NO_SETTINGS)
-        made.__dict__["_is_named_as_kind"] = attempt.meta.name == body.kind
+        return build(body, meta, NO_SETTINGS)
+    made = build(body, attempt.meta, NO_SETTINGS)
+    made.__dict__["_is_named_as_kind"] = attempt.meta.name == body.kind
     return made

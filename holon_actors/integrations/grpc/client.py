@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.errors import MissingExtra
 from holon_actors.flows.durations import Duration
+from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.integrations.closing import ClosedByBlock
 from holon_actors.integrations.grpc.errors import GrpcCallError, GrpcCallTimeout
 from holon_actors.integrations.grpc.proto_file import SERVICE
@@ -65,13 +66,15 @@ class GrpcClient(ClosedByBlock):
     async def call(
         self,
         flow: str,
-        data: Any = None,
+        data: Any = NO_INPUT,
         *,
         timeout: Duration = TIMEOUT_S,
         idempotency_key: str | None = None,
     ) -> Any:
-        """Return the result of a flow. Raises `GrpcCallError`, or its subclasses `GrpcCallTimeout`
-        and `GrpcServerUnreachable`.
+        """Return the result of a flow. Without `data`, the flow keeps its defaults. `Args` sets
+        the parameters that have a field in the flow's request.
+
+        Raises `GrpcCallError`, or its subclasses `GrpcCallTimeout` and `GrpcServerUnreachable`.
         """
         timeout = to_seconds("timeout", timeout)
         ends = asyncio.get_running_loop().time() + timeout
@@ -89,7 +92,7 @@ class GrpcClient(ClosedByBlock):
         raise AssertionError("the last attempt raises its error")
 
     async def stream(
-        self, flow: str, data: Any = None, *, timeout: Duration = TIMEOUT_S
+        self, flow: str, data: Any = NO_INPUT, *, timeout: Duration = TIMEOUT_S
     ) -> AsyncGenerator[Any, None]:
         """Yield the items of a generator flow. Raises the same errors as `call`."""
         timeout = to_seconds("timeout", timeout)

@@ -19,19 +19,32 @@ from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
 from google.protobuf import descriptor_pb2, struct_pb2
+from google.protobuf.unknown_fields import UnknownFieldSet
 
 from holon_actors.errors import ConfigError
+from holon_actors.flows.inputs import Parameters
 from holon_actors.flows.schema import item_schema, output_schema
 from holon_actors.integrations.grpc.field_types import FieldTypes, json_name, names_fit
-from holon_actors.integrations.grpc.forms import is_repeated
+from holon_actors.integrations.grpc.forms import is_repeated, varint
 from holon_actors.integrations.grpc.proto_lock import ProtoLock
 from holon_actors.integrations.grpc.requests import RequestFields
 from holon_actors.serving import Catalog, ServedFlow
+from holon_actors.serving.parameters import parameters_as_list, parameters_from_list
 
-__all__ = ["SCHEMA_KEY", "ServiceFile", "file_of", "methods_of", "schema_digest", "split_name"]
+__all__ = [
+    "SCHEMA_KEY",
+    "ServiceFile",
+    "described_parameters",
+    "file_of",
+    "methods_of",
+    "schema_digest",
+    "split_name",
+]
 
 SCHEMA_KEY = "holon-schema"  # in the metadata: the `schema_digest` that a client has learned
 
+# An option of methods, with JSON for `GrpcClient`. Another format would need another number.
+_PARAMETERS = 18_999
 _NAME = re.compile(r"[A-Za-z][A-Za-z0-9_]*")
 
 
@@ -68,6 +81,7 @@ class ServiceFile(NamedTuple):
 
     file: Any  # a `FileDescriptorProto`
     nullable: set[str]  # the full names of the fields of requests that are null if left out
+    optional: set[str]  # and of those that stay unset then, as they have a default
     with_computed_fields: list[str]  # messages in which a new field would move another
 
 
@@ -84,6 +98,7 @@ def file_of(
     made.dependency.append(struct_pb2.DESCRIPTOR.name)
     described = made.service.add(name=service_name)
     nullable: set[str] = set()
+    optional: set[str] = set()
     computed: list[str] = []
     for name, served in methods.items():
         fields = RequestFields.of(served)
@@ -92,6 +107,7 @@ def file_of(
         types = FieldTypes(package, request)
         types.add(fields.schemas, fields.required)
         nullable |= types.nullable
+        optional |= types.optional
         request.reserved_name.extend(fields.unsettable)
         result = (
             item_schema(served.flow)
@@ -102,17 +118,33 @@ def file_of(
         types = FieldTypes(package, reply, is_reply=True)
         types.add({"result": result or {}}, {"result"})
         computed += types.with_computed_fields
-        described.method.add(
+        method = described.method.add(
             name=name,
             input_type=f".{package}.{request.name}",
             output_type=f".{package}.{reply.name}",
             server_streaming=served.streams,
         )
+        _describe_parameters(method, fields.parameters)
     if lock is not None:
         locked = ProtoLock(lock)
         locked.number(made)
         locked.save()
-    return ServiceFile(made, nullable, sorted(set(computed)))
+    return ServiceFile(made, nullable, optional, sorted(set(computed)))
+
+
+def _describe_parameters(method: Any, parameters: Parameters | None) -> None:
+    text = json.dumps(parameters and parameters_as_list(parameters)).encode()
+    method.options.MergeFromString(varint(_PARAMETERS << 3 | 2) + varint(len(text)) + text)
+
+
+def described_parameters(method: Any) -> tuple[bool, Parameters | None]:
+    """Return whether a `MethodDescriptor` describes the parameters of its flow, and those. It does
+    not if its server is older than 0.4.0.
+    """
+    for option in UnknownFieldSet(method.GetOptions()):
+        if option.field_number == _PARAMETERS:
+            return True, parameters_from_list(json.loads(option.data))
+    return False, None
 
 
 def schema_digest(method: Any) -> str:

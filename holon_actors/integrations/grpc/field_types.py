@@ -74,6 +74,7 @@ class FieldTypes:
         self._path = f".{package}.{root.name}"
         self._is_reply = is_reply
         self.nullable: set[str] = set()  # full names of fields that are null if left out
+        self.optional: set[str] = set()  # full names of fields that may be left out
         self.with_computed_fields: list[str] = []  # messages; a new field would move those
         self._definitions: Mapping[str, Any] = {}  # those seen last, by name
         self._made: dict[str, str] = {}  # paths of messages, by the text of their schemas
@@ -109,6 +110,8 @@ class FieldTypes:
                 field.type_name = found.name
             if self._resolved(schema)[1]:
                 self.nullable.add(f"{path[1:]}.{name}")
+            if sent_as not in required:
+                self.optional.add(f"{path[1:]}.{name}")
             if found.many:
                 field.label = Field.LABEL_REPEATED
             if found.many == "map":

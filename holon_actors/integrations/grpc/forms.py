@@ -1,33 +1,42 @@
 """Converts between Python values and the messages of requests and replies.
 
 Each type of message has a `Form`, which is made once and knows how to read and write its fields.
+
+Protocol buffers send None, an empty list and an empty dict as they send a field that was left out.
+So that a flow can tell them apart, `GrpcClient` repeats the field `_EMPTY_FIELDS` in a message of a
+request, with the number of each field that has such a value. No `.proto` file declares that field,
+and other programs ignore it. Another meaning would need another number.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Mapping
-from dataclasses import dataclass, fields, is_dataclass
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
 from google.protobuf import message_factory
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
+from google.protobuf.unknown_fields import UnknownFieldSet
 
 from holon_actors.integrations.grpc.field_types import json_name
 from holon_actors.integrations.grpc.json_value import read_value, write_value
 from holon_actors.integrations.grpc.misfits import Misfit
-from holon_actors.integrations.grpc.scalars import SCALARS
-from holon_actors.typed_values.served_values import model_values, served_plain, with_bytes
+from holon_actors.integrations.grpc.scalars import REQUEST_SCALARS, SCALARS
+from holon_actors.typed_values.requests import ObjectFields
+from holon_actors.typed_values.served_values import served_plain, with_bytes
 from holon_actors.typed_values.to_json import ResultNotJson, plain
 
-__all__ = ["Form", "is_repeated"]
+__all__ = ["Form", "is_repeated", "takes_any_value", "varint"]
 
 _VALUE = "google.protobuf.Value"
+_EMPTY_FIELDS = 18_999
 
 
 @dataclass(slots=True)
 class _Field:
     name: str
+    number: int
     many: str  # "list", "map" or ""
     is_nullable: bool  # None if it is left out
     read: Callable[[Any], Any] | None  # None: the value is the field's own
@@ -40,8 +49,9 @@ class Form:
     """The fields of one type of message.
 
     `nullable` has the full names of the fields that are None if they are left out. Without it that
-    is so of all, as in replies. If the form `is_strict`, as for the requests of a client, it
-    refuses keys that no field takes, and bytes that a server would read as other bytes.
+    is so of all, as in replies. Those in `optional` have no value then. If the form `is_strict`, as
+    for the requests of a client, it rejects keys that no field takes, and bytes that a server would
+    read as other bytes.
     """
 
     def __init__(
@@ -49,6 +59,7 @@ class Form:
         described: Descriptor,
         nullable: Container[str] | None = None,
         *,
+        optional: Container[str] | None = None,
         is_strict: bool = False,
         known: dict[str, Form] | None = None,
     ) -> None:
@@ -59,30 +70,42 @@ class Form:
 
         def form_of(part: Descriptor) -> Form:
             form = known.get(part.full_name)
-            return form or Form(part, nullable, is_strict=is_strict, known=known)
+            return form or Form(part, nullable, optional=optional, is_strict=is_strict, known=known)
 
-        fill_value = partial(_fill_value, with_bytes if is_strict else served_plain)
         self._fields = {
-            _key_of(field): _field(field, nullable, form_of, fill_value)
+            _key_of(field): _field(field, nullable, form_of, is_strict)
             for field in described.fields
         }
+        self._optional = (
+            None
+            if optional is None
+            else {field.number for field in described.fields if field.full_name in optional}
+        )
 
     # --- reading ---
 
     def read(self, message: Any) -> dict[str, Any]:
-        """Return the values in a message. Fields that were left out are not there, unless they are
-        nullable or have many values.
+        """Return the values in a message. A field that was left out is there only if it is not
+        `optional`, and is nullable or has many values.
         """
-        values = {}
+        values, optional, empty = {}, self._optional, None
         for key, field in self._fields.items():
             name = field.name
             if field.many:
-                values[key] = _read_many(field, getattr(message, name))
-            elif message.HasField(name):
+                value = _read_many(field, getattr(message, name))
+                has_value = bool(value)
+            elif has_value := message.HasField(name):
                 value = getattr(message, name)
-                values[key] = value if field.read is None else field.read(value)
-            elif field.is_nullable:
-                values[key] = None
+                value = value if field.read is None else field.read(value)
+            else:
+                value = None
+            if not has_value and optional is not None:
+                empty = _sent_as_empty(message) if empty is None else empty
+                has_value = field.number in empty
+                if not has_value and field.number in optional:
+                    continue
+            if has_value or field.many or field.is_nullable:
+                values[key] = value
         return values
 
     # --- writing ---
@@ -98,7 +121,7 @@ class Form:
         values = _values_of(value)
         if (
             self._is_strict
-            and isinstance(value, Mapping)
+            and type(values) is not ObjectFields
             and not self._fields.keys() >= values.keys()
         ):
             name = next(name for name in values if name not in self._fields)
@@ -106,6 +129,8 @@ class Form:
         for name, field in self._fields.items():
             if name in values:
                 self._set_checked(message, field, values[name])
+                if self._is_strict and not _has_value(message, field):
+                    message.MergeFromString(varint(_EMPTY_FIELDS << 3) + varint(field.number))
 
     def write_only(self, name: str, value: Any) -> Any:
         """Return a message with one field set. Raises `Misfit`."""
@@ -145,6 +170,20 @@ class Form:
             setattr(message, name, field.convert(value))
 
 
+def varint(number: int) -> bytes:
+    """Return a number of at least 0 as protocol buffers encode it."""
+    low, high = number & 0x7F, number >> 7
+    return bytes([low | 0x80]) + varint(high) if high else bytes([low])
+
+
+def _has_value(message: Any, field: _Field) -> bool:
+    return bool(getattr(message, field.name) if field.many else message.HasField(field.name))
+
+
+def _sent_as_empty(message: Any) -> list[Any]:
+    return [each.data for each in UnknownFieldSet(message) if each.field_number == _EMPTY_FIELDS]
+
+
 def _key_of(field: FieldDescriptor) -> str:
     """Return the name of a field in Python: its `json_name`, if it was given one."""
     return str(field.name if field.json_name == json_name(field.name) else field.json_name)
@@ -157,11 +196,16 @@ def is_repeated(field: FieldDescriptor) -> bool:
     return bool(field.label == field.LABEL_REPEATED)  # protobuf before 6.31
 
 
+def takes_any_value(field: FieldDescriptor) -> bool:
+    """Return whether a field holds one JSON value, which may be null."""
+    return field.message_type is not None and field.message_type.full_name == _VALUE
+
+
 def _field(
     field: FieldDescriptor,
     nullable: Container[str] | None,
     form_of: Callable[[Descriptor], Form],
-    fill_value: Callable[[Any, Any], None],
+    is_strict: bool,
 ) -> _Field:
     """Return how to read and write a field."""
     name, many, inner = field.name, "list" if is_repeated(field) else "", field
@@ -170,13 +214,14 @@ def _field(
         many, inner = "map", field.message_type.fields_by_name["value"]
     described = inner.message_type
     if described is None:
-        exact, convert = SCALARS[inner.type]
-        return _Field(name, many, is_nullable, None, exact, convert, None)
+        exact, convert = (REQUEST_SCALARS if is_strict else SCALARS)[inner.type]
+        return _Field(name, field.number, many, is_nullable, None, exact, convert, None)
     if described.full_name == _VALUE:
         is_nullable = nullable is None  # null is a value of its own
-        return _Field(name, many, is_nullable, read_value, None, plain, fill_value)
+        fill_value = partial(_fill_value, with_bytes if is_strict else served_plain)
+        return _Field(name, field.number, many, is_nullable, read_value, None, plain, fill_value)
     form = form_of(described)
-    return _Field(name, many, is_nullable, form.read, None, plain, form.fill)
+    return _Field(name, field.number, many, is_nullable, form.read, None, plain, form.fill)
 
 
 def _read_many(field: _Field, found: Any) -> Any:
@@ -233,12 +278,7 @@ def _values_of(value: Any) -> Mapping[str, Any]:
     """Return the fields of an object by name."""
     if isinstance(value, Mapping):
         return value
-    if is_dataclass(value) and not isinstance(value, type):
-        return {field.name: getattr(value, field.name) for field in fields(value)}
-    if callable(getattr(value, "model_dump", None)):
-        found = model_values(value)
-    else:
-        found = served_plain(value)
+    found = served_plain(value)
     if not isinstance(found, dict):
         raise Misfit(f"expected an object, got {type(value).__name__}")
     return found

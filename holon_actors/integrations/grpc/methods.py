@@ -27,6 +27,7 @@ from holon_actors.integrations.grpc.callers import (
 )
 from holon_actors.integrations.grpc.descriptors import (
     SCHEMA_KEY,
+    ServiceFile,
     file_of,
     methods_of,
     schema_digest,
@@ -90,7 +91,8 @@ class Methods:
         self.service = service
         self._package = split_name(service)[0]
         self._flows = methods_of(catalog)
-        file, self._nullable, computed = file_of(service, self._flows, lock)
+        self._file = file_of(service, self._flows, lock)
+        file, computed = self._file.file, self._file.with_computed_fields
         if computed and lock is None:
             _log.warning(
                 "gRPC: a new field in %s would take the number of a computed field, and existing"
@@ -145,7 +147,7 @@ class Methods:
         self, name: str, served: ServedFlow, serving: Serving, server: grpc.aio.Server
     ) -> Any:
         described = self._pool.FindServiceByName(self.service).methods_by_name[name]
-        method = _Method(served, serving, described, self._nullable)
+        method = _Method(served, serving, described, self._file)
         method.server = server
         if served.streams:
             return grpc.unary_stream_rpc_method_handler(method.stream)
@@ -168,12 +170,14 @@ class _Method:
     """
 
     def __init__(
-        self, served: ServedFlow, serving: Serving, described: Any, nullable: set[str]
+        self, served: ServedFlow, serving: Serving, described: Any, file: ServiceFile
     ) -> None:
         self._served = served
         self._serving = serving
         self._flows = serving.flows
-        self._request = Form(described.input_type, nullable)
+        self._request = Form(described.input_type, file.nullable, optional=file.optional)
+        # An idempotency key stands for this reading, in which every release fills the same fields.
+        self._filled_request = Form(described.input_type, file.nullable)
         self._reply = Form(described.output_type)
         self._schema = schema_digest(described)
         self._fields = RequestFields.of(served)
@@ -260,15 +264,18 @@ class _Method:
             if key is not None and not (0 < len(key) <= _KEY_MAX and key.isprintable()):
                 reason = f"an idempotency-key must have 1 to {_KEY_MAX} printable characters"
                 raise FlowInputError(served.name, None, reason)
-            call.input = self._fields.input_of(self._read(data), is_kept=key is not None)
+            message = self._message_in(data)
+            call.input = self._fields.input_of(self._request.read(message), is_kept=key is not None)
+            if key is not None:
+                call.key_input = self._fields.key_input_of(self._filled_request.read(message))
         except FlowInputError as error:
             self._flows.count_error(served.name, Code.INVALID_INPUT)
             await _abort(Answer(Code.INVALID_INPUT, error=error), served.name, context, call.trace)
         return call
 
-    def _read(self, data: bytes) -> dict[str, Any]:
+    def _message_in(self, data: bytes) -> Any:
         try:
-            return self._request.read(self._request.message.FromString(data))
+            return self._request.message.FromString(data)
         except DecodeError:
             reason = "the message is malformed, or nested too deeply"
             raise FlowInputError(self._served.name, None, reason) from None

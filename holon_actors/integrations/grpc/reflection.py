@@ -11,14 +11,23 @@ from google.protobuf import descriptor_database, descriptor_pb2, descriptor_pool
 from google.protobuf.message import DecodeError
 from grpc_reflection.v1alpha import reflection_pb2
 
+from holon_actors.errors import ResultNotJson
 from holon_actors.flows import FlowInputError
+from holon_actors.flows.inputs import Args, Parameters, bind_input, by_parameter
 from holon_actors.flows.schema import UNSETTABLE
-from holon_actors.integrations.grpc.descriptors import SCHEMA_KEY, schema_digest
+from holon_actors.integrations.grpc.descriptors import (
+    SCHEMA_KEY,
+    described_parameters,
+    schema_digest,
+)
 from holon_actors.integrations.grpc.errors import GrpcCallError
-from holon_actors.integrations.grpc.forms import Form
+from holon_actors.integrations.grpc.forms import Form, takes_any_value
 from holon_actors.integrations.grpc.misfits import Misfit
+from holon_actors.integrations.grpc.requests import WHOLE, takes_whole_input
 from holon_actors.integrations.grpc.statuses import error_of, is_schema_changed
 from holon_actors.serving import Code
+from holon_actors.serving.parameters import arguments_for, only_argument
+from holon_actors.typed_values.requests import request_value
 
 __all__ = ["Method", "Service"]
 
@@ -34,8 +43,12 @@ class Method:
         self.invoke = channel.unary_unary(path)
         self.invoke_stream = channel.unary_stream(path)
         self._flow: str = described.name
-        self._names = [field.name for field in described.input_type.fields]
-        self._takes_objects = any(field.message_type for field in described.input_type.fields)
+        fields = described.input_type.fields
+        # A plain input binds to the fields. The server reports those that are missing.
+        self._by_field = Parameters(tuple(field.name for field in fields), frozenset())
+        self._is_described, self._parameters = described_parameters(described)
+        self._takes_objects = any(field.message_type for field in fields)
+        self._with_null = {field.name for field in fields if takes_any_value(field)}
         self._request = Form(described.input_type, is_strict=True)
         self._reply = Form(described.output_type)
         self.schema = SCHEMA_KEY, schema_digest(described)  # for the metadata
@@ -54,25 +67,43 @@ class Method:
             raise FlowInputError(self._flow, name, reason) from None
 
     def _fields_of(self, data: Any) -> dict[str, Any]:
-        """Return the values of the fields. The input rule of flows holds: a flow with one parameter
-        takes the input as it is, one with several a list or a dict.
-        """
-        names = self._names
-        if not names:
-            for name in self._unsettable if isinstance(data, dict) else ():
-                if name in data:
-                    raise Misfit(UNSETTABLE, (name,))
-            return {}
-        if len(names) == 1:
-            # Text, a number or a list of them is never a dict: it has to be the parameter's name.
-            is_named = isinstance(data, dict) and data.keys() == {names[0]}
-            return data if is_named and not self._takes_objects else {names[0]: data}
-        if isinstance(data, dict):
-            return data
-        values = data if isinstance(data, list | tuple) else [data]
-        if len(values) > len(names):
-            raise Misfit(f"takes at most {len(names)} values ({', '.join(names)})")
-        return {} if data is None else dict(zip(names, values, strict=False))
+        """Return the fields of a request as JSON values."""
+        if type(data) is Args:
+            return self._fields_of_call(Args(*map(self._sent, data.args), **self._all(data.kwargs)))
+        names = self._by_field.positional
+        for name in self._unsettable if isinstance(data, dict) else ():
+            if name in data:
+                raise Misfit(UNSETTABLE, (name,))
+        # Text, a number or a list of them is never a dict: it has to be the parameter's name.
+        if not self._takes_objects and isinstance(data, dict) and names and tuple(data) == names:
+            return self._all(data)
+        named, _ = by_parameter(self._by_field, bind_input(self._flow, self._by_field, data))
+        return self._all(named)
+
+    def _fields_of_call(self, call: Args) -> dict[str, Any]:
+        parameters = self._parameters
+        if not self._is_described and self._by_field.positional != (WHOLE,):
+            parameters = self._by_field
+        if parameters is None:
+            is_empty = self._is_described and call == Args()
+            fields: Any = {} if is_empty else {WHOLE: only_argument(self._flow, call)}
+        else:
+            fields = arguments_for(self._flow, parameters, call)
+            fields = {WHOLE: fields} if takes_whole_input(parameters) else fields
+        for name, value in () if self._is_described else fields.items():
+            if value is None and name not in self._with_null:
+                raise Misfit("this server cannot tell None from no value; upgrade it", (name,))
+        return dict(fields)
+
+    def _all(self, values: dict[str, Any]) -> dict[str, Any]:
+        return {name: self._sent(value, name) for name, value in values.items()}
+
+    def _sent(self, value: Any, name: str | None = None) -> Any:
+        try:
+            # An older server fills in the fields that are left out, and not with their defaults.
+            return request_value(value, keep_nan=True, with_unset=not self._is_described)
+        except ResultNotJson as error:
+            raise FlowInputError(self._flow, name, f"{error.reason}, at {error.path}") from None
 
     def result_of(self, reply: bytes) -> Any:
         """Return the result in a reply."""

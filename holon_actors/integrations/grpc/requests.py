@@ -6,12 +6,15 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from holon_actors.flows.inputs import Parameters
+from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.inputs import NO_INPUT, Parameters
 from holon_actors.flows.schema import input_schema
 from holon_actors.flows.shape import entry_of
 from holon_actors.serving import ServedFlow
 
-__all__ = ["RequestFields"]
+__all__ = ["WHOLE", "RequestFields", "takes_whole_input"]
+
+WHOLE = "value"  # the field for an input that has no name
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,46 +28,55 @@ class RequestFields:
 
     schemas: Mapping[str, Any]  # JSON Schemas by name. Parameters with a default have "default"
     required: frozenset[str]
+    parameters: Parameters | None  # None if the flow starts with a combinator
     is_named: bool  # the input is a dict of the fields, else the value of the only one
-    is_ordered: bool = False  # a list of all fields would do as well
-    unsettable: tuple[str, ...] = ()  # the settings of a flow without inputs
 
     @classmethod
     def of(cls, served: ServedFlow) -> RequestFields:
         """Return the fields for a flow."""
         # A batch takes any `Value`, as the clients that were generated for it expect.
-        body: Any = entry_of(served.flow, batch_items=False).body
-        parameters: Parameters | None = getattr(body, "parameters", None)
+        body = entry_of(served.flow, batch_items=False).body
         schema = input_schema(served.flow, batch_items=False) or {}
-        if parameters is None:  # the flow begins with a composition
-            return cls({"value": schema}, frozenset({"value"}), is_named=False)
-        if parameters.shape == "none":
-            settings = tuple(sorted(name for name in parameters.settings if name.isascii()))
-            return cls({}, frozenset(), is_named=True, unsettable=settings)
-        is_open = parameters.takes_rest or parameters.takes_any_keyword
-        if parameters.shape == "one":
-            schemas = {parameters.inputs[0]: schema}
-        elif is_open or not schema.get("properties"):
-            return cls({"value": {}}, frozenset({"value"}), is_named=False)
-        else:
-            schemas = schema["properties"]
-        defaults = body.contract.defaults
+        if not isinstance(body, FunctionBody):
+            return cls({WHOLE: schema}, frozenset({WHOLE}), None, is_named=False)
+        parameters, defaults = body.contract.parameters, body.contract.defaults
+        if takes_whole_input(parameters):
+            return cls({WHOLE: {}}, frozenset({WHOLE}), parameters, is_named=False)
+        is_named = parameters.shape != "one"
+        schemas = schema.get("properties", {}) if is_named else {parameters.inputs[0]: schema}
         with_defaults = {
             name: {**each, "default": defaults[name]} if name in defaults else each
             for name, each in schemas.items()
         }
-        required = frozenset(schemas.keys() - defaults.keys())
-        is_named = parameters.shape == "many"
-        is_ordered = is_named and tuple(schemas) == parameters.positional
-        return cls(with_defaults, required, is_named, is_ordered)
+        return cls(with_defaults, parameters.required, parameters, is_named)
+
+    @property
+    def unsettable(self) -> list[str]:
+        """The settings of a flow without inputs."""
+        settings = () if self.parameters is None or self.schemas else self.parameters.settings
+        return sorted(name for name in settings if name.isascii())
 
     def input_of(self, values: dict[str, Any], *, is_kept: bool) -> Any:
         """Return the input of the flow. Fields that were left out are not in `values`. An input
         that `is_kept` with an idempotency key looks as it does over HTTP.
         """
-        if self.is_ordered and not is_kept and len(values) == len(self.schemas):
+        if not self.is_named:
+            return next(iter(values.values()), NO_INPUT)
+        assert self.parameters is not None
+        if values and not is_kept and tuple(values) == self.parameters.positional:
             return list(values.values())  # is bound faster
+        return values
+
+    def key_input_of(self, values: dict[str, Any]) -> Any:
+        """Return what stands for an input under an idempotency key. An only parameter that was left
+        out is the same as its default.
+        """
         if self.is_named:
             return values
-        name, schema = next(iter(self.schemas.items()))
-        return values[name] if name in values else schema.get("default")
+        ((name, schema),) = self.schemas.items()
+        return values.get(name, schema.get("default"))
+
+
+def takes_whole_input(parameters: Parameters) -> bool:
+    """Return whether the request for a function has the one field `WHOLE`."""
+    return parameters.takes_rest or parameters.takes_any_keyword

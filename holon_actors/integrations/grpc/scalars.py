@@ -11,10 +11,11 @@ from pydantic_core import SchemaValidator
 from holon_actors.integrations.grpc.misfits import Misfit
 from holon_actors.typed_values.to_json import plain
 
-__all__ = ["SCALARS"]
+__all__ = ["REQUEST_SCALARS", "SCALARS"]
 
 _INT64 = range(-(2**63), 2**63)
 _DURATION = SchemaValidator({"type": "timedelta"})
+_BOOLEAN = SchemaValidator({"type": "bool"})
 
 
 def _integer(value: Any) -> int:
@@ -31,7 +32,7 @@ def _integer(value: Any) -> int:
         raise _refused("an integer", value)
     if value not in _INT64:
         raise Misfit(f"integers are limited to 64 bits, got {value.bit_length() + 1} bits")
-    return value
+    return int(value)  # also of a bool
 
 
 def _number(value: Any) -> float:
@@ -56,6 +57,14 @@ def _text(value: Any) -> str:
     return value
 
 
+def _text_of_input(value: Any) -> str:
+    """Take bytes as validation does, which makes the same bytes of the text again."""
+    try:
+        return _text(value.decode() if type(value) is bytes else value)
+    except UnicodeDecodeError:
+        raise Misfit("this field takes text, so bytes have to be UTF-8") from None
+
+
 def _bytes(value: Any) -> bytes:
     if isinstance(value, str):
         return _text(value).encode()
@@ -66,9 +75,10 @@ def _bytes(value: Any) -> bytes:
 
 def _boolean(value: Any) -> bool:
     value = plain(value)
-    if not isinstance(value, bool):
-        raise _refused("true or false", value)
-    return value
+    try:
+        return bool(_BOOLEAN.validate_python(value))
+    except ValueError:
+        raise _refused("true or false", value) from None
 
 
 def _refused(wanted: str, value: Any) -> Misfit:
@@ -83,3 +93,4 @@ SCALARS: dict[int, tuple[type, Callable[[Any], Any]]] = {
     FieldDescriptor.TYPE_BYTES: (bytes, _bytes),
     FieldDescriptor.TYPE_BOOL: (bool, _boolean),
 }
+REQUEST_SCALARS = {**SCALARS, FieldDescriptor.TYPE_STRING: (str, _text_of_input)}

@@ -70,6 +70,8 @@ class Binding:
         self.exact = self._types.exact or self._named_types.exact
         whole = {} if self.whole is None else self.schemas[self.whole]
         self._members = _members_of(whole)
+        is_posted = route is not None and route.method == "POST" and not self.in_path
+        self._takes_none = is_posted and _allows_null(whole) and not self.uploads  # for no body
         self.form_schemas = self._members | self.schemas
         self._check(flow, route)
 
@@ -214,7 +216,7 @@ class Binding:
                 return self._fitted(named[name])
             if name in self.defaults:
                 return NO_INPUT
-            if self.is_declared:
+            if self.is_declared and not self._takes_none:
                 return NamedInput()  # the error names what is missing
         return None
 
@@ -232,6 +234,10 @@ def _first_function(flow: Flow[Any, Any], *, in_branches: bool) -> FunctionBody 
         found = (_first_function(branch, in_branches=True) for branch in body.branches)
         return next((each for each in found if each not in (None, identity.body)), None)
     return body if isinstance(body, FunctionBody) else None
+
+
+def _allows_null(schema: Mapping[str, Any]) -> bool:
+    return not schema or any(kind.get("type") == "null" for kind in schema.get("anyOf", [schema]))
 
 
 def _is_unsendable(hint: Any) -> bool:

@@ -12,6 +12,8 @@ from urllib.parse import quote
 
 from holon_actors.errors import ConfigError, MissingExtra
 from holon_actors.flows.durations import Duration
+from holon_actors.flows.errors import FlowInputError
+from holon_actors.flows.inputs import NO_INPUT, Args
 from holon_actors.flows.route import METHODS
 from holon_actors.integrations.closing import ClosedByBlock
 from holon_actors.integrations.http.errors import (
@@ -23,6 +25,7 @@ from holon_actors.integrations.http.problems import code_of
 from holon_actors.serving import Code
 from holon_actors.telemetry.tracer import hop
 from holon_actors.trace_context import current_trace
+from holon_actors.typed_values.requests import request_value
 from holon_actors.typed_values.served_values import served_json, served_plain
 from holon_actors.typed_values.units import to_seconds
 
@@ -40,6 +43,7 @@ _EVENTS = "text/event-stream"
 _PAUSE_S = 0.2  # where the server names none
 _POLL_MAX_S = 1.0
 _WAIT_MAX_S = 20  # for a job in one request: proxies end those that are silent for long
+_DOCUMENT_S = 10.0  # for how long the server's schema is kept: a deployment may change it
 _AGAIN = (Code.OVERLOADED, Code.DRAINING, Code.KEY_IN_USE)  # the call has not begun, or goes on
 
 
@@ -55,7 +59,6 @@ class _Request:
     def __init__(
         self,
         path: str,
-        data: Any,
         timeout_s: float,
         key: str | None,
         again: bool,
@@ -64,17 +67,23 @@ class _Request:
     ) -> None:
         method, _, rest = path.partition(" ")
         self.method, self.path = (method, rest) if method in METHODS else ("POST", path)
+        self.target = quote(self.path)  # errors and spans show `path`, which has no arguments
         self.query: list[tuple[str, str]] = []
         self.body: bytes | None = None
-        if self.method in ("GET", "DELETE"):
-            self.query = _query_of(data)
-        elif data is not None or method not in METHODS:
-            self.body = served_json(data).encode()
         self.timeout_s = timeout_s
         self.ends_at = asyncio.get_running_loop().time() + timeout_s
         self.key = key
         self.again = again
         self.accept = accept
+
+    def take(self, data: Any) -> None:
+        """Put a plain input, or none, in the query or the body."""
+        if data is NO_INPUT:
+            return
+        if self.method in ("GET", "DELETE"):
+            self.query = _query_of(data)
+        else:
+            self.body = served_json(request_value(data)).encode()
 
     @property
     def left_s(self) -> float:
@@ -84,7 +93,7 @@ class _Request:
 def _query_of(data: Any) -> list[tuple[str, str]]:
     if not isinstance(data, Mapping | None):
         raise ConfigError("the input of a GET or DELETE request must be a dict of its query fields")
-    values = served_plain(data or {}).items()
+    values = served_plain(request_value(data or {})).items()
     return [
         (name, each if isinstance(each, str) else json.dumps(each))
         for name, value in values
@@ -114,6 +123,8 @@ class HttpClient(ClosedByBlock):
         self._url = url.rstrip("/")
         self._headers = headers or {}
         self._session: aiohttp.ClientSession | None = None
+        self._document: Any = None  # the server's OpenAPI document, once `Args` has needed it
+        self._document_ends_at = 0.0
 
     def _opened(self) -> aiohttp.ClientSession:
         if self._session is None:
@@ -132,7 +143,7 @@ class HttpClient(ClosedByBlock):
     async def call(
         self,
         path: str,
-        data: Any = None,
+        data: Any = NO_INPUT,
         *,
         timeout: Duration = TIMEOUT_S,
         idempotency_key: str | None = None,
@@ -140,8 +151,11 @@ class HttpClient(ClosedByBlock):
     ) -> Any:
         """Return the result of a flow, or the bytes of a file. With `again=False` the call is never
         retried. `path` may begin with a method, as in "GET /documents/7". For GET and DELETE,
-        `data` is a dict of query fields. For a durable flow it waits for the job, which continues
-        after a timeout. It follows redirects.
+        `data` is a dict of query fields, without those that are None. For a durable flow it waits
+        for the job, which continues after a timeout. It follows redirects.
+
+        Without `data`, the flow keeps its defaults. `Args` sets the parameters that the server's
+        OpenAPI document has, also those in the query and in a path such as "GET /documents/{id}".
 
         Raises `HttpCallError`, `HttpCallTimeout` and `HttpServerUnreachable`.
         """
@@ -157,9 +171,41 @@ class HttpClient(ClosedByBlock):
             is_job = is_job and isinstance(value, dict) and value.keys() >= {"id", "flow", "status"}
             return _Job(value) if is_job else value
 
-        request = _Request(path, data, to_seconds("timeout", timeout), idempotency_key, again)
+        request = _Request(path, to_seconds("timeout", timeout), idempotency_key, again)
+        await self._fill(request, data)
         found = await self._answered(request, read)
         return await self._result_of(request, found.fields) if isinstance(found, _Job) else found
+
+    async def _fill(self, request: _Request, data: Any) -> None:
+        """Put an input in a request. Raises `HttpCallError` for `Args` that it cannot hold."""
+        if type(data) is not Args:
+            request.take(data)
+            return
+        self._opened()  # it names the extra, which `operations` needs too
+        from holon_actors.integrations.http.operations import operation_at  # noqa: PLC0415
+
+        document = await self._document_for(request)
+        try:
+            operation = operation_at(document, request.method, request.path)
+            if operation is None:
+                text = f"{request.path}: the server's schema has no {request.method} at this path"
+                raise HttpCallError(text, 404, Code.NOT_FOUND)
+            request.target, request.query, body = operation.place(data)
+        except FlowInputError as error:
+            raise HttpCallError(str(error), 422, Code.INVALID_INPUT) from None
+        request.take(body)
+
+    async def _document_for(self, request: _Request) -> Any:
+        now = asyncio.get_running_loop().time()
+        if now >= self._document_ends_at:
+            document = await self.call(
+                "GET /openapi.json", timeout=request.left_s, again=request.again
+            )
+            if not (isinstance(document, dict) and "paths" in document):
+                text = f"{request.path}: Args needs the server's OpenAPI document, and it has none"
+                raise HttpCallError(text, 404, Code.NOT_FOUND)
+            self._document, self._document_ends_at = document, now + _DOCUMENT_S
+        return self._document
 
     async def _result_of(self, request: _Request, job: dict[str, Any]) -> Any:
         """Poll a job until it has finished or paused."""
@@ -181,7 +227,7 @@ class HttpClient(ClosedByBlock):
         return job["result"]
 
     async def stream(
-        self, path: str, data: Any = None, *, timeout: Duration = TIMEOUT_S, again: bool = True
+        self, path: str, data: Any = NO_INPUT, *, timeout: Duration = TIMEOUT_S, again: bool = True
     ) -> AsyncGenerator[Any, None]:
         """Yield the items of a generator flow as they arrive. The timeout covers the whole stream.
 
@@ -194,7 +240,8 @@ class HttpClient(ClosedByBlock):
             return response
 
         # Among lines of JSON, an error would look like an item, and a lost end like the end.
-        request = _Request(path, data, to_seconds("timeout", timeout), None, again, accept=_EVENTS)
+        request = _Request(path, to_seconds("timeout", timeout), None, again, accept=_EVENTS)
+        await self._fill(request, data)
         response = await self._answered(request, begun)
         events = EventReader()
         try:
@@ -269,7 +316,7 @@ class HttpClient(ClosedByBlock):
         path = request.path
         response = await self._opened().request(
             request.method,
-            self._url_of(path),
+            f"{self._url}/{request.target.lstrip('/')}",
             params=request.query,
             data=request.body,
             headers=headers,

@@ -15,7 +15,9 @@ from pydantic_core import to_jsonable_python
 from holon_actors.flows.result_type import result_hint
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.http.binding import Binding
+from holon_actors.integrations.http.operations import PARAMETERS_KEY
 from holon_actors.integrations.http.routes import Endpoint
+from holon_actors.serving.parameters import parameters_as_list
 from holon_actors.typed_values.arrays import reader_of
 from holon_actors.typed_values.files import BINARY, FileResponse
 from holon_actors.typed_values.result_schema import SentSchema
@@ -223,6 +225,10 @@ def _operation(endpoint: Endpoint, method: str) -> Schema:
             *([_PREFER] if is_durable(served.flow) else ()),
         ],
         "responses": _responses(endpoint),
+        PARAMETERS_KEY: {
+            "parameters": None if binding.is_opaque else parameters_as_list(binding.parameters),
+            "body": None if body is None else binding.whole,
+        },
     }
     return operation if body is None else operation | {"requestBody": body}
 

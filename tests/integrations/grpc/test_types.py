@@ -161,7 +161,7 @@ async def test_what_was_sent_differs_from_what_was_left_out() -> None:
             {"numbers": [1, "b"], "name": "a"},
             "'numbers': 1: expected an integer, got str",
         ),
-        ("needed", {"number": [1]}, "'number': no such field.*numbers, name"),
+        ("needed", {"number": [1]}, "'number': no such parameter.*name, numbers"),
         ("needed", [[1], "a", 3], "takes at most 2 values"),
         ("defaults", {"x": 1, "only": [2**53 + 1]}, "'only': .* is too large"),
         ("whole", {1j}, "'value': complex .*JSON"),

@@ -1,0 +1,207 @@
+"""Puts `Args` into the path, the query and the body of a request: the inverse of `binding`.
+
+It reads a server's OpenAPI document. An operation there names its flow's parameters under
+`PARAMETERS_KEY`. For a server without that, only arguments with one possible meaning are sent.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from typing import Any, NamedTuple
+from urllib.parse import quote, urlencode
+
+from holon_actors.flows.errors import FlowInputError
+from holon_actors.flows.inputs import NO_INPUT, Args, Parameters
+from holon_actors.integrations.http.forms import read_path, read_query
+from holon_actors.integrations.http.messages import ContentError
+from holon_actors.serving.parameters import arguments_for, only_argument, parameters_from_list
+from holon_actors.typed_values.requests import request_value
+
+__all__ = ["PARAMETERS_KEY", "Operation", "Placed", "operation_at"]
+
+PARAMETERS_KEY = "x-holon-parameters-1"
+
+_FIELD = re.compile(r"\{(\w+)(?::path)?\}")
+_UNNAMED = "body"  # for the parameter that is the whole body, if the document does not name it
+_MESSAGE = "a {} cannot hold this value so that the server reads it as it is"
+
+
+class Placed(NamedTuple):
+    """The parts of a request."""
+
+    target: str  # the path, percent-encoded
+    query: list[tuple[str, str]]
+    body: Any  # JSON values and bytes, or `NO_INPUT`
+
+
+def operation_at(document: Mapping[str, Any], method: str, path: str) -> Operation | None:
+    """Return the operation for a path whose fields are filled in or still in braces. Raises
+    `FlowInputError` if several match.
+    """
+    listed = {at: each for at, each in document["paths"].items() if method.lower() in each}
+    path = _FIELD.sub(r"{\1}", "/" + path.lstrip("/"))
+    found: dict[str, dict[str, str]] = {path: {}} if path in listed else {}
+    for last in ("[^/]+", ".+"):  # the document does not show which field takes the rest
+        matches = {at: re.fullmatch(_pattern_of(at, last), path) for at in listed}
+        found = found or {at: each.groupdict() for at, each in matches.items() if each}
+    if len(found) > 1:
+        reason = f"several routes match; call one of them with its braces: {', '.join(found)}"
+        raise FlowInputError(path, None, reason)
+    definitions = document.get("components", {}).get("schemas", {})
+    for at, fields in found.items():
+        return Operation(at, fields, listed[at][method.lower()], definitions)
+    return None
+
+
+def _pattern_of(template: str, last: str) -> str:
+    parts = _FIELD.split(template)  # text and names in turn
+    return "".join(
+        f"(?P<{part}>{last if at == len(parts) - 2 else '[^/]+'})" if at % 2 else re.escape(part)
+        for at, part in enumerate(parts)
+    )
+
+
+class Operation:
+    """A flow at a method and a path. `in_path` has the fields that the caller has filled in."""
+
+    def __init__(
+        self, path: str, in_path: dict[str, str], described: Mapping[str, Any], definitions: Any
+    ) -> None:
+        self._path = path
+        self._in_path = in_path
+        self._fields = {
+            each["name"]: each for each in described["parameters"] if each["in"] != "header"
+        }
+        self._schemas = {
+            name: _schema_in(each) and _schema_in(each) | {"$defs": definitions}
+            for name, each in self._fields.items()
+        }
+        self._has_body = "requestBody" in described
+        self._body = _schema_in(described.get("requestBody", {}))
+        self._needs_body = described.get("requestBody", {}).get("required", False)
+        self._own = described.get(PARAMETERS_KEY)
+        self._whole: str | None = None  # the parameter that is the whole body
+        if self._own is not None:
+            self._whole = self._own["body"]
+        elif self._has_body and "properties" not in self._body:
+            self._whole = _UNNAMED
+
+    def place(self, call: Args) -> Placed:
+        """Return the request for a call. Raises `FlowInputError` and `ResultNotJson`."""
+        call = Args(*request_value(call.args), **request_value(call.kwargs))
+        parameters = self._parameters(call)
+        if parameters is None:
+            is_empty = self._own is not None and call == Args()
+            if not (is_empty or self._has_body) or self._fields:
+                raise FlowInputError(self._path, None, "the server's schema has no parameters")
+            body = NO_INPUT if is_empty else only_argument(self._path, call)
+            return Placed(quote(self._path), [], body)
+        # A field that the caller has written into the path need not be given again.
+        parameters = replace(parameters, required=parameters.required - self._in_path.keys())
+        named = arguments_for(self._path, parameters, call)
+        if isinstance(named, list):
+            raise FlowInputError(self._path, parameters.rest, "is not in the server's schema")
+        named = dict(named)
+        target = self._target(named)
+        body = NO_INPUT if self._whole is None else named.pop(self._whole, NO_INPUT)
+        for name in named:
+            is_listed = name in self._fields or name in self._body.get("properties", ())
+            if (self._whole is not None and name not in self._fields) or not (
+                is_listed or parameters.takes_any_keyword
+            ):
+                raise FlowInputError(self._path, name, "is not in the server's schema")
+        if self._has_body and self._whole is None:
+            return Placed(target, [], named)  # which keeps their types, also those of settings
+        query = [(name, text) for name, value in named.items() for text in self._texts(name, value)]
+        return Placed(target, query, body)
+
+    def _parameters(self, call: Args) -> Parameters | None:
+        if self._own is not None:
+            return parameters_from_list(self._own["parameters"])
+        if self._whole is not None and not self._body:  # an optional body may be ignored
+            others = frozenset(self._fields)
+            return None if self._needs_body else Parameters((), frozenset(), keyword_only=others)
+        if self._whole is not None and call.kwargs.keys() - self._fields.keys():
+            reason = "the server's schema has no name for the body; pass it by position"
+            raise FlowInputError(self._path, None, reason)
+        in_body = [self._whole] if self._whole else [*self._body.get("properties", ())]
+        names = (*self._fields, *in_body)
+        if call.args and self._fields and len(names) > 1:
+            reason = "the server's schema lacks the order of its parameters; use their names"
+            raise FlowInputError(self._path, None, reason)
+        return Parameters(names, frozenset())
+
+    def _target(self, named: dict[str, Any]) -> str:
+        """Return the path, and take its fields out of `named`."""
+        parts = _FIELD.split(self._path)
+        for at, name in list(enumerate(parts))[1::2]:
+            text = self._in_path.get(name)
+            if name in named:
+                text = self._path_text(name, named.pop(name))
+            if text is None:
+                raise FlowInputError(self._path, name, "is in the path, and was not given")
+            if text != self._in_path.get(name, text):
+                raise FlowInputError(self._path, name, "differs from its value in the path")
+            parts[at] = text
+        return "".join(quote(part, safe="" if at % 2 else "/") for at, part in enumerate(parts))
+
+    def _path_text(self, name: str, value: Any) -> str:
+        text = _text_of(value)
+        read = _reading(lambda: read_path({name: text}, self._schemas))
+        if text in ("", ".", "..") or not self._is_read_as(read, name, value):
+            raise FlowInputError(self._path, name, _MESSAGE.format("path"))
+        return text
+
+    def _texts(self, name: str, value: Any) -> list[str]:
+        """Return the values of a query field that the server reads as `value`."""
+        items = [_text_of(each) for each in value] if isinstance(value, list) else []
+        for texts in ([""] if value is None else items, [_text_of(value)], [_json_of(value)]):
+            query = urlencode([(name, text) for text in texts])
+            read = _reading(lambda: read_query(query, self._schemas))  # noqa: B023
+            if self._is_read_as(read, name, value):
+                return texts
+        raise FlowInputError(self._path, name, _MESSAGE.format("query"))
+
+    def _is_read_as(self, read: Mapping[str, Any], name: str, value: Any) -> bool:
+        """A declared type makes of "5" what it makes of 5, unless it takes both."""
+        if name not in read:
+            return False
+        schema = self._schemas.get(name, {})
+        if isinstance(value, bytes):
+            return bool(read[name] == value.decode(errors="surrogateescape"))
+        is_converted = "type" in schema and schema["type"] != "string" and value is not None
+        return bool(read[name] == value) or (is_converted and read[name] in _forms_of(value))
+
+
+def _schema_in(described: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the schema of a parameter or of a body."""
+    inner = next(iter(described.get("content", {}).values()), described)
+    return dict(inner.get("schema", {}))
+
+
+def _reading(read: Callable[[], Mapping[str, Any]]) -> Mapping[str, Any]:
+    try:
+        return read()
+    except ContentError:
+        return {}
+
+
+def _forms_of(value: Any) -> list[Any]:
+    """Return the value that a string has as JSON, if it has one."""
+    try:
+        return [json.loads(value)] if isinstance(value, str) else []
+    except ValueError:
+        return []
+
+
+def _text_of(value: Any) -> str:
+    if isinstance(value, bytes):
+        return value.decode(errors="replace")
+    return value if isinstance(value, str) else _json_of(value)
+
+
+def _json_of(value: Any) -> str:
+    return json.dumps(value, default=_text_of)

@@ -1,0 +1,61 @@
+"""The parameters of a served flow as a server describes them, and a client's `Args` for them."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from holon_actors.flows.errors import FlowInputError
+from holon_actors.flows.inputs import Args, Parameters, bind_input, by_parameter
+
+__all__ = ["arguments_for", "only_argument", "parameters_as_list", "parameters_from_list"]
+
+
+def parameters_as_list(parameters: Parameters) -> list[Any]:
+    """Return parameters as JSON values."""
+    return [
+        list(parameters.positional),
+        sorted(parameters.required),
+        sorted(parameters.positional_only),
+        sorted(parameters.keyword_only),
+        parameters.rest,
+        parameters.keywords,
+    ]
+
+
+def parameters_from_list(described: Any) -> Parameters | None:
+    """Return the parameters that a server has described, or None for any other value."""
+    match described:
+        case [list(names), list(required), list(positional_only), list(keyword_only), rest, more]:
+            return Parameters(
+                tuple(map(str, names)),
+                frozenset(map(str, required)),
+                frozenset(map(str, positional_only)),
+                frozenset(map(str, keyword_only)),
+                None if rest is None else str(rest),
+                None if more is None else str(more),
+            )
+        case _:
+            return None
+
+
+def arguments_for(flow: str, parameters: Parameters, call: Args) -> dict[str, Any] | list[Any]:
+    """Return the arguments of a call by name, or as a list if some are for `*args`. Raises
+    `FlowInputError` if they do not match, or if neither form can hold them.
+    """
+    named, rest = by_parameter(parameters, bind_input(flow, parameters, call))
+    if not call.kwargs:
+        return list(call.args) if rest else named
+    if rest or not parameters.positional_only.isdisjoint(call.kwargs):
+        reason = "a request has its arguments either by position or by name, and these need both"
+        raise FlowInputError(flow, None, reason)
+    return named
+
+
+def only_argument(flow: str, call: Args) -> Any:
+    """Return the input for a flow whose parameters the server does not name. The values of `call`
+    are JSON values. Raises `FlowInputError` unless any such flow reads it as this call.
+    """
+    if call.kwargs or len(call.args) != 1 or isinstance(call.args[0], list | dict):
+        reason = "the server's schema does not name its parameters; pass its input without Args"
+        raise FlowInputError(flow, None, reason)
+    return call.args[0]

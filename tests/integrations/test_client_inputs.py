@@ -1,0 +1,362 @@
+"""A flow gets from `HttpClient` and `GrpcClient` the input that an engine gives it."""
+
+from __future__ import annotations
+
+import re
+import time
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from datetime import timedelta
+from decimal import Decimal
+from typing import Annotated, Any, Literal
+from uuid import UUID, uuid4
+
+import pytest
+from pydantic import (
+    AfterValidator,
+    AliasPath,
+    Base64Bytes,
+    BaseModel,
+    ConfigDict,
+    Field,
+    Json,
+    PlainSerializer,
+    RootModel,
+    SecretBytes,
+    SecretStr,
+    computed_field,
+    model_serializer,
+    model_validator,
+)
+
+from holon_actors import Args, Engine, flow, needs, resource
+from holon_actors.flows.inputs import NO_INPUT
+from holon_actors.integrations.grpc import GrpcCallError, GrpcClient, GrpcServer, descriptors
+from holon_actors.integrations.http import HttpCallError, HttpClient, HttpServer, openapi
+from holon_actors.serving import Code, MemoryStore
+
+pytestmark = pytest.mark.system
+
+HTTP, GRPC = (HttpServer, HttpClient), (GrpcServer, GrpcClient)
+both = pytest.mark.parametrize("way", [HTTP, GRPC], ids=["http", "grpc"])
+
+
+@asynccontextmanager
+async def client_of(way, *flows, **options):
+    async with way[0](flows=flows, **options) as server, way[1](server.address) as client:
+        yield client
+
+
+class Login(BaseModel):
+    model_config = ConfigDict(extra="forbid")
+    user: Annotated[str, PlainSerializer(str.upper)] = Field(alias="userName")
+    password: SecretStr
+    token: SecretBytes = SecretBytes(b"")
+    role: str = Field("guest", exclude=True, serialization_alias="kind")
+
+    @computed_field
+    def initial(self) -> str:
+        return self.user[0]
+
+
+class Patch(BaseModel):
+    name: str | None = None
+    email: str | None = None
+    tags: list[str] = []
+    groups: list[str] = Field(default_factory=lambda: ["all"])
+    limits: dict[str, int] = {}
+
+
+@dataclass
+class Account:
+    login: Login
+    pin: SecretStr
+    patches: dict[str, Patch]
+    number: Annotated[int, Field(alias="no")] = 0
+
+
+class Cat(BaseModel):
+    kind: Literal["cat"] = "cat"
+
+
+class Dog(BaseModel):
+    kind: Literal["dog"] = "dog"
+
+
+class Point(BaseModel):
+    x: int
+
+    @model_validator(mode="before")
+    @classmethod
+    def parse(cls, text: str) -> Any:
+        return {"x": text.removeprefix("x=")}
+
+    @model_serializer
+    def write(self) -> str:
+        return f"x={self.x}"
+
+
+class Encoded(BaseModel):
+    data: Base64Bytes
+    raw: bytes
+    pattern: re.Pattern[str]
+    wait: timedelta
+    price: Decimal
+    cents: Annotated[int, AfterValidator(lambda n: n * 100), PlainSerializer(lambda n: n // 100)]
+    pet: Cat | Dog = Field(discriminator="kind")
+    id: UUID = Field(default_factory=uuid4)
+
+
+class Hex(BaseModel):
+    model_config = ConfigDict(val_json_bytes="hex")
+    blocks: list[bytes]
+
+
+class Base64(Hex):
+    model_config = ConfigDict(val_json_bytes="base64", ser_json_bytes="base64")
+
+
+class Nested(BaseModel):
+    city: str = Field(validation_alias=AliasPath("address", "lines", 1))
+    numbers: Json[list[int]]
+    point: Point
+
+
+def changed_in_place() -> Patch:
+    patch = Patch()
+    patch.tags.append("new")
+    return patch
+
+
+LOGIN = Login(userName="ada", password="open", token=b"key", role="admin")
+ENCODED = Encoded(
+    data=b"aGk=", raw=b"\xff", pattern="a+", wait=1.5, price="1.10", cents=2, pet=Dog()
+)
+PATCHES = [Patch(name="Ada"), Patch(email=None, tags=[], groups=[], limits={}), Patch()]
+
+
+def receiver(hint, received):
+    def receive(value):
+        received.append(value)
+
+    receive.__annotations__ = {"value": hint}
+    return flow(receive)
+
+
+@both
+@pytest.mark.parametrize(
+    ("hint", "value"),
+    [
+        (SecretStr, SecretStr("open")),
+        (list[Login], [LOGIN]),
+        (Account, Account(LOGIN, SecretStr("1234"), {"a": PATCHES[0]}, 7)),
+        (RootModel[list[Login]], RootModel[list[Login]]([LOGIN])),
+        (Encoded, ENCODED),
+        (Hex, Hex(blocks=[b"\xff"])),
+        (Base64, Base64(blocks=[b"\xff"])),
+        (Patch, changed_in_place()),
+        (int, True),
+        (list[int], [True, 2]),
+        (bool, 1),
+    ],
+)
+async def test_a_flow_gets_the_value_of_its_caller(way, hint, value):
+    received = []
+    async with client_of(way, receiver(hint, received)) as client:
+        await client.call("receive", value)
+    assert received == [value]
+
+
+async def test_a_field_is_sent_where_and_as_its_validation_reads_it():
+    received, value = [], Nested(address={"lines": ["", "Oslo"]}, numbers="[1]", point="x=3")
+    async with client_of(HTTP, receiver(Nested, received)) as client:
+        await client.call("receive", value)
+    assert received == [value]
+
+
+@both
+@pytest.mark.parametrize("key", [None, "k"])
+async def test_only_the_fields_that_the_caller_has_set_are_set(way, key):
+    received = []
+    async with client_of(way, receiver(list[Patch], received)) as client:
+        await client.call("receive", [*PATCHES, {"name": None}], idempotency_key=key)
+    assert [each.model_dump(exclude_unset=True) for each in received[0]] == [
+        {"name": "Ada"},
+        {"email": None, "tags": [], "groups": [], "limits": {}},
+        {},
+        {"name": None},
+    ]
+    assert received[0][2].groups == ["all"]
+
+
+async def test_a_grpc_request_has_the_fingerprint_of_earlier_releases():
+    store = MemoryStore(time.monotonic)
+
+    def update(patch: Patch) -> str:
+        return str(uuid4())
+
+    # Those filled in the fields that were left out. Over HTTP, the same input has the same digest.
+    filled = {"name": "Ada", "email": None, "tags": [], "groups": [], "limits": {}}
+    async with (
+        client_of(HTTP, update, idempotency_store=store) as http,
+        client_of(GRPC, update, idempotency_store=store) as grpc,
+    ):
+        first = await http.call("update", filled, idempotency_key="k")
+        assert await grpc.call("update", {"name": "Ada"}, idempotency_key="k") == first
+
+
+# --- no input, None and Args ---
+
+
+@resource
+def database():
+    return "db"
+
+
+def one(days: int | None = 30) -> str:
+    return repr(days)
+
+
+def several(ids: list[int], days: int | None = 30, *, force: bool = False, db=needs(database)):
+    return repr((ids, days, force))
+
+
+def optional(days: int | None = 30, names: tuple[str, ...] = (), size: int = 1) -> str:
+    return repr((days, names, size))
+
+
+def untyped(value, /) -> str:
+    return repr(value)
+
+
+def keywords(first: int = 0, **others: int) -> str:
+    return repr((first, others))
+
+
+def setting(ids: list[int], *, force: bool = False) -> str:
+    return repr((ids, force))
+
+
+def nothing() -> str:
+    return "done"
+
+
+@both
+@pytest.mark.parametrize(
+    ("function", "inputs"),
+    [
+        (one, [NO_INPUT, None, Args(), Args(None), Args(days=2)]),
+        (optional, [NO_INPUT, None, Args(), Args(None, ["a"]), Args(size=2), {"size": 2}]),
+        (several, [Args([1, 2]), Args([], None, force=True), Args(ids=[1], days=2)]),
+        (untyped, [NO_INPUT, Args([1, 2]), Args({"value": 1})]),
+        (keywords, [NO_INPUT, Args(), Args(1, more=2)]),
+        (setting, [Args([1, 2]), Args(ids=[1])]),
+        (nothing, [NO_INPUT, Args()]),
+    ],
+)
+async def test_a_call_binds_as_on_an_engine(way, function, inputs):
+    made = flow(function)
+    async with client_of(way, made) as client, Engine() as engine:
+        for each in inputs:
+            assert await client.call(made.meta.name, each) == await engine.execute(made, each)
+
+
+@both
+@pytest.mark.parametrize(
+    ("function", "given", "message"),
+    [
+        (several, Args([1], 2, True), "at most 2"),
+        (several, Args([1], db="other"), "db"),
+        (several, Args(days=1), "ids"),
+        (several, Args([1], force=None), "force"),
+        (untyped, Args(value=1), "positional-only"),
+        (setting, Args([1], force=True), "force"),
+        (nothing, Args(1), "at most 0"),
+        (flow(flow(one).map(), name="each"), Args(days=1), "does not name its parameters"),
+    ],
+)
+async def test_arguments_that_the_schema_does_not_have_are_rejected(way, function, given, message):
+    async with client_of(way, function) as client:
+        with pytest.raises((HttpCallError, GrpcCallError), match=message) as raised:
+            await client.call(flow(function).meta.name, given)
+    assert raised.value.code is Code.INVALID_INPUT
+
+
+@both
+async def test_a_stream_takes_no_input_and_args(way):
+    def count(up_to: int | None = 2, step: int = 1):
+        yield from range(0, up_to or 1, step)
+
+    async with client_of(way, count) as client:
+        assert [each async for each in client.stream("count")] == [0, 1]
+        assert [each async for each in client.stream("count", None)] == [0]
+        assert [each async for each in client.stream("count", Args(5, step=2))] == [0, 2, 4]
+
+
+@flow(http="GET /users/{name}/orders/{number}")
+def order(number: int, name: str, limit: int | None = 5, note: str | None = "", *, tags=("a",)):
+    return repr((number, name, limit, note, tags))
+
+
+@flow(http="PATCH /users/{name}")
+def change(name: str, patch: Patch, *, notify: bool = False):
+    return repr((name, patch.model_dump(exclude_unset=True), notify))
+
+
+@flow(http="GET /files/{path:path}")
+def find(path: str, sizes: list[int] | None = None, price: Decimal = Decimal(0), code: str = ""):
+    return repr((path, sizes, price, code))
+
+
+@pytest.mark.parametrize(
+    ("made", "path", "given"),
+    [
+        (order, "GET /users/{name}/orders/{number}", Args(7, "a/b c?", None, tags=["x"])),
+        (order, "GET /users/ada/orders/7", Args(7, "ada", note="12")),
+        (change, "PATCH /users/{name}", Args("ada", Patch(email=None), notify=True)),
+        (find, "GET /files/{path:path}", Args("a/b", [], Decimal("1.10"), "null")),
+        (find, "GET /files/a/b", Args("a/b", [1])),
+        (flow(setting, http="POST /purge"), "/purge", Args([1, 2], force=True)),
+        (flow(optional, http="POST /keep"), "POST /keep", Args(None, size=2)),
+        (flow(untyped, http="POST /ping"), "/ping", NO_INPUT),
+        (flow(one, pure=True), "GET /one", Args(None)),
+    ],
+)
+async def test_args_fill_the_path_the_query_and_the_body_of_a_route(made, path, given):
+    async with client_of(HTTP, made) as client, Engine() as engine:
+        assert await client.call(path, given) == await engine.execute(made, given)
+
+
+@pytest.mark.parametrize(
+    ("path", "given", "message"),
+    [
+        ("GET /users/ada/orders/7", Args(8), "differs from its value in the path"),
+        ("GET /users/{name}/orders/{number}", Args(7), "name"),
+        ("GET /users/{name}/orders/{number}", Args(7, ".."), "a path cannot hold"),
+        ("GET /users/ada/orders/7", Args(note=None), "a query cannot hold"),
+        ("GET /orders", Args(), "has no GET at this path"),
+    ],
+)
+async def test_args_that_a_route_would_read_as_others_are_rejected(path, given, message):
+    async with client_of(HTTP, order) as client:
+        with pytest.raises(HttpCallError, match=message):
+            await client.call(path, given)
+
+
+@both
+async def test_a_server_that_describes_no_parameters_gets_only_unambiguous_args(way, monkeypatch):
+    def spread(*values) -> str:
+        return repr(values)
+
+    monkeypatch.setattr(descriptors, "_describe_parameters", lambda *_: None)
+    monkeypatch.setattr(openapi, "PARAMETERS_KEY", "x-other")
+    async with client_of(way, several, setting, spread, nothing) as client:
+        assert await client.call("several", Args([1], force=True)) == "([1], 30, True)"
+        assert await client.call("setting", Args([1, 2])) == "([1, 2], False)"
+        for name, given in [
+            ("spread", Args([1, 2])),
+            ("nothing", Args(1)),
+            ("setting", Args([1], force=True)),
+        ]:
+            with pytest.raises((HttpCallError, GrpcCallError)):
+                await client.call(name, given)
