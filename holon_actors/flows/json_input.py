@@ -16,7 +16,7 @@ from holon_actors.flows.combinators.branching import ParallelBody
 from holon_actors.flows.combinators.items import FilterBody, MapBody
 from holon_actors.flows.shape import entry_of
 from holon_actors.typed_values.adapters import adapter_of
-from holon_actors.typed_values.core_schemas import NO_SCHEMAS
+from holon_actors.util.core_schemas import NO_SCHEMAS
 from holon_actors.typed_values.json_fitting import MISFIT, Fitting, Path
 from holon_actors.typed_values.json_records import ANY, RECORDS, record_of
 from holon_actors.typed_values.json_values import without_marks

@@ -9,7 +9,7 @@ from itertools import cycle
 from typing import Any, get_args, get_origin
 
 from holon_actors.errors import ResultNotJson
-from holon_actors.typed_values.core_schemas import with_parts
+from holon_actors.util.core_schemas import with_parts
 
 __all__ = ["labelled", "reader_of", "with_arrays"]
 

@@ -21,7 +21,7 @@ from functools import partial
 from typing import Any
 
 from holon_actors.errors import ConfigError
-from holon_actors.typed_values.core_schemas import with_parts
+from holon_actors.util.core_schemas import with_parts
 from holon_actors.typed_values.units import parse_duration
 
 _DATE = re.compile(

@@ -13,7 +13,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, get_args, get_origin
 
-from holon_actors.typed_values.core_schemas import with_parts
+from holon_actors.util.core_schemas import with_parts
 
 __all__ = ["with_collections"]
 

@@ -12,7 +12,7 @@ from datetime import datetime, time, timedelta
 from functools import partial
 from typing import Any
 
-from holon_actors.typed_values.core_schemas import with_parts
+from holon_actors.util.core_schemas import with_parts
 from holon_actors.typed_values.json_records import ANY
 from holon_actors.typed_values.served_values import marked
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Container, Mapping
 from functools import partial
 from typing import Any
 
-from holon_actors.typed_values.core_schemas import with_parts
+from holon_actors.util.core_schemas import with_parts
 from holon_actors.typed_values.json_records import keeps_undeclared_keys, record_of
 
 __all__ = ["with_undeclared_keys"]
