@@ -6,7 +6,7 @@ keys that no field takes. Values that do not fit are left for `coerce_input` to 
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any
@@ -16,10 +16,10 @@ from holon_actors.flows.combinators.branching import ParallelBody
 from holon_actors.flows.combinators.items import FilterBody, MapBody
 from holon_actors.flows.shape import entry_of
 from holon_actors.typed_values.adapters import adapter_of
-from holon_actors.util.core_schemas import NO_SCHEMAS
 from holon_actors.typed_values.json_fitting import MISFIT, Fitting, Path
 from holon_actors.typed_values.json_records import ANY, RECORDS, record_of
 from holon_actors.typed_values.json_values import without_marks
+from holon_actors.util.core_schemas import schemas_in
 
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
@@ -62,13 +62,13 @@ class InputTypes:
             self.schema = _schema_of_parameters(body.parameters, body.contract.hints)
         else:
             self.schema = _schema_of_input(flow)
-        kinds = {each["type"] for each in _schemas_in(self.schema)}
+        kinds = {each["type"] for each in schemas_in(self.schema)}
         self.exact = not kinds.isdisjoint(_EXACT)
         self._matters = self.exact or not kinds.isdisjoint(RECORDS)
 
     def field_names(self) -> set[str]:
         """Return the keys that any class or function in the input declares."""
-        records = (each for each in _schemas_in(self.schema) if each["type"] in RECORDS)
+        records = (each for each in schemas_in(self.schema) if each["type"] in RECORDS)
         return {key for each in records for key in record_of(each, {}).fields}
 
     def fit(self, value: Any) -> FittedInput:
@@ -86,20 +86,6 @@ class InputTypes:
             return FittedInput(value)
         keys = (_unknown_key(*each) for each in fitting.unknown)
         return FittedInput(found, tuple(key for key in keys if key.meant or not key.kept))
-
-
-def _schemas_in(schema: Any) -> Iterator[Mapping[str, Any]]:
-    """Yield all schemas within a core schema."""
-    if isinstance(schema, Mapping):
-        kind = schema.get("type")
-        if type(kind) is str:
-            yield schema
-        for key, part in schema.items():
-            if type(kind) is not str or key not in NO_SCHEMAS:
-                yield from _schemas_in(part)
-    elif isinstance(schema, list | tuple):
-        for part in schema:
-            yield from _schemas_in(part)
 
 
 def _unknown_key(path: Path, key: str, free: tuple[str, ...], kept: bool) -> UnknownKey:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 
@@ -17,6 +17,7 @@ from holon_actors.typed_values.compact_dates import with_compact_dates
 from holon_actors.typed_values.iterables import with_collections
 from holon_actors.typed_values.typed_dicts import make_checkable
 from holon_actors.typed_values.undeclared_keys import with_undeclared_keys
+from holon_actors.util.core_schemas import schemas_in, with_parts
 from holon_actors.util.secret_errors import hiding_secrets
 from holon_actors.util.secret_types import secret_type
 
@@ -50,23 +51,15 @@ def has_secrets(hint: Any) -> bool:
 def runs_own_code(hint: Any) -> bool:
     """Return whether a check of a type runs a validator or a `__post_init__` of the application."""
     adapter = adapter_of(hint, any_class=True)
-    return adapter is not None and _has_own_code(adapter.core_schema)
+    return adapter is not None and any(map(_is_own_code, schemas_in(adapter.core_schema)))
 
 
-def _has_own_code(schema: Any) -> bool:
-    if isinstance(schema, list | tuple):
-        return any(map(_has_own_code, schema))
-    if not isinstance(schema, dict):
-        return False
-    if schema.get("type") in ("model", "dataclass") and (
-        schema.get("post_init") or schema.get("custom_init")
-    ):
-        return True
-    if schema.get("type") in ("no-info", "with-info"):
+def _is_own_code(schema: Mapping[str, Any]) -> bool:
+    if schema["type"] in ("no-info", "with-info"):
         function = getattr(schema["function"], "func", schema["function"])
         return not str(getattr(function, "__module__", "")).startswith("pydantic")
-    skipped = ("metadata", "serialization", "default") if "type" in schema else ()
-    return any(_has_own_code(part) for key, part in schema.items() if key not in skipped)
+    is_class = schema["type"] in ("model", "dataclass")
+    return is_class and bool(schema.get("post_init") or schema.get("custom_init"))
 
 
 def _check_by(adapter: TypeAdapter[Any], hint: Any, keep_undeclared: bool, by_name: bool) -> Check:
@@ -86,26 +79,17 @@ def _check_by(adapter: TypeAdapter[Any], hint: Any, keep_undeclared: bool, by_na
     return _or_as_json(check, validator.validate_json)
 
 
-def _without_aliases(schema: Any) -> Any:
-    if type(schema) in (list, tuple):
-        return type(schema)(map(_without_aliases, schema))
-    if type(schema) is not dict:
-        return schema
-    is_field = schema.get("type") in ("model-field", "dataclass-field", "typed-dict-field")
-    return {
-        key: _without_aliases(part)
-        for key, part in schema.items()
-        if not (is_field and key == "validation_alias")
-    }
+def _without_aliases(schema: dict[str, Any]) -> Any:
+    if "validation_alias" in schema:
+        schema = {key: part for key, part in schema.items() if key != "validation_alias"}
+    return with_parts(schema, _without_aliases)
 
 
 def _is_strict(schema: Any) -> bool:
-    if isinstance(schema, list | tuple):
-        return any(map(_is_strict, schema))
-    if not isinstance(schema, dict):
-        return False
-    parts = (part for key, part in schema.items() if key not in ("strict_schema", "metadata"))
-    return schema.get("strict") is True or any(map(_is_strict, parts))
+    return any(
+        each.get("strict") is True or each.get("config", {}).get("strict") is True
+        for each in schemas_in(schema, without="strict_schema")
+    )
 
 
 def _or_as_json(check: Check, check_json: Check) -> Check:

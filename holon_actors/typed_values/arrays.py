@@ -9,7 +9,7 @@ from itertools import cycle
 from typing import Any, get_args, get_origin
 
 from holon_actors.errors import ResultNotJson
-from holon_actors.util.core_schemas import with_parts
+from holon_actors.util.core_schemas import schemas_in, with_parts
 
 __all__ = ["labelled", "reader_of", "with_arrays"]
 
@@ -48,14 +48,7 @@ def _is_array(cls: Any) -> bool:
 
 
 def _count_of_arrays(schema: Any) -> int:
-    found = []
-
-    def visit(part: Any) -> Any:
-        found.append(_is_array(part.get("cls")))
-        return with_parts(part, visit)
-
-    visit(schema)
-    return sum(found)
+    return sum(_is_array(each.get("cls")) for each in schemas_in(schema))
 
 
 def _dtypes_in(hint: Any) -> list[Any]:

@@ -15,6 +15,7 @@ from typing import Any
 
 from holon_actors.typed_values.json_records import ANY, RECORDS, Record, record_of
 from holon_actors.typed_values.json_values import MARK, JsonFloat, bytes_of, without_marks
+from holon_actors.util.core_schemas import choices_of
 
 Path = tuple[Any, ...]  # (the path of the parent, a key or an index); () is the whole value
 Schema = Mapping[str, Any]
@@ -79,7 +80,7 @@ class Fitting:
             case "definition-ref":
                 return self.fit(self._definitions[schema["schema_ref"]], value, path, config)
             case "union" | "tagged-union":
-                return self._union(_choices_of(schema, value), value, path, config)
+                return self._union(_choices_for(schema, value), value, path, config)
             case "every":
                 return self._every(schema["choices"], value, path)
             case "function-before" | "function-wrap":
@@ -257,10 +258,11 @@ def _spread(items: Sequence[Schema], schema: Schema, size: int) -> list[Schema]:
     return schemas
 
 
-def _choices_of(schema: Schema, value: Any) -> Iterable[Schema]:
+def _choices_for(schema: Schema, value: Any) -> Iterable[Schema]:
     choices = schema["choices"]
     if isinstance(choices, dict):  # by the value of a key that is called the discriminator
         tag = schema["discriminator"]
         given = value.get(tag) if type(value) is dict and isinstance(tag, str) else None
-        return [choices[given]] if type(given) is str and given in choices else choices.values()
-    return [choice[0] if isinstance(choice, tuple) else choice for choice in choices]
+        if type(given) is str and given in choices:
+            return [choices[given]]
+    return choices_of(schema)

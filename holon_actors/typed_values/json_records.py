@@ -6,6 +6,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from holon_actors.util.core_schemas import is_required
+
 ANY = {"type": "any"}
 RECORDS = frozenset({"typed-dict", "model-fields", "dataclass-args", "named-tuple", "call"})
 
@@ -42,7 +44,7 @@ def record_of(schema: Mapping[str, Any], config: Mapping[str, Any]) -> Record:
     return Record(
         fields={key: field["schema"] for field, names in keys for key in names},
         required=frozenset(
-            names[0] for field, names in keys if len(names) == 1 and _is_required(field, total)
+            names[0] for field, names in keys if len(names) == 1 and is_required(field, total)
         ),
         others=None if extra == "ignore" else schema.get("extras_schema", ANY),
         positional=schema["type"] in ("named-tuple", "call"),
@@ -58,10 +60,6 @@ def keeps_undeclared_keys(schema: Mapping[str, Any]) -> bool:
         and schema.get("extra_behavior") in (None, "ignore")
         and schema.get("config", {}).get("extra_fields_behavior") is None
     )
-
-
-def _is_required(field: Mapping[str, Any], total: bool) -> bool:
-    return bool(field.get("required", total)) and field["schema"]["type"] != "default"
 
 
 def _keys_of(field: Mapping[str, Any], by_name: bool) -> Iterator[str]:

@@ -10,7 +10,8 @@ from collections.abc import Callable, Mapping
 from itertools import repeat
 from typing import Any
 
-from holon_actors.typed_values.result_fitting import ResultFitting, is_required, item_schemas
+from holon_actors.typed_values.result_fitting import ResultFitting
+from holon_actors.util.core_schemas import is_required, item_schemas
 
 __all__ = ["direct_check"]
 

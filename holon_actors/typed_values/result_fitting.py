@@ -8,7 +8,7 @@ stays missing, and a part that has nothing in common with its type stays as it i
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from copy import copy
 from enum import Enum
@@ -17,8 +17,9 @@ from typing import Any
 from holon_actors.typed_values.arrays import labelled
 from holon_actors.typed_values.json_records import ANY
 from holon_actors.typed_values.to_json import in_order
+from holon_actors.util.core_schemas import choices_of, is_required, item_schemas
 
-__all__ = ["MISFIT", "ResultFitting", "is_required", "item_schemas"]
+__all__ = ["MISFIT", "ResultFitting"]
 
 Schema = Mapping[str, Any]
 
@@ -61,7 +62,7 @@ class ResultFitting:
         """
         if "choices" not in schema:
             return schema, self._fit(schema, value)
-        choices = list(_choices_of(schema))
+        choices = choices_of(schema)
         scores = [self._score(choice, value) for choice in choices]
         best = max(scores)
         member = choices[scores.index(best)]
@@ -188,7 +189,7 @@ class ResultFitting:
         if kind in _RECORDS:
             return self._record_score(schema, value)
         if "choices" in schema:
-            return max(self._score(choice, value) for choice in _choices_of(schema))
+            return max(self._score(choice, value) for choice in choices_of(schema))
         if "values_schema" in schema and isinstance(value, Mapping):
             return self._score_of_first([schema["values_schema"]], value.values())
         if ("items_schema" in schema or kind == "named-tuple") and _has_items(value):
@@ -226,32 +227,6 @@ def _has_items(value: Any) -> bool:
     return isinstance(value, Collection) and not (
         isinstance(value, str | bytes) or _has_keys(value)
     )
-
-
-def is_required(field: Schema) -> bool:
-    """Return whether a field has no default and may not be left out."""
-    return bool(field.get("required", True)) and field["schema"]["type"] != "default"
-
-
-def _choices_of(union: Schema) -> Iterator[Schema]:
-    choices = union["choices"]
-    for choice in choices.values() if isinstance(choices, dict) else choices:
-        yield choice[0] if isinstance(choice, tuple) else choice
-
-
-def item_schemas(schema: Schema, count: int) -> list[Schema]:
-    """Return a schema for each of `count` items, and at least those of a tuple's fixed places."""
-    items = schema.get("items_schema") or [field["schema"] for field in schema.get("fields", ())]
-    if not isinstance(items, list):
-        return [items] * count
-    variadic = schema.get("variadic_item_index")
-    if variadic is None:
-        return items + [ANY] * (count - len(items))
-    return [
-        *items[:variadic],
-        *[items[variadic]] * (count - len(items) + 1),
-        *items[variadic + 1 :],
-    ]
 
 
 def _paths_of(name: str, field: Schema) -> list[list[Any]]:

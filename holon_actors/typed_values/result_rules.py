@@ -12,9 +12,9 @@ from datetime import datetime, time, timedelta
 from functools import partial
 from typing import Any
 
-from holon_actors.util.core_schemas import with_parts
 from holon_actors.typed_values.json_records import ANY
 from holon_actors.typed_values.served_values import marked
+from holon_actors.util.core_schemas import schemas_in, with_parts
 
 __all__ = ["BASE64", "ResultRules", "is_users"]
 
@@ -224,13 +224,8 @@ def _simplified(schema: Schema) -> Schema:
 
 def _has_rules(schema: Any) -> bool:
     """Return whether a part of a schema has fields or a serializer."""
-    if isinstance(schema, list | tuple):
-        return any(map(_has_rules, schema))
-    if not isinstance(schema, dict):
-        return False
-    if schema.get("type") in (*_RECORDS, "definition-ref") or "serialization" in schema:
-        return True
-    return any(_has_rules(part) for key, part in schema.items() if key != "metadata")
+    kinds = (*_RECORDS, "definition-ref")
+    return any(each["type"] in kinds or "serialization" in each for each in schemas_in(schema))
 
 
 def _checked(classes: Any, write: Callable[[Any], Any], value: Any) -> Any:

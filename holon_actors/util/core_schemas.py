@@ -1,16 +1,62 @@
-"""Changes the parts of pydantic's core schemas, without changing the schemas that classes own."""
+"""Reads and changes pydantic's core schemas, without changing the schemas that classes own."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-__all__ = ["NO_SCHEMAS", "with_parts"]
+__all__ = ["choices_of", "is_required", "item_schemas", "schemas_in", "with_parts"]
 
 # Parts of a core schema that hold values and settings, not schemas.
-NO_SCHEMAS = frozenset({"cls", "config", "default", "expected", "metadata", "serialization"})
+_NO_SCHEMAS = frozenset({"cls", "config", "default", "expected", "metadata", "serialization"})
 
+Schema = Mapping[str, Any]
 Change = Callable[[dict[str, Any]], Any]
+
+
+def schemas_in(part: Any, *, serializers: bool = False, without: str = "") -> Iterator[Schema]:
+    """Yield each schema in a part of a core schema, at any depth, outer ones first. With
+    `serializers`, also those that only write values. Those under the key `without` are left out.
+    """
+    if isinstance(part, Mapping):
+        # Else it has schemas by the names of fields, which may be "type" or "metadata".
+        is_schema = type(part.get("type")) is str
+        if is_schema:
+            yield part
+        for key, each in part.items():
+            is_skipped = key in _NO_SCHEMAS and not (serializers and key == "serialization")
+            if not (is_schema and (is_skipped or key == without)):
+                yield from schemas_in(each, serializers=serializers, without=without)
+    elif isinstance(part, list | tuple):
+        for each in part:
+            yield from schemas_in(each, serializers=serializers, without=without)
+
+
+def choices_of(union: Schema) -> list[Schema]:
+    """Return the schemas of a union, without their tags and labels."""
+    choices = union["choices"]
+    listed = choices.values() if isinstance(choices, dict) else choices
+    return [choice[0] if isinstance(choice, tuple) else choice for choice in listed]
+
+
+def is_required(field: Schema, total: bool = True) -> bool:
+    """Return whether a field has no default and may not be left out."""
+    return bool(field.get("required", total)) and field["schema"]["type"] != "default"
+
+
+def item_schemas(schema: Schema, count: int) -> list[Schema]:
+    """Return a schema for each of `count` items, and at least those of a tuple's fixed places."""
+    items = schema.get("items_schema") or [field["schema"] for field in schema.get("fields", ())]
+    if not isinstance(items, list):
+        return [items] * count
+    variadic = schema.get("variadic_item_index")
+    if variadic is None:
+        return items + [{"type": "any"}] * (count - len(items))
+    return [
+        *items[:variadic],
+        *[items[variadic]] * (count - len(items) + 1),
+        *items[variadic + 1 :],
+    ]
 
 
 def with_parts(schema: dict[str, Any], change: Change) -> Any:
@@ -18,7 +64,7 @@ def with_parts(schema: dict[str, Any], change: Change) -> Any:
     them has changed, else `schema` itself.
     """
     parts = {
-        key: part if key in NO_SCHEMAS else _part(part, change) for key, part in schema.items()
+        key: part if key in _NO_SCHEMAS else _part(part, change) for key, part in schema.items()
     }
     return _changed(schema, parts)
 

@@ -16,6 +16,8 @@ from operator import is_, length_hint
 from types import SimpleNamespace
 from typing import Any
 
+from holon_actors.util.core_schemas import schemas_in
+
 __all__ = ["dump_model", "has_lazy_fields", "is_lazy", "makes_iterators", "with_lists"]
 
 _ITEMS_MAX = 1_000_000  # of a generator, which may be endless
@@ -37,11 +39,7 @@ def has_lazy_fields(cls: type) -> bool:
 
 def makes_iterators(schema: Any) -> bool:
     """Return whether a core schema of pydantic has an `Iterable` or a `Generator` in it."""
-    if type(schema) is dict:
-        parts = (part for key, part in schema.items() if key != "metadata" or "type" not in schema)
-        kind = schema.get("type")
-        return (type(kind) is str and kind == "generator") or any(map(makes_iterators, parts))
-    return type(schema) in (list, tuple) and any(map(makes_iterators, schema))
+    return any(each["type"] == "generator" for each in schemas_in(schema, serializers=True))
 
 
 def with_lists(value: Any) -> tuple[Any, bool]:

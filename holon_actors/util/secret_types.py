@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from holon_actors.util.core_schemas import choices_of, schemas_in
+
 __all__ = ["MASK", "SecretType", "masked_paths", "secret_type", "with_masks"]
 
 MASK = "**********"
@@ -16,7 +18,6 @@ MASK = "**********"
 Schema = Mapping[str, Any]
 Path = list[str | int]
 
-_NO_SCHEMAS = frozenset({"cls", "config", "default", "expected", "metadata"})
 # These pass a value on to the schema inside them as it is.
 _WRAPPERS = ("default", "nullable", "definitions", "function-after", "model", "dataclass")
 _RECORDS = ("typed-dict", "model-fields", "dataclass-args")
@@ -26,7 +27,9 @@ _PLAIN = (str, bytes, bytearray, int, float, Mapping, *_SEQUENCES)
 
 def secret_type(schema: Schema) -> SecretType | None:
     """Return the type of a core schema if it has a secret at any depth, else None."""
-    return SecretType(schema) if any(map(_is_secret, _schemas_in(schema))) else None
+    return (
+        SecretType(schema) if any(map(_is_secret, schemas_in(schema, serializers=True))) else None
+    )
 
 
 class SecretType:
@@ -34,7 +37,7 @@ class SecretType:
 
     def __init__(self, schema: Schema) -> None:
         self._schema = schema
-        parts = list(_schemas_in(schema))
+        parts = list(schemas_in(schema, serializers=True))
         self._definitions = {each["ref"]: each for each in parts if "ref" in each}
         self._has_secret: dict[int, bool] = {}  # by the id of a schema
         records = (each for each in parts if each["type"] in _RECORDS)
@@ -72,10 +75,8 @@ class SecretType:
                 return [schema["schema"]]
             case "definition-ref":
                 return [self._definitions[schema["schema_ref"]]]
-            case "union" | "every":
-                return [each[0] if type(each) is tuple else each for each in schema["choices"]]
-            case "tagged-union":
-                return list(schema["choices"].values())
+            case "union" | "tagged-union" | "every":
+                return choices_of(schema)
             case "input":  # the parameters of a flow
                 is_list = isinstance(value, list | tuple)
                 return [
@@ -112,25 +113,12 @@ class SecretType:
     def _reachable(self, schema: Schema) -> Iterator[Schema]:
         waiting, seen = [schema], set()
         while waiting:
-            for each in _schemas_in(waiting.pop()):
+            for each in schemas_in(waiting.pop(), serializers=True):
                 yield each
                 name = each.get("schema_ref")
                 if name in self._definitions and name not in seen:
                     seen.add(name)
                     waiting.append(self._definitions[name])
-
-
-def _schemas_in(part: Any) -> Iterator[Schema]:
-    if isinstance(part, dict):
-        is_schema = type(part.get("type")) is str
-        if is_schema:
-            yield part
-        for key, each in part.items():
-            if not is_schema or key not in _NO_SCHEMAS:
-                yield from _schemas_in(each)
-    elif isinstance(part, list | tuple):
-        for each in part:
-            yield from _schemas_in(each)
 
 
 def _is_secret(schema: Schema) -> bool:

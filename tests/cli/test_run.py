@@ -472,3 +472,30 @@ def test_a_report_of_another_format_is_refused_before_the_run(holon, flows_file)
     ended = holon("run", f"{flows_file}:chain", "--input", '"x"', "--report", "run.pdf")
     assert ended.code == 2
     assert ".html, .json or .txt" in ended.err
+
+
+@pytest.mark.parametrize(
+    "parameters", ["rows: list[Row]", "rows: list[Row], limit: int = 1", "sheet: Sheet"]
+)
+def test_an_invalid_row_of_a_toml_list_is_named(holon, write, parameters):
+    file = write(
+        "rows.py",
+        f"""
+        from dataclasses import dataclass
+        from holon_actors import flow
+
+        @dataclass
+        class Row:
+            size: int
+
+        @dataclass
+        class Sheet:
+            rows: list[Row]
+
+        @flow
+        def count({parameters}) -> None: ...
+        """,
+    )
+    ended = holon("run", file, "--input", write("in.toml", '[[rows]]\nsize=1\n[[rows]]\nsize="x"'))
+    assert ended.code == 2
+    assert "[1]['size'] Input should be a valid integer" in ended.err

@@ -190,7 +190,7 @@ async def test_commands_exit_with_the_same_code(
             ("run", target, given, f"--on={coordinator}"),
             ("debug", target, given),
             ("call", name, given, f"--on={node.endpoint}"),
-            ("submit", name, given, "--wait", f"--on=sqlite:///{store}"),
+            ("submit", name, given, "--wait", f"--store={store}"),
         ]
         ends = {command: await exit_of(*command) for command in commands}
     assert ends == dict.fromkeys(commands, (code, error))
