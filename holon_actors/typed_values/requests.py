@@ -19,10 +19,10 @@ from pydantic_core import PydanticSerializationError, SchemaValidator, to_jsonab
 
 from holon_actors.errors import ResultNotJson
 from holon_actors.typed_values.adapters import adapter_of
-from holon_actors.typed_values.core_schemas import with_parts
 from holon_actors.typed_values.json_walker import NoJsonForm, json_walker
 from holon_actors.typed_values.served_values import json_key
 from holon_actors.typed_values.to_json import in_order, plain
+from holon_actors.util.core_schemas import with_parts
 from holon_actors.util.lazy_items import has_lazy_fields, with_lists
 
 __all__ = ["ObjectFields", "request_value"]
