@@ -40,6 +40,7 @@ from holon_actors.actors.remote.local import PathRef
 from holon_actors.actors.remote.settings import HEARTBEAT_S, LinkSettings, settled
 from holon_actors.actors.remote.spawning import SpawnOrder, spawn_on
 from holon_actors.errors import ConfigError
+from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.loop_clock import is_simulated
 
 if TYPE_CHECKING:
@@ -315,7 +316,7 @@ class ActorSystem(SystemBase):
             return await asyncio.wrap_future(ending)
         if self._shutdown is None:
             self._shutdown = begin_shutdown(self, timeout)
-        return await asyncio.shield(self._shutdown)
+        return await quiet_shield(self._shutdown)
 
     async def __aenter__(self) -> Self:
         self._bind()

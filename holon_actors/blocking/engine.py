@@ -14,6 +14,7 @@ from holon_actors.flows import Flow, ResourceError
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.typed_values.units import to_seconds
+from holon_actors.util.asyncio_private import quiet_shield
 
 __all__ = ["Engine", "Execution"]
 
@@ -70,7 +71,7 @@ class Execution(Generic[T]):
 
         async def wait() -> T:
             async with _time_limit(timeout):
-                return await asyncio.shield(self._execution)
+                return await quiet_shield(self._execution)
 
         return self._loop.run(wait())
 

@@ -15,6 +15,7 @@ from typing import TypeVar
 
 from holon_actors.runtime.nesting import current_execution
 from holon_actors.runtime.outside_waits import without_slot
+from holon_actors.util.asyncio_private import quiet_shield
 
 __all__ = ["Nesting", "current_nesting", "waiting_for_job"]
 
@@ -52,7 +53,7 @@ async def waiting_for_job(waiting: Awaitable[T]) -> T:
 
 
 async def _until(over: Future[None]) -> None:
-    await asyncio.shield(asyncio.wrap_future(over))
+    await quiet_shield(asyncio.wrap_future(over))
 
 
 async def _counted(nesting: Nesting, waiting: Awaitable[T]) -> T:

@@ -46,6 +46,7 @@ from holon_actors.storage.addresses import store_at
 from holon_actors.storage.store import Store
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_integer, check_one_of, require
+from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.libraries import has_django
 
 if TYPE_CHECKING:
@@ -385,11 +386,11 @@ class DurableEngine(ScheduleClient):
             self._state = "draining"
             self._closing = asyncio.get_running_loop().create_task(self._close(timeout))
         try:
-            await asyncio.shield(self._closing)
+            await quiet_shield(self._closing)
         except asyncio.CancelledError:
             for run in tuple(self._runner.runs.values()) if self._runner else ():
                 run.release_now()
-            await asyncio.shield(self._closing)
+            await quiet_shield(self._closing)
             raise
         finally:
             if self._runner is not None and not (self._given_system or self._given_engine):

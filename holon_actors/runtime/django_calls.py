@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from typing import Any
 
-from holon_actors.util.asyncio_private import running_loop
+from holon_actors.util.asyncio_private import quiet_shield, running_loop
 from holon_actors.util.libraries import has_django
 
 __all__ = ["as_request", "databases_for_workers", "set_up_worker", "with_own_thread"]
@@ -106,7 +106,7 @@ async def with_own_thread() -> AsyncIterator[None]:
             closed = executor.submit(_close_connections)
             executor.shutdown(wait=False)
             if not is_interrupted:
-                await asyncio.shield(asyncio.wrap_future(closed))
+                await quiet_shield(asyncio.wrap_future(closed))
 
 
 def databases_for_workers() -> dict[str, Any] | None:

@@ -59,6 +59,7 @@ from holon_actors.typed_values.setting_checks import (
     require,
 )
 from holon_actors.typed_values.units import to_seconds
+from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.deprecation import deprecated
 from holon_actors.util.loop_clock import precise_clock
 
@@ -296,10 +297,10 @@ class Engine:
                 self._state = "draining"
             self._closing = self._loop.create_task(self._close(timeout_s))
         try:
-            return await asyncio.shield(self._closing)
+            return await quiet_shield(self._closing)
         except asyncio.CancelledError:
             self.cancel_all()
-            await asyncio.shield(self._closing)
+            await quiet_shield(self._closing)
             raise
         finally:
             if self._given_system is None:  # it has ended, and this context forgets it

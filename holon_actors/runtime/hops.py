@@ -27,6 +27,7 @@ from holon_actors.runtime.gates import Permit
 from holon_actors.runtime.hop_threads import CancelScope, HopThreads, current_scope
 from holon_actors.runtime.nesting import current_execution, held_permits
 from holon_actors.runtime.process_hop import ProcessHop, Stage
+from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.interrupts import is_from_user
 
 if TYPE_CHECKING:
@@ -137,7 +138,7 @@ class Hops:
         self._running[done] = stop
         done.add_done_callback(on_done)
         try:
-            return await asyncio.shield(done)
+            return await quiet_shield(done)
         except asyncio.CancelledError:
             stop()
             raise

@@ -29,6 +29,7 @@ from holon_actors.runtime._worker_codec import WorkerReply, WorkerRequest
 from holon_actors.runtime.errors import WorkerStartError
 from holon_actors.runtime.flow_codes import KnownFlows
 from holon_actors.runtime.worker_output import OutputReceiver
+from holon_actors.util.asyncio_private import quiet_shield
 
 __all__ = ["WorkerDied", "WorkerProcess"]
 
@@ -151,7 +152,7 @@ class WorkerProcess:
             found = WorkerReply(*pickle.loads(reply))  # noqa: S301  # see processes.py
         except Exception as error:
             self.kill()
-            await asyncio.shield(self._exited)
+            await quiet_shield(self._exited)
             raise WorkerDied(self._process.returncode) from error
         if found.has_logged:
             self._logs.receive()  # before the caller goes on
@@ -196,7 +197,7 @@ class WorkerProcess:
             self._kill_timer = self._loop.call_later(grace_s, self.kill)
         else:
             self.terminate(grace_s)
-        await asyncio.shield(self._exited)
+        await quiet_shield(self._exited)
 
     # --- the link ---
 

@@ -29,6 +29,7 @@ from holon_actors.runtime.recovery import ErrorRecovery, RetryLedger
 from holon_actors.runtime.shared_runs import SharedRuns
 from holon_actors.runtime.stats import Counters
 from holon_actors.runtime.status import Status
+from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.retry_log import RetryLog, cause_of, retry_text
 
 __all__ = ["Workload"]
@@ -205,7 +206,7 @@ class Workload:
         """Return when the worker process of a cancelled execution no longer runs its flow."""
         if execution.withdrawn and execution.started and execution.lease is not None:
             ended = self._awaited_attempts.setdefault(execution, self.loop.create_future())
-            await asyncio.shield(ended)
+            await quiet_shield(ended)
 
     def cancelled(self, execution: Execution[Any]) -> None:
         """Stop an execution that its caller has cancelled. Called by `Execution.cancel`."""

@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Awaitable
 from typing import TypeVar
 
+from holon_actors.util.asyncio_private import quiet_shield
+
 __all__ = ["whole"]
 
 T = TypeVar("T")
@@ -18,7 +20,7 @@ async def whole(step: Awaitable[T]) -> T:
     """
     task = asyncio.ensure_future(step)
     try:
-        return await asyncio.shield(task)
+        return await quiet_shield(task)
     except asyncio.CancelledError:
         await asyncio.gather(task, return_exceptions=True)
         raise

@@ -25,6 +25,7 @@ from holon_actors.serving.errors import KeyInUse, KeyReused, OutcomeUnknown, Sto
 from holon_actors.serving.idempotency import IdempotencyStore, Record
 from holon_actors.serving.large_results import is_large
 from holon_actors.typed_values.responses import Response, settings_of, with_settings
+from holon_actors.util.asyncio_private import quiet_shield
 
 __all__ = ["Encoding", "StoredAnswers"]
 
@@ -161,7 +162,7 @@ class StoredAnswers:
         taking = asyncio.ensure_future(self._begin(key, fingerprint, served))
         try:
             async with asyncio.timeout(timeout_s):
-                return await asyncio.shield(taking)
+                return await quiet_shield(taking)
         except (TimeoutError, asyncio.CancelledError):
             freeing = asyncio.ensure_future(self._free(key, taking))
             self._freeing[freeing] = None

@@ -5,11 +5,14 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from typing import Any, TypeVar
 
-__all__ = ["background_thread", "end_of"]
+from holon_actors.util.asyncio_private import quiet_shield
+
+__all__ = ["background_thread", "end_of", "run_in_thread"]
 
 T = TypeVar("T")
 
@@ -27,11 +30,34 @@ def _lower_priority() -> None:
             os.nice(_NICE)  # added to the niceness that the process already has
 
 
+def run_in_thread(threads: ThreadPoolExecutor, work: Callable[[], T]) -> asyncio.Future[T]:
+    """Like `run_in_executor`, but the future is never done at once, as it can be from Python 3.15
+    on. So the work of a thread finishes in order, and callbacks run before a caller continues.
+    """
+    loop = asyncio.get_running_loop()
+    job: asyncio.Future[T] = loop.create_future()
+
+    def finished(done: Future[T]) -> None:
+        with suppress(RuntimeError):  # the loop is closed
+            loop.call_soon_threadsafe(_copy_outcome, done, job)
+
+    threads.submit(work).add_done_callback(finished)
+    return job
+
+
+def _copy_outcome(done: Future[T], job: asyncio.Future[T]) -> None:
+    error = done.exception()
+    if error is None:
+        job.set_result(done.result())
+    else:  # a future rejects a `StopIteration`
+        job.set_exception(RuntimeError(repr(error)) if type(error) is StopIteration else error)
+
+
 def end_of(job: asyncio.Future[T]) -> asyncio.Future[T]:
     """Return a future with the result of `job`. Cancelling the future does not cancel the job, and
     an error that no caller retrieves is not reported by asyncio.
     """
-    ended = asyncio.shield(job)
+    ended = quiet_shield(job)
     ended.add_done_callback(_retrieve_exception)
     return ended
 

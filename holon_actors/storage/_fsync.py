@@ -18,6 +18,8 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
+from holon_actors.storage._background import run_in_thread
+
 if TYPE_CHECKING:
     from caio.abstract import AbstractOperation
     from caio.linux_aio import Context
@@ -68,10 +70,8 @@ class ThreadFlusher:
 
     def begin(self, fd: int, names: bool, ended: Ended) -> None:
         """Start a flush in a thread."""
-        running = self.loop.run_in_executor(self._pool, flush, fd, names)
-        running.add_done_callback(
-            lambda done: ended(errno.ECANCELED if done.cancelled() else done.result())
-        )
+        running = run_in_thread(self._pool, lambda: flush(fd, names))
+        running.add_done_callback(lambda done: ended(done.result()))
 
     def close(self) -> None:
         """Accept no more flushes."""

@@ -229,16 +229,23 @@ class _Worker:
         """See `ThreadedStore.run_here`."""
         if not self.is_idle:
             return None
-        with self.in_use:  # a Ctrl-C between an `acquire` and a `try` would leave it locked
+        acquired: list[bool] = []
+        try:
+            # One call in C acquires the lock and notes it. A Ctrl-C between the two would leave it
+            # locked, and on Python 3.14 one can even come between the two in a `with` statement.
+            acquired.extend(map(self.in_use.acquire, [True]))
             self._was_lent = True
             connection = self._connection if self._complete_sent is None else None
-            try:
-                return run(connection) if connection and connection.is_usable() else None
-            except BaseException as error:  # a Ctrl-C may leave it in the middle of a statement
+            return run(connection) if connection and connection.is_usable() else None
+        except BaseException as error:
+            if acquired:  # a Ctrl-C may leave it in the middle of a statement
                 self.disconnect()
-                if isinstance(error, StoreFailure | ConfigError):
-                    return None
-                raise
+            if isinstance(error, StoreFailure | ConfigError):
+                return None
+            raise
+        finally:
+            if acquired:
+                self.in_use.release()
 
     def send_commit(self, request: _Request, writes: Sequence[Write]) -> None:
         """Begin the commit of a request in the calling thread, if it is the next one. A busy event

@@ -16,7 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
-from holon_actors.storage._background import background_thread, end_of
+from holon_actors.storage._background import background_thread, end_of, run_in_thread
 from holon_actors.storage._direct_io import DirectWriter, advise, write
 from holon_actors.storage._folder_lock import FolderLock
 from holon_actors.storage._fsync import Flusher, flusher_of
@@ -119,7 +119,7 @@ class OsDisk:
     def offload(self, work: Callable[[], T], *, background: bool = False) -> asyncio.Future[T]:
         self._check_open("offload")
         threads = self._background_thread if background else self._work_thread
-        return end_of(asyncio.get_running_loop().run_in_executor(threads, work))
+        return end_of(run_in_thread(threads, work))
 
     def close(self) -> None:
         if self._closed:
@@ -265,7 +265,7 @@ class OsFile:
         """Run work in a thread. The descriptor stays open until the work has ended, even if the
         caller stops waiting.
         """
-        job = asyncio.get_running_loop().run_in_executor(threads, work)
+        job = run_in_thread(threads, work)
         self._jobs += 1
         job.add_done_callback(self._job_ended)
         return end_of(job)

@@ -8,12 +8,14 @@ Other modules import them from here. The exception is the simulation's loop, whi
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextvars import Context
-from types import FrameType
-from typing import Any
+from functools import partial
+from types import FrameType, FunctionType
+from typing import Any, TypeVar
 
 __all__ = [
+    "LOG_SHIELDED_ERROR",
     "arguments_of",
     "async_generators_of",
     "awaited_by",
@@ -24,10 +26,12 @@ __all__ = [
     "gathered_by",
     "has_exited",
     "has_unretrieved_error",
+    "is_bookkeeping",
     "is_exiting",
     "leave_task",
     "loop_of",
     "owner_of",
+    "quiet_shield",
     "run_handle",
     "running_loop",
     "set_running_loop",
@@ -36,12 +40,18 @@ __all__ = [
     "task_group_in",
 ]
 
+T = TypeVar("T")
+
 # Aliases, not wrappers: these run for each message or callback.
 enter_task = asyncio._enter_task  # makes a task the current one of a loop
 leave_task = asyncio._leave_task
 running_loop = asyncio._get_running_loop  # returns None if no loop runs in this thread
 set_running_loop = asyncio._set_running_loop
 run_handle = asyncio.Handle._run  # calls the callback in its context
+
+# The callback with which Python 3.14 logs the error behind a cancelled `shield`. Others have none.
+LOG_SHIELDED_ERROR: Any = getattr(asyncio.tasks, "_log_on_exception", None)
+_BOOKKEEPING = frozenset({"_clear_awaited_by_callback", "_discard_awaited_by", "_drop_error_log"})
 
 
 def callback_of(handle: asyncio.Handle) -> Callable[..., Any]:
@@ -97,6 +107,27 @@ def gathered_by(future: asyncio.Future[Any]) -> Sequence[asyncio.Future[Any]]:
 def shielded_in(frame: FrameType) -> asyncio.Future[Any] | None:
     """Return the future that a call of `asyncio.shield` protects, or None for another frame."""
     return frame.f_locals.get("inner") if frame.f_code is asyncio.shield.__code__ else None
+
+
+def quiet_shield(work: Awaitable[T]) -> asyncio.Future[T]:
+    """Like `asyncio.shield`, but a later error of the work is left to its owner on every Python."""
+    inner = asyncio.ensure_future(work)
+    outer = asyncio.shield(inner)
+    if LOG_SHIELDED_ERROR is not None and outer is not inner:
+        outer.add_done_callback(partial(_drop_error_log, inner))
+    return outer
+
+
+def _drop_error_log(inner: asyncio.Future[Any], outer: asyncio.Future[Any]) -> None:
+    inner.remove_done_callback(LOG_SHIELDED_ERROR)
+
+
+def is_bookkeeping(callback: Callable[..., object]) -> bool:
+    """Return whether a callback exists only from Python 3.14 on, and has no effect on a program.
+    Most of them update the graph of which task awaits which.
+    """
+    function = callback.func if type(callback) is partial else callback
+    return type(function) is FunctionType and function.__name__ in _BOOKKEEPING
 
 
 def task_group_in(frame: FrameType) -> asyncio.TaskGroup | None:

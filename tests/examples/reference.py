@@ -14,7 +14,8 @@ from collections.abc import Iterator
 from functools import cache, cached_property
 from importlib import import_module
 from pathlib import Path
-from typing import Any
+from types import UnionType
+from typing import Any, Union, get_args, get_origin
 
 from holon_actors.flows import Flow
 from tests.examples import command_reference
@@ -193,7 +194,10 @@ def _entry(name: str, value: Any) -> Iterator[str]:
         yield _code(re.sub(r"^<flow (.*)>$", r"\1", repr(value)))
         yield _markdown(value.meta.description or "")
     else:
-        shown = _annotation(str(value))
+        members = get_args(value) if get_origin(value) in (Union, UnionType) else [value]
+        shown = " | ".join(
+            _annotation(each if isinstance(each, type) else str(each)) for each in members
+        )
         if isinstance(value, frozenset):  # its order differs between processes
             shown = f"frozenset({sorted(value)})"
         text = f"{name}: {type(value).__name__}" if " at 0x" in shown else f"{name} = {shown}"

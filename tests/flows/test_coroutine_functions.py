@@ -58,14 +58,17 @@ SYNC = {
     "sync wrapper": wraps(fetch)(lambda url: url),
     "class": type(fetch),
 }
+DEPRECATED_IN_3_14 = pytest.mark.filterwarnings("ignore:'asyncio.iscoroutinefunction' is deprec")
 
 
+@DEPRECATED_IN_3_14
 @pytest.mark.parametrize("name", ASYNC)
 def test_an_async_flow_is_a_coroutine_function(name):
     assert inspect.iscoroutinefunction(ASYNC[name])
     assert asyncio.iscoroutinefunction(ASYNC[name])
 
 
+@DEPRECATED_IN_3_14
 @pytest.mark.parametrize("name", SYNC)
 def test_what_returns_no_coroutine_is_no_coroutine_function(name):
     assert not inspect.iscoroutinefunction(SYNC[name])

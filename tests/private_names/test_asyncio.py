@@ -144,3 +144,37 @@ async def test_the_frames_of_a_shield_and_of_a_task_group_are_recognized(monkeyp
         assert private.owner_of(group) is asyncio.current_task()
         assert not private.is_exiting(group)
     assert private.has_exited(group)
+
+
+async def test_an_error_behind_a_cancelled_shield_is_left_to_the_owner_of_the_work() -> None:
+    loop, reported = asyncio.get_running_loop(), []
+    loop.set_exception_handler(lambda _, context: reported.append(context))
+    work = loop.create_future()
+    private.quiet_shield(work).cancel()
+    await asyncio.sleep(0)
+    work.set_exception(KeyError())
+    with pytest.raises(KeyError):
+        await work
+    await asyncio.sleep(0)
+    assert reported == []
+
+
+async def test_gather_and_shield_have_the_same_callbacks_without_their_bookkeeping(monkeypatch):
+    def call_soon(callback, *args, **options):
+        if not private.is_bookkeeping(callback):
+            names.append(getattr(callback, "__name__", repr(callback)))
+        return scheduled(callback, *args, **options)
+
+    loop, names = asyncio.get_running_loop(), []
+    scheduled, work = loop.call_soon, loop.create_future()
+    gathered = asyncio.gather(private.quiet_shield(work))
+    with monkeypatch.context() as patch:
+        patch.setattr(loop, "call_soon", call_soon)
+        work.set_result(None)
+        await gathered
+    assert names == [
+        "_inner_done_callback",
+        "_outer_done_callback",
+        "_done_callback",
+        "task_wakeup",
+    ]

@@ -187,7 +187,7 @@ class DiskSuite:
         fetches = [file.fetch(at, 2) for at in (4, 0, 5, 9)]
         for fetch in fetches:
             fetch.add_done_callback(lambda done: came.append(done.result()))
-        await asyncio.gather(*fetches)
+        await asyncio.wait(fetches)  # `gather` would not let the callbacks of finished ones run
         assert came == [b"ef", b"ab", b"f", b""]
 
     async def test_work_is_done_for_who_asks_and_so_is_what_it_raises(self, disk: Disk):

@@ -37,6 +37,7 @@ from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.actors.remote.packets import INVITES, Greeting
 from holon_actors.errors import ConfigError
+from holon_actors.util.asyncio_private import quiet_shield
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
@@ -226,7 +227,7 @@ class Cluster:
             self._vote_given = self._system.loop.create_future()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_VOTE_WAIT_BEATS * self._system.heartbeat):
-                await asyncio.shield(self._vote_given)
+                await quiet_shield(self._vote_given)
 
     async def _connect(self, endpoint: str, key_name: str) -> str:
         """Connect to the system at a seed. Returns the address that the system gives itself."""
@@ -263,7 +264,7 @@ class Cluster:
             self._leave_noticed = self._system.loop.create_future()
         try:
             async with asyncio.timeout(timeout):
-                await asyncio.shield(self._leave_noticed)
+                await quiet_shield(self._leave_noticed)
         except TimeoutError:
             return  # the failure detectors of the members will notice
 

@@ -32,6 +32,7 @@ from holon_actors.cli.servers.serving import Announcement
 from holon_actors.serving import MemoryStore
 from holon_actors.serving.lifecycle import DRAINING, STARTING, Startable
 from holon_actors.serving.shield import whole
+from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.backoff import backoff_s
 
 __all__ = ["GroupSettings", "ProcessGroup"]
@@ -237,7 +238,7 @@ class ProcessGroup(Startable):
         """Start a process. Returns when it is ready, or has ended."""
         member = await whole(self._launched())
         try:
-            if await asyncio.shield(member.flows) is None:
+            if await quiet_shield(member.flows) is None:
                 await member.process.wait()
             elif self._settings.has_dashboard:
                 try:

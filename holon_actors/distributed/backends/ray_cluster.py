@@ -27,6 +27,7 @@ from holon_actors.distributed.backends.cluster import (
 )
 from holon_actors.distributed.backends.replies import in_thread, reply_of
 from holon_actors.distributed.packed import Packed
+from holon_actors.util.asyncio_private import quiet_shield
 
 __all__ = ["RayCluster"]
 
@@ -276,7 +277,7 @@ def _shielded(future: Future[T]) -> asyncio.Future[T]:
     """Return a future whose cancellation does not reach Ray's. Ray Client would still set that."""
     wrapped = asyncio.wrap_future(future)
     wrapped.add_done_callback(_note_error)
-    shielded = asyncio.shield(wrapped)
+    shielded = quiet_shield(wrapped)
     shielded.add_done_callback(_note_error)
     return shielded
 

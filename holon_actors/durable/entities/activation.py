@@ -30,6 +30,7 @@ from holon_actors.durable.entities.turns import Handled, Turns
 from holon_actors.durable.entities.used_ids import UsedIds
 from holon_actors.durable.entities.write_buffer import WriteBuffer
 from holon_actors.durable.rows import DeadLetter, Name, Stored, UsedId, id_rows
+from holon_actors.util.asyncio_private import quiet_shield
 
 if TYPE_CHECKING:
     from holon_actors.durable.entities.host import EntityHost
@@ -251,7 +252,7 @@ class Activation:
         replied: asyncio.Future[bool] = self.host.connection.loop.create_future()
         if self.has_asks:
             self.commits.after_commit(replied.set_result)
-            await asyncio.shield(replied)
+            await quiet_shield(replied)
         if await self.commits.durable():
             await self.turns.stop()
             self.crash_guard.note_release()

@@ -48,6 +48,7 @@ from holon_actors.durable.rows import EntityHead, Lease, Name, Reminder, keys, t
 from holon_actors.errors import ConfigError
 from holon_actors.runtime.common_resources import CommonResources
 from holon_actors.storage.store import ABSENT
+from holon_actors.util.asyncio_private import quiet_shield
 
 __all__ = ["EntityHost", "types_of"]
 
@@ -329,7 +330,7 @@ class EntityHost:
         if (found := self.find(name)) is not None:
             if not found.is_closing:
                 return Reply("ok", activation=found.number)
-            await asyncio.shield(found.closed)
+            await quiet_shield(found.closed)
         if (stopping := self._lost.get(name)) is not None:
             await asyncio.wait([stopping])
         kind = self.types.get(name.type)
@@ -521,7 +522,7 @@ class EntityHost:
                     for activation in activations:
                         activation.passivate()
                     for activation in activations:
-                        await asyncio.shield(activation.closed)
+                        await quiet_shield(activation.closed)
                     await asyncio.sleep(0 if activations else 0.01)
                 await self.poller.empty_outbox()  # this may be the last entity host
         self._drop_all()

@@ -53,6 +53,7 @@ from holon_actors.durable.rows import (
     keys,
 )
 from holon_actors.trace_context import current_trace
+from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.backoff import backoff_s
 
 __all__ = ["Router", "client_system"]
@@ -235,7 +236,7 @@ class Router:
     async def _wait_closed(self, local: Activation) -> bool:
         """Wait until an activation is closed. Returns False if that waits for the caller."""
         if (asking := asking_entity()) is None:
-            await asyncio.shield(local.closed)
+            await quiet_shield(local.closed)
             return True
         is_stopping = local.host.is_stopping
         return await self._closing_waits.wait(asking, local.name, local.closed, is_stopping)

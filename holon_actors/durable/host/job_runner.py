@@ -49,6 +49,7 @@ from holon_actors.flows import Flow
 from holon_actors.flows.running import current_step
 from holon_actors.runtime import Engine
 from holon_actors.runtime.flow_spans import tracer_of
+from holon_actors.util.asyncio_private import quiet_shield
 
 __all__ = ["JobRunner"]
 
@@ -253,7 +254,7 @@ class JobRunner:
         job.claim(self.id)
         created = self._start_after_claim(job, flow, job.given, retry_config_errors)
         try:
-            return await asyncio.shield(created)  # or a stored job would wait for its recovery
+            return await quiet_shield(created)  # or a stored job would wait for its recovery
         except asyncio.CancelledError:
             if self.is_draining:
                 created.cancel()

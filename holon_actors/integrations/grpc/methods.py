@@ -44,6 +44,7 @@ from holon_actors.serving.errors import late_response
 from holon_actors.serving.large_results import is_large
 from holon_actors.trace_context import TraceContext
 from holon_actors.typed_values.responses import Response
+from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.tracebacks import exc_info_of
 
 __all__ = ["Methods", "Serving"]
@@ -191,7 +192,7 @@ class _Method:
             answer = await self._begun(call)
         else:
             call.convert = self._as_sent
-            answer = await asyncio.shield(self._flows.detach(call))
+            answer = await quiet_shield(self._flows.detach(call))
         if answer.code is Code.OK:
             try:
                 value = answer.value

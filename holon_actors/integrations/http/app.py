@@ -50,6 +50,7 @@ from holon_actors.trace_context import TraceContext
 from holon_actors.typed_values.files import FileResponse
 from holon_actors.typed_values.responses import Response as FlowResponse
 from holon_actors.typed_values.units import parse_duration
+from holon_actors.util.asyncio_private import quiet_shield
 
 __all__ = ["FlowApp"]
 
@@ -194,7 +195,7 @@ class FlowApp:
             if files is not None:
                 owned = files.pop_all()
                 running.add_done_callback(lambda _: owned.close())
-            answer, results = await asyncio.shield(running), UNTYPED
+            answer, results = await quiet_shield(running), UNTYPED
         if answer.code is not Code.OK:
             return _problem(endpoint, request, call, answer)
         value = answer.value if call.idempotency_key is None else from_stored(answer.value)

@@ -29,6 +29,7 @@ from holon_actors.integrations.kafka.refusals import missing_permission, permiss
 from holon_actors.integrations.kafka.results import Results, Writer
 from holon_actors.integrations.kafka.topics import Topics, no_topic
 from holon_actors.integrations.kafka.transactions import PartitionTransactions
+from holon_actors.util.asyncio_private import quiet_shield
 
 __all__ = ["KafkaSource"]
 
@@ -493,7 +494,7 @@ class KafkaSource:
         task = asyncio.ensure_future(self._commit_all(attempts))
         self._commits.add(task)
         task.add_done_callback(self._commits.discard)
-        return await asyncio.shield(task)
+        return await quiet_shield(task)
 
     async def _commit_all(self, attempts: bool) -> set[Any]:
         """Partitions are revoked at any time, so the reader may be committing, too."""

@@ -6,7 +6,8 @@ and timers works as usual; operations that need the world outside are refused. E
 handles fail the run.
 
 The order of callbacks is the same on every version of Python, as long as its standard library
-schedules the same callbacks. For `asyncio.wait_for` this changed in 3.12.
+schedules the same callbacks. For `asyncio.wait_for` this changed in 3.12. The callbacks that 3.14
+has added to `gather` and `shield` are no steps.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ import asyncio
 import contextvars
 import gc
 import math
+import sys
 import threading
 from collections import deque
 from collections.abc import Callable, Coroutine, Generator
@@ -41,9 +43,11 @@ from holon_actors.testing.errors import (
     UnhandledErrors,
 )
 from holon_actors.util.asyncio_private import (
+    LOG_SHIELDED_ERROR,
     callback_of,
     context_of,
     has_unretrieved_error,
+    is_bookkeeping,
     run_handle,
 )
 
@@ -56,6 +60,7 @@ Ts = TypeVarTuple("Ts")
 _NS = 1_000_000_000
 _ENDED_KEPT = 64  # the list of tasks is not cleaned up below this length
 _READY_SHOWN = 5
+_HAS_BOOKKEEPING = sys.version_info >= (3, 14)
 _SWEEP_EVERY = 500_000  # steps
 _FROM_THREAD = (
     "a thread outside of the simulation cannot call into it; let a task do its work, after "
@@ -129,6 +134,10 @@ class SimLoop(VirtualTimeLoop):
         *args: *Ts,
         context: contextvars.Context | None = None,
     ) -> asyncio.Handle:
+        if _HAS_BOOKKEEPING and (callback is LOG_SHIELDED_ERROR or is_bookkeeping(callback)):
+            if callback is not LOG_SHIELDED_ERROR:
+                callback(*args)
+            return asyncio.Handle(callback, args, self, context)
         if self._debug or self._closed:
             return super().call_soon(callback, *args, context=context)
         # The code of asyncio for this case, without its inner calls, as this is called most often.

@@ -14,6 +14,7 @@ from contextlib import suppress
 from contextvars import Context, ContextVar, copy_context
 from typing import Any
 
+from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.interrupts import is_from_user
 
 __all__ = ["LoopCalls", "current_loop_calls", "run_in_thread"]
@@ -74,7 +75,7 @@ async def run_in_thread(
     cancelled: asyncio.CancelledError | None = None
     while not ended.done():
         try:
-            await asyncio.shield(ended)
+            await quiet_shield(ended)
         except asyncio.CancelledError as error:
             cancelled = error
     _take_over(context)

@@ -147,4 +147,5 @@ def test_holon_needs_the_modules_that_it_keeps(tmp_path: Path) -> None:
 
     code = "import sys, holon_actors; holon_actors.flow(len); print(*sys.modules)"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert _ALWAYS_STANDARD - set(sys.builtin_module_names) <= set(done.stdout.split())
+    unused = _ALWAYS_STANDARD - set(sys.builtin_module_names) - set(done.stdout.split())
+    assert unused <= ({"copy", "weakref"} if sys.version_info >= (3, 15) else set())  # lazy there

@@ -120,10 +120,11 @@ def test_a_class_is_found_by_its_aliases_and_sent_by_its_name() -> None:
 
 
 def test_a_class_that_was_stored_without_a_name_is_found_when_it_has_one() -> None:
-    data = dumps(register_message(make_dataclass("Bill", ["a"]))(1))
+    first, named = make_dataclass("Bill", ["a"]), make_dataclass("Bill", ["a"])
+    first.__module__ = named.__module__ = "types"  # which Python before 3.12 puts there
+    data = dumps(register_message(first)(1))
     assert b"types.Bill" in data
     registry = Registry()
-    named = make_dataclass("Bill", ["a"])
     registry.add(named, "shop.Bill")
     assert registry.find("types.Bill") is named
     assert registry.names() == ["shop.Bill"]

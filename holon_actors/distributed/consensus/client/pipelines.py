@@ -42,6 +42,7 @@ from holon_actors.distributed.consensus.wire.requests import (
     WaitingRead,
     whole_refusal,
 )
+from holon_actors.util.asyncio_private import quiet_shield
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
@@ -267,7 +268,7 @@ class CommandPipeline(Pipeline):
     async def _opened(self) -> NoAnswer | None:
         """Open a session if necessary, or wait for the session that is being opened."""
         if self._opening is not None:
-            await asyncio.shield(self._opening)
+            await quiet_shield(self._opening)
             return None if self.session else NoAnswer("no session could be opened", maybe=False)
         self._opening = self._system.loop.create_future()
         try:
