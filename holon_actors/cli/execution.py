@@ -49,6 +49,7 @@ class RunOptions:
     retries: int = 0
     timeout_s: float | None = None
     trace: bool = False
+    reads_items: bool = True  # of a generator; a trace then has one span for the whole flow
     resources: tuple[Resource[Any], ...] = ()
 
 
@@ -85,7 +86,7 @@ async def run_flow(
     started = loop.time()
     options = _given({"timeout": plan.timeout_s, "isolation": plan.isolation, "trace": plan.trace})
     execution: Execution[Any] | None = None
-    streamed = StreamedRun(show) if is_generator(flow) else None
+    streamed = StreamedRun(show) if plan.reads_items and is_generator(flow) else None
     try:
         async with AsyncExitStack() as stack:
             if streamed is None:

@@ -7,6 +7,7 @@ its items as a list or sends each through a Unix socket.
 from __future__ import annotations
 
 import asyncio
+import base64
 import inspect
 import pickle
 import socket
@@ -23,6 +24,7 @@ from holon_actors.flows.shape import is_async_generator
 from holon_actors.runtime import Engine, Execution
 from holon_actors.runtime.streaming import is_in_process, items_of, pass_on_from_loop, submit_stream
 from holon_actors.runtime.submission import make_execution
+from holon_actors.typed_values.json_values import BytesText
 from holon_actors.typed_values.to_json import plain
 
 __all__ = ["Show", "StreamedRun", "with_item_list"]
@@ -73,7 +75,7 @@ class StreamedRun:
             self._attempt, self._items = attempt, []
         try:
             if self._show is None:
-                self._items.append(plain(item))  # now, as the flow may change it
+                self._items.append(_copy_of(item))
             else:
                 await self._show(item, attempt)
         except Exception as error:  # noqa: BLE001  # not the flow's, so it must not be retried
@@ -98,11 +100,24 @@ class StreamedRun:
                 writer.write(b".")
 
 
+def _copy_of(item: Any) -> Any:
+    """Return an item as JSON values and bytes. The flow may change the item later."""
+
+    def with_bytes(value: Any) -> Any:
+        if type(value) is dict:
+            return {with_bytes(key): with_bytes(each) for key, each in value.items()}
+        if type(value) is list:
+            return [with_bytes(each) for each in value]
+        return base64.b64decode(value) if type(value) is BytesText else value
+
+    return with_bytes(plain(item))
+
+
 @contextmanager
 def _outlet(address: str | None, items: list[Any]) -> Iterator[Callable[[Any], None]]:
     """Yield a function that adds an item to `items`, or returns once `address` has shown it."""
     if address is None:
-        yield lambda item: items.append(plain(item))
+        yield lambda item: items.append(_copy_of(item))
         return
     with socket.socket(socket.AF_UNIX) as connection:
         connection.connect(address)

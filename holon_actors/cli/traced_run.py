@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
 from holon_actors.cli.errors import FlowFailed, FlowTimedOut
@@ -14,6 +15,7 @@ from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.writing import data_only_stdout
 from holon_actors.flows import Flow
+from holon_actors.flows.shape import is_generator
 from holon_actors.runtime import Span
 from holon_actors.typed_values.units import parse_size
 
@@ -34,6 +36,9 @@ def spans_of(
     """
     value = input_of(flow, sources, _MAX_INPUT, None, as_json=as_json)
     plan = RunOptions(trace=True, timeout_s=timeout_s, resources=autouse_resources(target))
+    if is_generator(flow) and flow.body.parts:
+        note("note: the times do not include the reading of the generator's items")
+        plan = replace(plan, reads_items=False)
     try:
         with data_only_stdout(), readable_logs():
             return run_interruptible(_run(flow, value, plan)).spans

@@ -53,6 +53,7 @@ class Execution(asyncio.Future[T]):
         "flow",
         "host",
         "is_quick",
+        "is_stopping",
         "isolation",
         "lease",
         "level",
@@ -120,6 +121,7 @@ class Execution(asyncio.Future[T]):
         self.started = False
         # No caller waits for the outcome any more. An attempt that has not started is dropped.
         self.withdrawn = False
+        self.is_stopping = False  # see `_cancel_after_cleanup`
         self.attempts = 0  # number of starts
         self.crashes = 0  # number of worker processes that died while they ran the flow
         self.may_retry = False  # False without error recovery, or if an outer execution retries
@@ -168,6 +170,14 @@ class Execution(asyncio.Future[T]):
     def _drop(self) -> None:
         """End as cancelled, without a call to the workload."""
         super().cancel()
+
+    def _cancel_after_cleanup(self) -> None:
+        """Cancel the task of the flow. The execution is done only when the flow has ended, and has
+        the flow's outcome if that is not the cancellation.
+        """
+        assert self.stop is not None
+        self.is_stopping = True
+        self.stop()
 
     def cancel(self, msg: Any | None = None) -> bool:
         """Cancel the execution. A running flow is stopped, as far as its isolation allows.

@@ -135,6 +135,12 @@ class Workload:
             return
         execution.lease = execution.stop = None
         _release_context(execution)
+        if execution.is_stopping and isinstance(error, asyncio.CancelledError):
+            self.counters.cancelled += 1
+            execution._become("cancelled")
+            self._remove(execution)
+            execution._drop()
+            return
         error = error_of_run(error, execution.called)
         self.counters.failed += 1
         self.calls.failed(execution, error)

@@ -52,6 +52,13 @@ def flaky():
     yield "second"
 
 @flow
+def reused():
+    item = {}
+    for data in (b"hi", b"ho"):
+        item["data"] = data
+        yield item
+
+@flow
 def odd():
     yield 1
     yield object()
@@ -112,6 +119,13 @@ def test_a_retry_is_announced_and_leaves_no_repeated_item_in_a_list(holon, tmp_p
     (tmp_path / "tried").unlink()
     holon(*run, "--output=out.json")
     assert json.loads((tmp_path / "out.json").read_text()) == ["first", "second"]
+
+
+@pytest.mark.parametrize("isolation", ["thread", "process"])
+def test_a_file_has_each_item_as_it_was_yielded_and_marks_its_bytes(holon, tmp_path, isolation):
+    holon("run", "items.py:reused", "--isolation", isolation, "--json", "--output=out.json")
+    written = (tmp_path / "out.json").read_text()
+    assert written == '[{"data": "\\u0061Gk="}, {"data": "\\u0061G8="}]\n'
 
 
 @pytest.mark.parametrize("isolation", ["thread", "process"])

@@ -186,7 +186,7 @@ class StepRun:
         elif not self._is_stopped and not execution.done():
             self._is_stopped = True
             if execution.isolation == "loop" and execution.stop is not None:
-                execution.stop()  # so it is done only when the flow has cleaned up
+                execution._cancel_after_cleanup()
             elif execution.isolation != "thread" or not execution.started:
                 execution.cancel()
 
