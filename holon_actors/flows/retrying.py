@@ -13,8 +13,8 @@ from holon_actors.errors import HolonError, is_retried
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import add_note
 from holon_actors.flows.running import earlier_attempts
-from holon_actors.typed_values.hints import signature_of
 from holon_actors.typed_values.setting_checks import require
+from holon_actors.util.annotations import signature_of
 from holon_actors.util.wire_names import wire_named
 
 __all__ = [

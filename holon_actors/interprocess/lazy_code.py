@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import types
 from collections.abc import Callable
-from importlib import import_module
 from types import FunctionType
 from typing import Any, ForwardRef
+
+from holon_actors.util.annotations import annotations_of
 
 __all__ = ["reduce_lazy_code"]
 
@@ -46,7 +47,7 @@ def _reduced_function(function: FunctionType, reduce: Callable[[Any], Any]) -> A
     )
     for name in _COPIED:
         setattr(copy, name, getattr(function, name))
-    copy.__annotations__ = _annotations_of(function)
+    copy.__annotations__ = annotations_of(function)
     return reduce(copy)
 
 
@@ -55,18 +56,8 @@ def _reduced_class(cls: type, reduce: Callable[[Any], Any]) -> Any:
     match reduced:
         case (_, _, (dict(attributes), _), *_) if vars(cls).get("__annotate_func__"):
             attributes.pop("__annotations_cache__", None)
-            attributes["__annotations__"] = _annotations_of(cls)
+            attributes["__annotations__"] = annotations_of(cls)
     return reduced
-
-
-def _annotations_of(owner: Any) -> dict[str, Any]:
-    annotationlib = import_module("annotationlib")  # of Python 3.14
-    formats, found = annotationlib.Format, dict[str, Any]()
-    try:
-        found |= annotationlib.get_annotations(owner, format=formats.FORWARDREF)
-    except Exception:  # noqa: BLE001  # such as the `TypeError` of `int | "Later"`
-        found |= annotationlib.get_annotations(owner, format=formats.STRING)
-    return found
 
 
 def _forward_ref(text: str, module: str | None) -> ForwardRef:
