@@ -49,6 +49,7 @@ from holon_actors.flows._source_index import (
 )
 from holon_actors.flows.flow import AnyFlow, Flow
 from holon_actors.flows.requirements import stages_of
+from holon_actors.flows.stages import NO_SETTINGS
 from holon_actors.flows.resources import Resource
 
 __all__ = ["fingerprint_of", "module_of"]
@@ -89,6 +90,7 @@ class _Walk:
 
     def __init__(self, flow: AnyFlow) -> None:
         self._lines: list[str] = []
+        self._attempt = flow.body.per_attempt  # it has the flow's own settings, which do not count
         self._pending: deque[Callable[[], None]] = deque([partial(self._fields, flow.body, True)])
         self._objects: dict[int, tuple[int, Any]] = {}  # by id: a number, and the object
         self._names: set[tuple[str, Dotted]] = set()
@@ -142,7 +144,7 @@ class _Walk:
     def _object(self, value: Any) -> None:
         match value:
             case Flow():
-                isolation, limit = value.settings
+                isolation, limit = NO_SETTINGS if value is self._attempt else value.settings
                 self._write(f"stage {isolation} {limit and limit.most}")
                 self._fields(value.body, True)
             case Resource():

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from holon_actors import ConfigError, current_call, flow, flows
-from holon_actors.durable import DurableEngine
+from holon_actors.durable import DurableEngine, Schedule
 from holon_actors.errors import OutcomeUnknown
 from holon_actors.flows import FlowTimeout
 from tests.durable.kit import durable, simulated
@@ -90,6 +90,16 @@ async def test_a_durable_function_calls_the_flow_as_its_function(world):
 
     await world.start(job)
     assert await (await world.client.submit(job, [1, 2])) == [3, 3, 3]
+
+
+@simulated
+async def test_a_registered_copy_runs_the_schedules_and_the_children_of_the_flow(world):
+    step = world.step("tick", retries=1, timeout=30, on_error=repr)
+    parent = flow(flows.child(step), name="parent")
+    schedules = [Schedule(step, every=60, input=1)]
+    await world.start(step.with_meta(name="tick"), parent, schedules=schedules)
+    assert await (await world.client.submit(parent, 2)) == 2
+    await world.until_ran("tick", 2)
 
 
 @simulated

@@ -87,9 +87,9 @@ class Registry:
         for each in self.catalog:
             if each.flow is flow:
                 return each.name
-        for each in self.catalog if function is not None and not flow.body.parts else ():
-            is_copy = each.flow.body.wrapped_function is function and not each.flow.body.parts
-            if is_copy and each.flow.meta == flow.meta:
+        for each in self.catalog if flow._is_function else ():
+            is_copy = each.flow.body.wrapped_function is function and each.flow.meta == flow.meta
+            if is_copy and is_same_flow(each.flow, flow):
                 return each.name
         name = spare_name if flow.meta.name in (flow.body.kind, "<lambda>") else flow.meta.name
         self.add(name, flow)

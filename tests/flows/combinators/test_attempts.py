@@ -12,6 +12,7 @@ import pytest
 from holon_actors import ConfigError, Engine, current_call, flow, flows, needs, resource
 from holon_actors.flows import FlowInputError, FlowTimeout, failure_path, using_clock
 from holon_actors.flows.as_data import build, composition_of
+from holon_actors.flows.fingerprint import fingerprint_of
 from tests.support.flow_clock import FakeClock
 from tests.support.virtual_time import run_virtual
 
@@ -162,6 +163,11 @@ def test_a_worker_is_asked_for_the_flow_by_its_name():
     sent = composition_of(total.retry(2, retry_on=ConnectionError))
     assert sent.text == "retry(total)"
     assert build(sent.tree, lambda *_: total).body.flow is total
+
+
+def test_the_fingerprint_has_the_options_and_like_any_other_not_the_isolation():
+    assert fingerprint_of(total.with_meta(isolation="process")) == fingerprint_of(total)
+    assert fingerprint_of(flow(total, retries=9)) != fingerprint_of(total)
 
 
 def test_a_composition_without_a_name_is_sent_with_its_options():
