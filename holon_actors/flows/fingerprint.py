@@ -49,8 +49,8 @@ from holon_actors.flows._source_index import (
 )
 from holon_actors.flows.flow import AnyFlow, Flow
 from holon_actors.flows.requirements import stages_of
-from holon_actors.flows.stages import NO_SETTINGS
 from holon_actors.flows.resources import Resource
+from holon_actors.flows.stages import NO_SETTINGS
 
 __all__ = ["fingerprint_of", "module_of"]
 
