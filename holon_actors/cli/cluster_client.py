@@ -18,9 +18,11 @@ from holon_actors.cli.output.progress import progress_bar
 from holon_actors.distributed import Coordinator, CoordinatorClient, JobError, Progress
 from holon_actors.distributed.client.api import JobApi
 from holon_actors.distributed.client.reducers import Reduce, known_by_name
-from holon_actors.errors import HolonError
+from holon_actors.errors import ConfigError, HolonError
 from holon_actors.flows import Flow
 from holon_actors.flows.keep_going import keep_going as with_failures
+from holon_actors.runtime.outcomes import is_in_flow
+from holon_actors.serving import StreamNeeded
 from holon_actors.util.failed_task import failed_task_of
 
 __all__ = ["cluster_at", "failure_of", "reducer", "run_on"]
@@ -106,6 +108,11 @@ async def run_on(
 
 def failure_of(flow: str, error: Exception) -> HolonError:
     """Return the error to report for one that a job has ended with."""
+    if isinstance(error, StreamNeeded) and not is_in_flow(error):
+        return ConfigError(
+            f"flow {flow!r} is a generator, whose items a cluster does not stream: run it without"
+            " --on, or pass --each --keep-going for a list of them"
+        )
     if isinstance(error, HolonError):
         return error
     task = failed_task_of(error)
