@@ -77,7 +77,7 @@ def _code_of_call(error: BaseException) -> ExitCode:
         outcomes.CallOutcome.INVALID_INPUT: ExitCode.USAGE,
         outcomes.CallOutcome.REJECTED: ExitCode.USAGE if is_of_input else ExitCode.FAILED,
         outcomes.CallOutcome.FAILED: ExitCode.FAILED,
-        outcomes.CallOutcome.TIMED_OUT: ExitCode.TIMEOUT,
+        outcomes.CallOutcome.TIMED_OUT: ExitCode.FAILED,  # `--timeout` has errors of its own
         outcomes.CallOutcome.CANCELLED: ExitCode.FAILED,
     }[outcomes.outcome_of_error(error)]
 

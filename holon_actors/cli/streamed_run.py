@@ -169,5 +169,6 @@ def with_item_list(streamed: AnyFlow) -> AnyFlow:
     async def async_items(made: Any) -> list[Any]:
         return [item async for item in made]
 
-    last = flow(async_items if is_async_generator(streamed) else items, name="items")
+    read: Callable[[Any], Any] = async_items if is_async_generator(streamed) else items
+    last: AnyFlow = flow(read, name="items")
     return flow(streamed | last, name=streamed.meta.name)

@@ -239,7 +239,7 @@ def data_of(source: str | None, limit: int, form: Format | None) -> Any:
 
 def _is_of_item(error: FlowInputError) -> bool:
     """Return whether a flow takes a list, and has rejected one of its items."""
-    details = getattr(error.__cause__, "errors", list)()
+    details: list[Any] = getattr(error.__cause__, "errors", list)()
     return ", in item " in error.reason or any(
         type(step) is int for detail in details for step in detail["loc"]
     )
