@@ -171,4 +171,5 @@ def with_item_list(streamed: AnyFlow) -> AnyFlow:
 
     read: Callable[[Any], Any] = async_items if is_async_generator(streamed) else items
     last: AnyFlow = flow(read, name="items")
-    return flow(streamed | last, name=streamed.meta.name)
+    whole: AnyFlow = flow(streamed | last, name=streamed.meta.name)
+    return whole
