@@ -21,8 +21,8 @@ from functools import partial
 from typing import Any
 
 from holon_actors.errors import ConfigError
-from holon_actors.util.core_schemas import with_parts
 from holon_actors.typed_values.units import parse_duration
+from holon_actors.util.core_schemas import with_parts
 
 _DATE = re.compile(
     r"(\d{4})(\d\d)(\d\d)(?:T?(\d\d)(\d\d)(\d\d)?(\.\d+)?(Z|[+-]\d\d(?::?\d\d)?)?)?", re.ASCII

@@ -11,8 +11,8 @@ from collections.abc import Callable, Container, Mapping
 from functools import partial
 from typing import Any
 
-from holon_actors.util.core_schemas import with_parts
 from holon_actors.typed_values.json_records import keeps_undeclared_keys, record_of
+from holon_actors.util.core_schemas import with_parts
 
 __all__ = ["with_undeclared_keys"]
 

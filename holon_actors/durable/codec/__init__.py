@@ -4,7 +4,7 @@ from holon_actors.durable.codec import values
 from holon_actors.durable.codec.code_names import globals_named, names_in
 from holon_actors.durable.codec.digests import input_digest, value_digest
 from holon_actors.durable.codec.histories import Histories
-from holon_actors.durable.codec.job_input import encode_input
+from holon_actors.durable.codec.job_input import encode_input, plain_form
 from holon_actors.durable.codec.output_values import OutputCodec
 from holon_actors.durable.codec.stored_errors import (
     dump_error,
@@ -26,6 +26,7 @@ __all__ = [
     "input_digest",
     "load_error",
     "names_in",
+    "plain_form",
     "value_digest",
     "values",
 ]

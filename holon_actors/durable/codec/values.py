@@ -35,7 +35,6 @@ from holon_actors.flows.inputs import NO_INPUT, Args, CallArguments, NamedInput,
 from holon_actors.flows.json_input import InputTypes
 from holon_actors.flows.named_texts import read_named_texts
 from holon_actors.flows.schema import ExternalInput, coerce_input, invalid_input
-from holon_actors.flows.shape import entry_of
 from holon_actors.serving.hinted_classes import allow_classes, allow_hinted_classes
 from holon_actors.typed_values.adapters import adapter_of, check_of, has_secrets
 from holon_actors.typed_values.json_fitting import MISFIT, Fitting

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any
 
-from holon_actors.durable.codec.job_input import plain_form
+from holon_actors.durable.codec import plain_form
 from holon_actors.durable.replay.calls import Step, current_place
 from holon_actors.durable.replay.compiling import step_name
 from holon_actors.durable.rows import Record
