@@ -289,7 +289,9 @@ class Cluster:
         if self._core is None or self._closed or source is None:
             return
         try:
-            message = unpack(source, packed.body, self._settings.members_max, packed.versions)
+            message = unpack(
+                source, packed.body, self._settings.members_max, packed.versions, packed.to
+            )
         except InvalidGossip as error:
             self._system._remote.log.refused(source, str(error))
             return
@@ -376,7 +378,8 @@ class Cluster:
                 self._refs.clear()
             where = Address(name, PATH, None, address)
             ref = self._refs[address, name] = self._system._remote.ref(where)
-        ref.tell(ClusterMessage(pack(message), pack_versions(message)), self._agent)
+        packed = ClusterMessage(pack(message), pack_versions(message), [*(message.to or ())])
+        ref.tell(packed, self._agent)
 
     def _heard_at(self, address: str) -> float:
         """Return when the member at `address`, which has not answered a probe, last showed that it
@@ -397,6 +400,7 @@ class ClusterMessage(DeadLetterSuppression):
     body: list[Any]
     # Left out of simulation traces, so that a fingerprint does not change with each release.
     versions: list[Any] = field(default_factory=list, metadata={"traced": False})
+    to: list[Any] = field(default_factory=list, metadata={"traced": False})  # an `Addressee`
 
 
 class Agent(Actor):

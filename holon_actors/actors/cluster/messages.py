@@ -5,13 +5,14 @@ The first of the `records` in a message is always the record of the sender.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import TypeAlias
+from dataclasses import dataclass, field
+from typing import NamedTuple, TypeAlias
 
 from holon_actors.actors.cluster.record import MemberRecord
 
 __all__ = [
     "Ack",
+    "Addressee",
     "Confirm",
     "Gossip",
     "Invite",
@@ -28,8 +29,21 @@ __all__ = [
 Records: TypeAlias = tuple[MemberRecord, ...]
 
 
+class Addressee(NamedTuple):
+    """The member for which a message is meant. Another process may have got its address."""
+
+    incarnation: int
+    is_seed: bool = False  # of the sender
+
+
 @dataclass(frozen=True, slots=True)
-class Ping:
+class _Addressed:
+    # None if the sender knows no member at the address, or runs release 0.3.0 or older.
+    to: Addressee | None = field(default=None, kw_only=True, compare=False, repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Ping(_Addressed):
     """A request for a sign of life."""
 
     number: int
@@ -37,7 +51,7 @@ class Ping:
 
 
 @dataclass(frozen=True, slots=True)
-class Ack:
+class Ack(_Addressed):
     """The answer to a ping. From a helper: the target has answered the helper's ping."""
 
     number: int
@@ -45,7 +59,7 @@ class Ack:
 
 
 @dataclass(frozen=True, slots=True)
-class PingRequest:
+class PingRequest(_Addressed):
     """A request to a helper to ping the target."""
 
     number: int
@@ -54,7 +68,7 @@ class PingRequest:
 
 
 @dataclass(frozen=True, slots=True)
-class Nack:
+class Nack(_Addressed):
     """The answer of a helper that got no answer from the target in time.
 
     A nack shows the asker that its own links work.
@@ -65,7 +79,7 @@ class Nack:
 
 
 @dataclass(frozen=True, slots=True)
-class Poll:
+class Poll(_Addressed):
     """A question to an accuser: do you still accuse the target, which has not refuted since?"""
 
     number: int
@@ -76,7 +90,7 @@ class Poll:
 
 
 @dataclass(frozen=True, slots=True)
-class Confirm:
+class Confirm(_Addressed):
     """The answer to a poll: the sender still accuses the target."""
 
     number: int
@@ -84,14 +98,14 @@ class Confirm:
 
 
 @dataclass(frozen=True, slots=True)
-class Gossip:
+class Gossip(_Addressed):
     """Changed records. No answer is expected."""
 
     records: Records = ()
 
 
 @dataclass(frozen=True, slots=True)
-class Sync:
+class Sync(_Addressed):
     """A comparison of member tables.
 
     The first message has the record of the sender only. If the digests differ, the receiver replies
@@ -106,7 +120,7 @@ class Sync:
 
 
 @dataclass(frozen=True, slots=True)
-class Join:
+class Join(_Addressed):
     """A request to the seed to accept the sender, and all members that the sender knows."""
 
     number: int
@@ -114,7 +128,7 @@ class Join:
 
 
 @dataclass(frozen=True, slots=True)
-class Welcome:
+class Welcome(_Addressed):
     """The answer to a join, with the records of all members."""
 
     number: int
@@ -122,7 +136,7 @@ class Welcome:
 
 
 @dataclass(frozen=True, slots=True)
-class Invite:
+class Invite(_Addressed):
     """A request to a seed that is no member: join the sender if one of its `seeds` is yours."""
 
     seeds: tuple[str, ...]

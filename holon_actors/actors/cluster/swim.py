@@ -10,6 +10,8 @@ Phillips, Currey 2018). In the papers a single node can declare a member down. H
   records first, and accuses no member in the meantime.
 - A member that is busy, as the link to it shows, is not accused.
 - Members that are suspect or down are still contacted now and then, so that partitions heal.
+- A process that has got the address of a member stays out of that member's cluster, and reports
+  the member as down. Otherwise two clusters would merge.
 - Seeds that are no members are invited back, so that their restart splits no cluster (`seeds`).
 - A node that learns that it was declared down announces `SelfDown` and returns as a new
   incarnation.
@@ -18,11 +20,13 @@ Phillips, Currey 2018). In the papers a single node can declare a member down. H
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 
 from holon_actors.actors.cluster.detector import Detector
 from holon_actors.actors.cluster.effects import MembershipEffects
 from holon_actors.actors.cluster.messages import (
     Ack,
+    Addressee,
     Confirm,
     Gossip,
     Invite,
@@ -67,6 +71,7 @@ class Swim:
     ) -> None:
         self._settings = settings
         self._rng = rng
+        self._first_incarnation = incarnation
         self._send: list[tuple[str, Message]] = []
         self._welcomed: list[int] = []
         self._view = View(MemberRecord(address, name, incarnation, version=version), settings, now)
@@ -226,6 +231,9 @@ class Swim:
         if not self.me.present:
             self._receive_after_leaving(source, message)
             return self._effects(now)
+        if message.to is not None and self._is_for_predecessor(message, message.to):
+            self._report_predecessor(source, message, message.to)
+            return self._effects(now)
         if isinstance(message, Invite):
             if not self._seeds.has_any(message.seeds):
                 return self._effects(now)
@@ -234,6 +242,24 @@ class Swim:
             self._view.learn(record, now)
         self._react(source, message, now)
         return self._effects(now)
+
+    def _is_for_predecessor(self, message: Message, to: Addressee) -> bool:
+        """Return whether a stranger has sent a message to an earlier process at this address."""
+        if self._first_incarnation <= to.incarnation <= self.me.incarnation:
+            return False
+        sender = message.records[0]
+        known = self._view.table.get(sender.address)
+        if known is not None and known.record.incarnation == sender.incarnation:
+            return False  # this node has joined the same cluster
+        return not to.is_seed or self._seeds.has_others  # a seed may not call `join` at all
+
+    def _report_predecessor(self, source: str, message: Message, to: Addressee) -> None:
+        """Its members cannot find out by themselves, as the link to its address is up."""
+        if self._view.joining:  # perhaps that cluster, which then learns of the new incarnation
+            return
+        gone = MemberRecord(self.me.address, self.me.name, to.incarnation).ended("down")
+        reply = Gossip((gone,), to=Addressee(message.records[0].incarnation))
+        self._send.append((source, reply))
 
     def _react(self, source: str, message: Message, now: float) -> None:
         match message:
@@ -360,8 +386,13 @@ class Swim:
         return self._rng.sample(others, min(count, len(others)))
 
     def _post(self, address: str, message: Message) -> None:
-        if address != self.me.address:
-            self._send.append((address, message))
+        if address == self.me.address:
+            return
+        entry = self._view.table.get(address)
+        if entry is not None and not isinstance(message, Join | Invite):  # meant for any node
+            to = Addressee(entry.record.incarnation, self._seeds.has_address(address))
+            message = replace(message, to=to)
+        self._send.append((address, message))
 
     def _effects(self, now: float) -> MembershipEffects:
         self._view.settle(now)

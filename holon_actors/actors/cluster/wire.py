@@ -4,7 +4,7 @@ Data from a peer is checked for types, ranges, sizes and normal form before any 
 the core relies on these checks. `unpack` makes an equal message from `pack` and `pack_versions`.
 
 The members' versions are sent beside the body, not in its records: 0.1.0 rejects a record with a
-ninth item, but ignores a message field that has a default.
+ninth item, but ignores a message field that has a default. So is the addressee, `Message.to`.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from typing import Any, TypeAlias
 from holon_actors.actors.cluster.errors import InvalidGossip
 from holon_actors.actors.cluster.messages import (
     Ack,
+    Addressee,
     Confirm,
     Gossip,
     Invite,
@@ -63,7 +64,7 @@ _VERSION = re.compile(r"[!-~]{1,64}")
 
 def pack(message: Message) -> Plain:
     """Return the message as plain data."""
-    names = [field.name for field in fields(message) if field.name != "records"]
+    names = [field.name for field in fields(message) if field.name in _FIELDS]
     return [
         _CODES[type(message)],
         [_pack_record(record) for record in message.records],
@@ -90,7 +91,11 @@ def _pack_record(record: MemberRecord) -> Plain:
 
 
 def unpack(
-    source: str, plain: object, members_max: int, versions: Sequence[object] = ()
+    source: str,
+    plain: object,
+    members_max: int,
+    versions: Sequence[object] = (),
+    to: Sequence[object] = (),
 ) -> Message:
     """Return the message that `plain`, received from `source`, encodes.
 
@@ -98,7 +103,7 @@ def unpack(
     `InvalidGossip` if the data is not a valid message.
     """
     try:
-        return _unpack(source, plain, members_max, versions)
+        return _unpack(source, plain, members_max, versions, to)
     except _Unfit as unfit:
         raise InvalidGossip(source, str(unfit)) from None
 
@@ -107,16 +112,25 @@ class _Unfit(Exception):
     """Invalid data, with the reason. `unpack` turns it into an `InvalidGossip`."""
 
 
-def _unpack(source: str, plain: object, most: int, versions: Sequence[object]) -> Message:
+def _unpack(
+    source: str, plain: object, most: int, versions: Sequence[object], to: Sequence[object]
+) -> Message:
     code, records, *rest = _list(plain, 2, 8)
     kind = _KINDS[_number(code, len(_KINDS) - 1)]
     member_records = tuple(_unpack_record(item, most) for item in _list(records, 1, most))
     _check(member_records[0].address == source, "the first record is not the sender's")
-    checks = [_FIELDS[field.name] for field in fields(kind) if field.name != "records"]
+    checks = [_FIELDS[field.name] for field in fields(kind) if field.name in _FIELDS]
     _check(len(rest) == len(checks), f"{kind.__name__} must have {len(checks)} fields")
-    names = (field.name for field in fields(kind) if field.name != "records")
+    names = (field.name for field in fields(kind) if field.name in _FIELDS)
     given = {name: check(value) for name, check, value in zip(names, checks, rest, strict=True)}
-    return kind(**given, records=_with_versions(member_records, versions))
+    return kind(**given, records=_with_versions(member_records, versions), to=_addressee(to))
+
+
+def _addressee(plain: Sequence[object]) -> Addressee | None:
+    if not plain:
+        return None
+    incarnation, is_seed, *_ = _list(plain, 2, 8)
+    return Addressee(_number(incarnation), _flag(is_seed))
 
 
 def _with_versions(

@@ -156,3 +156,28 @@ def test_a_node_keeps_only_its_newest_seeds() -> None:
     core = Cluster(0, SwimSettings(seeds_max=2)).start("a").core
     core.add_seeds({seed: seed for seed in "wxyz"}, 0.0)
     assert core.tick(core.next_wake).contact == ("y", "z")
+
+
+@many_runs
+@pytest.mark.parametrize("gap_s", [0.0, 3.0, 20.0])
+@pytest.mark.parametrize("reused", ["a", "c"], ids=["seed", "member"])
+def test_a_node_of_another_cluster_that_gets_an_address_merges_nothing(run, gap_s, reused) -> None:
+    cluster = formed(run, "abc", "a")
+    start(cluster, "x", "x")
+    stop(cluster, reused, is_graceful=False)
+    cluster.run(gap_s)
+
+    start(cluster, reused, "x")
+    cluster.run(MERGED_S)
+
+    assert present(cluster, "b") == "abc".replace(reused, "")
+    assert present(cluster, "x") == f"{reused}x"
+
+
+@many_runs
+def test_a_process_that_joins_nothing_reports_the_member_before_it_as_down(run: int) -> None:
+    cluster = formed(run, "ab", "a")  # one of two is no majority
+    cluster.start("b")
+
+    assert cluster.run_until(lambda: cluster.state("a", "b") == "down", MERGED_S)
+    assert present(cluster, "b") == "b"
