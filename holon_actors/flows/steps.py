@@ -20,10 +20,11 @@ from holon_actors.flows.function_calls import (
     running_function,
     thread_work,
 )
-from holon_actors.flows.inputs import CallArguments
+from holon_actors.flows.inputs import Args, CallArguments, bind_input
 from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.probe import Recorder, active_probe
 from holon_actors.flows.running import current_execution
+from holon_actors.flows.stages import attempt_of
 from holon_actors.util.asyncio_private import running_loop, set_running_loop
 
 __all__ = ["as_in_thread", "step", "step_flow"]
@@ -46,16 +47,22 @@ async def step(fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         fn: a function, method, class or flow, or a `partial` of one. The step has its name; that of
             a method includes the class. The arguments of a `partial` are part of the step's input,
             but the object of a method is not.
-        args, kwargs: the arguments of `fn`.
+        args, kwargs: the arguments of `fn`, or one `Args` that has them.
 
     Raises:
         ConfigError: `fn` is a lambda, which has no stable name.
         NotAFlow: `fn` is not callable.
     """
+    flow = step_flow(fn)
+    # A composition takes `Args` as it takes any one input.
+    has_args = flow._is_function and len(args) == 1 and type(args[0]) is Args and not kwargs
+    if has_args:
+        args, kwargs = args[0].args, args[0].kwargs
     while isinstance(fn, partial):
         args, kwargs = (*fn.args, *args), {**fn.keywords, **kwargs}
         fn = fn.func
-    flow = step_flow(fn)
+    if has_args and isinstance(body := attempt_of(flow).body, FunctionBody):
+        bind_input(flow.label, body.parameters, Args(*args, **kwargs))  # raises for a resource too
     if isinstance(recorder := active_probe.get(), Recorder):
         return await recorder.step(flow, CallArguments(args, kwargs))
     if flow.is_async:

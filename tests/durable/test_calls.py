@@ -2,10 +2,11 @@
 
 import logging
 from datetime import datetime
+from functools import partial
 
 import pytest
 
-from holon_actors import Args, FlowInputError, flow, flows
+from holon_actors import Args, Engine, FlowInputError, flow, flows, needs, resource
 from holon_actors.durable import DurableEngine, Schedule
 from holon_actors.durable.codec import encode_input
 from holon_actors.flows.inputs import NO_INPUT
@@ -136,3 +137,30 @@ def test_a_schedule_with_empty_args_keeps_the_defaults(caplog, is_stored):
 
         assert [engine.job(each.id).result() for each in engine.jobs()] == [30, 30]
     assert not warnings_in(caplog)
+
+
+@resource
+def database():
+    return "db"
+
+
+@flow(retries=1)
+def archive(days=30, *, force=False, db=needs(database)):
+    return [days, force, db]
+
+
+@flow(durable=True)
+async def steps_with_args():
+    with pytest.raises(FlowInputError, match="'db'"):
+        await flows.step(archive, Args(db="other"))
+    return [
+        await flows.step(archive, Args(7, force=True)),
+        await flows.step(partial(add, 2), Args(b=3)),
+        await flows.step(purge | len, Args([1], force=True)),
+    ]
+
+
+async def test_a_step_binds_args_with_a_store_and_without():
+    async with DurableEngine(":memory:", flows=[steps_with_args]) as durable, Engine() as plain:
+        for each in (durable, plain):
+            assert await each.execute(steps_with_args) == [[7, True, "db"], 5, 2]
