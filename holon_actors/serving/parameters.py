@@ -7,7 +7,13 @@ from typing import Any
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.inputs import Args, Parameters, bind_input, by_parameter
 
-__all__ = ["arguments_for", "only_argument", "parameters_as_list", "parameters_from_list"]
+__all__ = [
+    "arguments_for",
+    "only_argument",
+    "parameters_as_list",
+    "parameters_from_list",
+    "unlisted",
+]
 
 
 def parameters_as_list(parameters: Parameters) -> list[Any]:
@@ -49,6 +55,16 @@ def arguments_for(flow: str, parameters: Parameters, call: Args) -> dict[str, An
         reason = "a request has its arguments either by position or by name, and these need both"
         raise FlowInputError(flow, None, reason)
     return named
+
+
+def unlisted(parameters: Parameters, name: str) -> str:
+    """Return why a request cannot hold an argument, and what to do about it."""
+    if name not in parameters.settings:
+        return "is not in the server's schema"
+    return (
+        "is keyword-only and not in the server's schema; remove the * before it, or serve the flow"
+        " over HTTP with a route, as in @flow(http='POST /path')"
+    )
 
 
 def only_argument(flow: str, call: Args) -> Any:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, fields, is_dataclass
 from datetime import timedelta
 from enum import Enum
@@ -25,7 +26,7 @@ from holon_actors.typed_values.to_json import in_order, plain
 from holon_actors.util.core_schemas import with_parts
 from holon_actors.util.lazy_items import has_lazy_fields, with_lists
 
-__all__ = ["ObjectFields", "request_value"]
+__all__ = ["ObjectFields", "has_unset", "request_value", "with_unset_where"]
 
 _CLASSES = ("model", "dataclass")
 _READERS = ("json", "function-before", "function-after", "function-wrap", "function-plain")
@@ -37,15 +38,43 @@ Check = Callable[[Any], Any]
 class ObjectFields(dict[str, Any]):
     """The fields of a model or a dataclass. The server's class may have fewer."""
 
-    __slots__ = ()
+    __slots__ = ("unset",)
+
+    def __init__(self) -> None:
+        self.unset: list[Callable[[ObjectFields], None]] = []  # each adds a field that is omitted
 
 
-def request_value(value: Any, *, keep_nan: bool = False, with_unset: bool = False) -> Any:
-    """Return an input as JSON values and bytes. `with_unset` is for a server that cannot leave a
-    field unset. Raises `ResultNotJson` that names the place.
+def has_unset(sent: Any) -> bool:
+    """Return whether `request_value` has omitted a field in what it has returned."""
+    if type(sent) is ObjectFields and sent.unset:
+        return True
+    parts = sent.values() if isinstance(sent, dict) else sent
+    return isinstance(sent, dict | list) and any(map(has_unset, parts))
+
+
+def with_unset_where(is_needed: Callable[[Any, Any], bool], sent: Any) -> Any:
+    """Add the omitted fields to objects in what `request_value` has returned, and return that.
+    `is_needed` gets each object without them and with them.
     """
+    if type(sent) is ObjectFields and sent.unset:
+        whole = ObjectFields()
+        whole.update(sent)
+        for add in sent.unset:
+            with suppress(NoJsonForm):  # then only the server can make this default
+                add(whole)
+        if is_needed(sent, whole):
+            sent.update(whole)
+        sent.unset.clear()
+    if isinstance(sent, dict | list):
+        for part in sent.values() if isinstance(sent, dict) else sent:
+            with_unset_where(is_needed, part)
+    return sent
+
+
+def request_value(value: Any, *, keep_nan: bool = False) -> Any:
+    """Return an input as JSON values and bytes. Raises `ResultNotJson` that names the place."""
     try:
-        return _writer(keep_nan, with_unset).walk(value)
+        return _writer(keep_nan).walk(value)
     except RecursionError:
         raise ResultNotJson("$", "nested too deeply, or contains itself") from None
     except NoJsonForm as error:
@@ -55,8 +84,7 @@ def request_value(value: Any, *, keep_nan: bool = False, with_unset: bool = Fals
 class _Writer:
     """Converts inputs, with one choice of the options of `request_value`."""
 
-    def __init__(self, keep_nan: bool, with_unset: bool) -> None:
-        self._with_unset = with_unset
+    def __init__(self, keep_nan: bool) -> None:
         walker = partial(json_walker, convert_key=_key, keep_nan=keep_nan, keep_bytes=True)
         self.walk = walker(convert_other=partial(self._other, False))
         self._walk_in_model = walker(convert_other=partial(self._other, True))
@@ -86,33 +114,35 @@ class _Writer:
 
     def _fields(self, value: Any, layout: _Layout, walk: Check) -> Any:
         is_root = getattr(value, "__pydantic_root_model__", False)
-        found = ObjectFields()
-        for name, item in self._items(value, layout, is_root):
+
+        def add(name: str, item: Any, found: ObjectFields) -> None:
             field = layout.fields.get(name) or _Field((name,))
             dumped = partial(layout.dump, value, None if is_root else name)
             try:
                 sent = _read_as(item, field.check, partial(walk, item), dumped)
             except NoJsonForm as error:
                 raise NoJsonForm(error.reason, f".{name}{error.path}") from None
-            if field.encode is not None:
-                sent = field.encode(sent)
-            if is_root:
-                return sent
-            _put(found, field.path, sent)
-        return found
+            _put(found, field.path, sent if field.encode is None else field.encode(sent))
 
-    def _items(self, value: Any, layout: _Layout, is_root: bool) -> Iterator[tuple[str, Any]]:
+        found = ObjectFields()
+        for name, item, is_sent in self._items(value, layout, is_root):
+            if is_sent:
+                add(name, item, found)
+            else:
+                found.unset.append(partial(add, name, item))
+        return found["root"] if is_root else found
+
+    def _items(self, value: Any, layout: _Layout, is_root: bool) -> Iterator[tuple[str, Any, bool]]:
         if not _is_model(value):
-            yield from ((each.name, getattr(value, each.name)) for each in fields(value))
+            yield from ((each.name, getattr(value, each.name), True) for each in fields(value))
             return
         declared = type(value).__pydantic_fields__
         for name, item in vars(value).items():
             if name not in declared:
                 continue  # of a cached property
-            is_set = is_root or self._with_unset or name in value.__pydantic_fields_set__
-            if is_set or name in layout.tags or not _is_default(item, declared[name]):
-                yield name, item
-        yield from (value.__pydantic_extra__ or {}).items()
+            is_set = is_root or name in value.__pydantic_fields_set__
+            yield name, item, is_set or name in layout.tags or not _is_default(item, declared[name])
+        yield from ((name, item, True) for name, item in (value.__pydantic_extra__ or {}).items())
 
 
 _writer = cache(_Writer)

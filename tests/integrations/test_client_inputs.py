@@ -29,7 +29,7 @@ from pydantic import (
     model_validator,
 )
 
-from holon_actors import Args, Engine, flow, needs, resource
+from holon_actors import Args, Engine, flow, flows, needs, resource
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.integrations.grpc import GrpcCallError, GrpcClient, GrpcServer, descriptors
 from holon_actors.integrations.http import HttpCallError, HttpClient, HttpServer, openapi
@@ -42,8 +42,8 @@ both = pytest.mark.parametrize("way", [HTTP, GRPC], ids=["http", "grpc"])
 
 
 @asynccontextmanager
-async def client_of(way, *flows, **options):
-    async with way[0](flows=flows, **options) as server, way[1](server.address) as client:
+async def client_of(way, *served, **options):
+    async with way[0](flows=served, **options) as server, way[1](server.address) as client:
         yield client
 
 
@@ -360,3 +360,99 @@ async def test_a_server_that_describes_no_parameters_gets_only_unambiguous_args(
         ]:
             with pytest.raises((HttpCallError, GrpcCallError)):
                 await client.call(name, given)
+
+
+# --- what only the server's schema tells ---
+
+
+class Mail(BaseModel):
+    to: str
+    subject: str = "Hello"
+
+
+class Sms(BaseModel):
+    to: str
+    sender: str = "shop"
+
+
+class Outbox(BaseModel):
+    messages: dict[str, Mail | Sms]
+    patch: Patch
+
+
+@both
+@pytest.mark.parametrize("as_input", [lambda value: value, Args], ids=["plain", "args"])
+@pytest.mark.parametrize(
+    ("hint", "value"),
+    [
+        (Mail | Sms, Sms(to="1")),
+        (list[Mail | Sms | None], [Sms(to="1"), Mail(to="a"), None]),
+        (Outbox, Outbox(messages={"a": Sms(to="1")}, patch=Patch())),
+    ],
+)
+async def test_a_member_of_a_union_keeps_its_class(way, as_input, hint, value):
+    received = []
+    async with client_of(way, receiver(hint, received)) as client:
+        await client.call("receive", as_input(value))
+    assert received == [value]
+
+
+@both
+async def test_fields_stay_unset_where_the_set_ones_tell_the_class(way):
+    def send(first: Sms | Patch, outbox: Outbox) -> list[list[str]]:
+        return [sorted(each.model_fields_set) for each in (first, outbox.patch)]
+
+    outbox = Outbox(messages={"a": Sms(to="1")}, patch=Patch(email="e"))
+    async with client_of(way, send) as client:
+        assert await client.call("send", [Patch(name="Ada"), outbox]) == [["name"], ["email"]]
+
+
+@both
+async def test_the_fields_of_an_item_of_a_batch_stay_unset(way):
+    def update(patches: list[Patch]) -> list[list[str]]:
+        return [sorted(each.model_fields_set) for each in patches]
+
+    async with client_of(way, flow(flows.batch(update, 1, 0.01), name="update")) as client:
+        assert await client.call("update", Patch(name="Ada")) == ["name"]
+
+
+@both
+async def test_a_flow_without_a_model_gets_the_unset_fields_too(way):
+    received = []
+    async with client_of(way, receiver(dict[str, Any], received)) as client:
+        await client.call("receive", Sms(to="1"))
+    assert received == [{"to": "1", "sender": "shop"}]
+
+
+async def test_none_reaches_the_first_parameter_of_a_route():
+    async with client_of(HTTP, flow(optional, http="POST /keep")) as client:
+        assert await client.call("POST /keep", None) == "(None, (), 1)"
+        assert await client.call("POST /keep") == "(30, (), 1)"
+
+
+class Page(BaseModel):
+    limit: int | None = 10
+
+
+async def test_none_in_a_query_is_sent_or_rejected_unless_it_changes_nothing():
+    @flow(http="GET /search")
+    def search(limit: int | None = 5, size: int = 1, by: str | None = None, to: str | None = "a"):
+        return [limit, size, by, to]
+
+    @flow(pure=True)
+    def page(page: Page):
+        return page.limit
+
+    async with client_of(HTTP, search, page) as client:
+        given = dict.fromkeys(["limit", "size", "by"])
+        assert await client.call("GET /search", given) == [None, 1, None, "a"]
+        assert await client.call("GET /page", {"limit": None}) is None
+        with pytest.raises(HttpCallError, match=r"'to'.*a query cannot hold"):
+            await client.call("GET /search", {"to": None})
+
+
+@both
+async def test_the_error_for_a_setting_outside_the_schema_says_how_to_offer_it(way):
+    async with client_of(way, setting) as client:
+        with pytest.raises((HttpCallError, GrpcCallError), match=r"'force'.*remove the \*"):
+            await client.call("setting", Args([1], force=True))

@@ -23,17 +23,19 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows.inputs import Parameters
-from holon_actors.flows.schema import item_schema, output_schema
+from holon_actors.flows.schema import input_schema, item_schema, output_schema
 from holon_actors.integrations.grpc.field_types import FieldTypes, json_name, names_fit
 from holon_actors.integrations.grpc.forms import is_repeated, varint
 from holon_actors.integrations.grpc.proto_lock import ProtoLock
 from holon_actors.integrations.grpc.requests import RequestFields
 from holon_actors.serving import Catalog, ServedFlow
 from holon_actors.serving.parameters import parameters_as_list, parameters_from_list
+from holon_actors.serving.request_models import Models, models_in
 
 __all__ = [
     "SCHEMA_KEY",
     "ServiceFile",
+    "described_models",
     "described_parameters",
     "file_of",
     "methods_of",
@@ -43,8 +45,9 @@ __all__ = [
 
 SCHEMA_KEY = "holon-schema"  # in the metadata: the `schema_digest` that a client has learned
 
-# An option of methods, with JSON for `GrpcClient`. Another format would need another number.
+# Options of methods, with JSON for `GrpcClient`. Another format would need another number.
 _PARAMETERS = 18_999
+_MODELS = 18_998
 _NAME = re.compile(r"[A-Za-z][A-Za-z0-9_]*")
 
 
@@ -125,6 +128,7 @@ def file_of(
             server_streaming=served.streams,
         )
         _describe_parameters(method, fields.parameters)
+        _add_option(method, _MODELS, models_in([input_schema(served.flow)]))
     if lock is not None:
         locked = ProtoLock(lock)
         locked.number(made)
@@ -133,17 +137,32 @@ def file_of(
 
 
 def _describe_parameters(method: Any, parameters: Parameters | None) -> None:
-    text = json.dumps(parameters and parameters_as_list(parameters)).encode()
-    method.options.MergeFromString(varint(_PARAMETERS << 3 | 2) + varint(len(text)) + text)
+    _add_option(method, _PARAMETERS, parameters and parameters_as_list(parameters))
+
+
+def _add_option(method: Any, number: int, value: Any) -> None:
+    text = json.dumps(value).encode()
+    method.options.MergeFromString(varint(number << 3 | 2) + varint(len(text)) + text)
+
+
+def _options(method: Any, number: int) -> list[Any]:
+    found = UnknownFieldSet(method.GetOptions())
+    return [json.loads(each.data) for each in found if each.field_number == number]
+
+
+def described_models(method: Any) -> Models:
+    """Return the models in the request of a `MethodDescriptor`. A server older than 0.4.0 names
+    none: it fills in the fields that are left out, and not with their defaults.
+    """
+    return next(iter(_options(method, _MODELS)), [])
 
 
 def described_parameters(method: Any) -> tuple[bool, Parameters | None]:
     """Return whether a `MethodDescriptor` describes the parameters of its flow, and those. It does
     not if its server is older than 0.4.0.
     """
-    for option in UnknownFieldSet(method.GetOptions()):
-        if option.field_number == _PARAMETERS:
-            return True, parameters_from_list(json.loads(option.data))
+    for described in _options(method, _PARAMETERS):
+        return True, parameters_from_list(described)
     return False, None
 
 

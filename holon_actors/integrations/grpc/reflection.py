@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Any
 
 import grpc
@@ -17,6 +18,7 @@ from holon_actors.flows.inputs import Args, Parameters, bind_input, by_parameter
 from holon_actors.flows.schema import UNSETTABLE
 from holon_actors.integrations.grpc.descriptors import (
     SCHEMA_KEY,
+    described_models,
     described_parameters,
     schema_digest,
 )
@@ -26,8 +28,9 @@ from holon_actors.integrations.grpc.misfits import Misfit
 from holon_actors.integrations.grpc.requests import WHOLE, takes_whole_input
 from holon_actors.integrations.grpc.statuses import error_of, is_schema_changed
 from holon_actors.serving import Code
-from holon_actors.serving.parameters import arguments_for, only_argument
-from holon_actors.typed_values.requests import request_value
+from holon_actors.serving.parameters import arguments_for, only_argument, unlisted
+from holon_actors.serving.request_models import needs_unset
+from holon_actors.typed_values.requests import request_value, with_unset_where
 
 __all__ = ["Method", "Service"]
 
@@ -47,6 +50,7 @@ class Method:
         # A plain input binds to the fields. The server reports those that are missing.
         self._by_field = Parameters(tuple(field.name for field in fields), frozenset())
         self._is_described, self._parameters = described_parameters(described)
+        self._needs_unset = partial(needs_unset, described_models(described))
         self._takes_objects = any(field.message_type for field in fields)
         self._with_null = {field.name for field in fields if takes_any_value(field)}
         self._request = Form(described.input_type, is_strict=True)
@@ -90,6 +94,8 @@ class Method:
         else:
             fields = arguments_for(self._flow, parameters, call)
             fields = {WHOLE: fields} if takes_whole_input(parameters) else fields
+            for name in fields.keys() - self._by_field.names:
+                raise FlowInputError(self._flow, name, unlisted(parameters, name))
         for name, value in () if self._is_described else fields.items():
             if value is None and name not in self._with_null:
                 raise Misfit("this server cannot tell None from no value; upgrade it", (name,))
@@ -100,8 +106,7 @@ class Method:
 
     def _sent(self, value: Any, name: str | None = None) -> Any:
         try:
-            # An older server fills in the fields that are left out, and not with their defaults.
-            return request_value(value, keep_nan=True, with_unset=not self._is_described)
+            return with_unset_where(self._needs_unset, request_value(value, keep_nan=True))
         except ResultNotJson as error:
             raise FlowInputError(self._flow, name, f"{error.reason}, at {error.path}") from None
 

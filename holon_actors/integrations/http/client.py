@@ -25,7 +25,7 @@ from holon_actors.integrations.http.problems import code_of
 from holon_actors.serving import Code
 from holon_actors.telemetry.tracer import hop
 from holon_actors.trace_context import current_trace
-from holon_actors.typed_values.requests import request_value
+from holon_actors.typed_values.requests import has_unset, request_value
 from holon_actors.typed_values.served_values import served_json, served_plain
 from holon_actors.typed_values.units import to_seconds
 
@@ -34,12 +34,15 @@ if TYPE_CHECKING:
 
     import aiohttp
 
+    from holon_actors.integrations.http.operations import Operation
+
 __all__ = ["HttpClient"]
 
 T = TypeVar("T")
 
 TIMEOUT_S = 30.0
 _EVENTS = "text/event-stream"
+_WITHOUT_BODY = ("GET", "DELETE")
 _PAUSE_S = 0.2  # where the server names none
 _POLL_MAX_S = 1.0
 _WAIT_MAX_S = 20  # for a job in one request: proxies end those that are silent for long
@@ -76,30 +79,37 @@ class _Request:
         self.again = again
         self.accept = accept
 
-    def take(self, data: Any) -> None:
-        """Put a plain input, or none, in the query or the body."""
-        if data is NO_INPUT:
+    def take(self, sent: Any, operation: Operation | None = None) -> None:
+        """Put the JSON values of a plain input, or none, in the query or the body."""
+        if sent is NO_INPUT:
             return
-        if self.method in ("GET", "DELETE"):
-            self.query = _query_of(data)
+        if self.method in _WITHOUT_BODY:
+            self.query = _query_of(sent or {}, operation)
+        elif sent is None and operation is not None:
+            self.body = served_json(operation.body_for_none()).encode()
         else:
-            self.body = served_json(request_value(data)).encode()
+            self.body = served_json(sent).encode()
+
+    def depends_on_schema(self, sent: Any) -> bool:
+        """Return whether only the server's schema tells how to send these JSON values."""
+        if self.method in _WITHOUT_BODY:
+            return None in (sent or {}).values() or has_unset(sent)
+        return sent is None or has_unset(sent)
 
     @property
     def left_s(self) -> float:
         return max(0.0, self.ends_at - asyncio.get_running_loop().time())
 
 
-def _query_of(data: Any) -> list[tuple[str, str]]:
-    if not isinstance(data, Mapping | None):
-        raise ConfigError("the input of a GET or DELETE request must be a dict of its query fields")
-    values = served_plain(request_value(data or {})).items()
-    return [
-        (name, each if isinstance(each, str) else json.dumps(each))
-        for name, value in values
-        for each in (value if isinstance(value, list) else [value])
-        if each is not None
-    ]
+def _query_of(fields: Any, operation: Operation | None) -> list[tuple[str, str]]:
+    query = []
+    for name, value in served_plain(fields).items():
+        if value is None:
+            query += [] if operation is None else operation.query_for_none(name)
+            continue
+        items = [each for each in value if each is not None] if isinstance(value, list) else [value]
+        query += [(name, each if isinstance(each, str) else json.dumps(each)) for each in items]
+    return query
 
 
 class HttpClient(ClosedByBlock):
@@ -123,7 +133,7 @@ class HttpClient(ClosedByBlock):
         self._url = url.rstrip("/")
         self._headers = headers or {}
         self._session: aiohttp.ClientSession | None = None
-        self._document: Any = None  # the server's OpenAPI document, once `Args` has needed it
+        self._document: Any = None  # the server's OpenAPI document, once an input has needed it
         self._document_ends_at = 0.0
 
     def _opened(self) -> aiohttp.ClientSession:
@@ -151,8 +161,9 @@ class HttpClient(ClosedByBlock):
     ) -> Any:
         """Return the result of a flow, or the bytes of a file. With `again=False` the call is never
         retried. `path` may begin with a method, as in "GET /documents/7". For GET and DELETE,
-        `data` is a dict of query fields, without those that are None. For a durable flow it waits
-        for the job, which continues after a timeout. It follows redirects.
+        `data` is a dict of query fields. One that is None is left out if its parameter takes no
+        None. For a durable flow it waits for the job, which continues after a timeout. It follows
+        redirects.
 
         Without `data`, the flow keeps its defaults. `Args` sets the parameters that the server's
         OpenAPI document has, also those in the query and in a path such as "GET /documents/{id}".
@@ -177,23 +188,40 @@ class HttpClient(ClosedByBlock):
         return await self._result_of(request, found.fields) if isinstance(found, _Job) else found
 
     async def _fill(self, request: _Request, data: Any) -> None:
-        """Put an input in a request. Raises `HttpCallError` for `Args` that it cannot hold."""
-        if type(data) is not Args:
-            request.take(data)
-            return
+        """Put an input in a request. Raises `HttpCallError` if the request cannot hold it."""
+        try:
+            if type(data) is Args:
+                request.target, request.query, body = (await self._operation(request)).place(data)
+                request.take(body)
+            elif data is not NO_INPUT:
+                await self._fill_plain(request, data)
+        except FlowInputError as error:
+            raise HttpCallError(str(error), 422, Code.INVALID_INPUT) from None
+
+    async def _fill_plain(self, request: _Request, data: Any) -> None:
+        if request.method in _WITHOUT_BODY and not isinstance(data, Mapping | None):
+            text = "the input of a GET or DELETE request must be a dict of its query fields"
+            raise ConfigError(text)
+        sent, operation = request_value(data), None
+        if request.depends_on_schema(sent):
+            # A plain input also goes to a server whose schema is hidden, or lacks this route.
+            try:
+                with suppress(FlowInputError):
+                    operation = await self._operation(request)
+            except HttpCallError as error:
+                if error.code in (*_AGAIN, Code.TIMED_OUT):
+                    raise
+        request.take(sent if operation is None else operation.with_needed_unset(sent), operation)
+
+    async def _operation(self, request: _Request) -> Operation:
         self._opened()  # it names the extra, which `operations` needs too
         from holon_actors.integrations.http.operations import operation_at  # noqa: PLC0415
 
-        document = await self._document_for(request)
-        try:
-            operation = operation_at(document, request.method, request.path)
-            if operation is None:
-                text = f"{request.path}: the server's schema has no {request.method} at this path"
-                raise HttpCallError(text, 404, Code.NOT_FOUND)
-            request.target, request.query, body = operation.place(data)
-        except FlowInputError as error:
-            raise HttpCallError(str(error), 422, Code.INVALID_INPUT) from None
-        request.take(body)
+        operation = operation_at(await self._document_for(request), request.method, request.path)
+        if operation is None:
+            text = f"{request.path}: the server's schema has no {request.method} at this path"
+            raise HttpCallError(text, 404, Code.NOT_FOUND)
+        return operation
 
     async def _document_for(self, request: _Request) -> Any:
         now = asyncio.get_running_loop().time()

@@ -228,6 +228,7 @@ def _operation(endpoint: Endpoint, method: str) -> Schema:
         PARAMETERS_KEY: {
             "parameters": None if binding.is_opaque else parameters_as_list(binding.parameters),
             "body": None if body is None else binding.whole,
+            "has_route": binding.is_declared,
         },
     }
     return operation if body is None else operation | {"requestBody": body}

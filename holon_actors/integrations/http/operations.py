@@ -10,15 +10,22 @@ import json
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import replace
+from functools import partial
 from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
 
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.inputs import NO_INPUT, Args, Parameters
-from holon_actors.integrations.http.forms import read_path, read_query
+from holon_actors.integrations.http.forms import read_path, read_query, resolved
 from holon_actors.integrations.http.messages import ContentError
-from holon_actors.serving.parameters import arguments_for, only_argument, parameters_from_list
-from holon_actors.typed_values.requests import request_value
+from holon_actors.serving.parameters import (
+    arguments_for,
+    only_argument,
+    parameters_from_list,
+    unlisted,
+)
+from holon_actors.serving.request_models import models_in, needs_unset
+from holon_actors.typed_values.requests import request_value, with_unset_where
 
 __all__ = ["PARAMETERS_KEY", "Operation", "Placed", "operation_at"]
 
@@ -72,13 +79,15 @@ class Operation:
     ) -> None:
         self._path = path
         self._in_path = in_path
+        listed = described.get("parameters", ())
         self._fields = {
-            each["name"]: each for each in described["parameters"] if each["in"] != "header"
+            each["name"]: each for each in listed if each.get("in") in ("path", "query")
         }
         self._schemas = {
             name: _schema_in(each) and _schema_in(each) | {"$defs": definitions}
             for name, each in self._fields.items()
         }
+        self._definitions = definitions
         self._has_body = "requestBody" in described
         self._body = _schema_in(described.get("requestBody", {}))
         self._needs_body = described.get("requestBody", {}).get("required", False)
@@ -89,9 +98,37 @@ class Operation:
         elif self._has_body and "properties" not in self._body:
             self._whole = _UNNAMED
 
+    def with_needed_unset(self, sent: Any) -> Any:
+        """Return the JSON values of an input, with the unset fields that this flow needs."""
+        models = models_in([self._body, *self._schemas.values()], self._definitions)
+        return with_unset_where(partial(needs_unset, models), sent)
+
+    def body_for_none(self) -> Any:
+        """Return the body for the input None. A route takes `null` for a body without fields."""
+        has_names = self._own is not None and self._own["has_route"] and self._whole is None
+        first = next(iter(self._body.get("properties", ())), None)
+        return {first: None} if has_names and first is not None else None
+
+    def query_for_none(self, name: str) -> list[tuple[str, str]]:
+        """Return the query for a field that is None. It is empty if the field takes no None, or if
+        that is its default. Raises `FlowInputError`.
+        """
+        schema = (self._members() | self._schemas).get(name)
+        if schema is None or not _takes_none(schema):
+            return []
+        if schema.get("default") is None and self._texts(name, None) is None:
+            return []
+        return self._query(name, None)
+
+    def _members(self) -> dict[str, Any]:
+        """Return the schemas of the fields of a model that is the only parameter."""
+        only = next(iter(self._schemas.values())) if len(self._schemas) == 1 else {}
+        return dict(resolved(only, self._definitions).get("properties", {}))
+
     def place(self, call: Args) -> Placed:
         """Return the request for a call. Raises `FlowInputError` and `ResultNotJson`."""
-        call = Args(*request_value(call.args), **request_value(call.kwargs))
+        args, kwargs = self.with_needed_unset(request_value([call.args, call.kwargs]))
+        call = Args(*args, **kwargs)
         parameters = self._parameters(call)
         if parameters is None:
             is_empty = self._own is not None and call == Args()
@@ -112,10 +149,10 @@ class Operation:
             if (self._whole is not None and name not in self._fields) or not (
                 is_listed or parameters.takes_any_keyword
             ):
-                raise FlowInputError(self._path, name, "is not in the server's schema")
+                raise FlowInputError(self._path, name, unlisted(parameters, name))
         if self._has_body and self._whole is None:
             return Placed(target, [], named)  # which keeps their types, also those of settings
-        query = [(name, text) for name, value in named.items() for text in self._texts(name, value)]
+        query = [each for name, value in named.items() for each in self._query(name, value)]
         return Placed(target, query, body)
 
     def _parameters(self, call: Args) -> Parameters | None:
@@ -155,15 +192,21 @@ class Operation:
             raise FlowInputError(self._path, name, _MESSAGE.format("path"))
         return text
 
-    def _texts(self, name: str, value: Any) -> list[str]:
-        """Return the values of a query field that the server reads as `value`."""
+    def _query(self, name: str, value: Any) -> list[tuple[str, str]]:
+        texts = self._texts(name, value)
+        if texts is None:
+            raise FlowInputError(self._path, name, _MESSAGE.format("query"))
+        return [(name, text) for text in texts]
+
+    def _texts(self, name: str, value: Any) -> list[str] | None:
+        """Return the values of a query field that the server reads as `value`, if any."""
         items = [_text_of(each) for each in value] if isinstance(value, list) else []
         for texts in ([""] if value is None else items, [_text_of(value)], [_json_of(value)]):
             query = urlencode([(name, text) for text in texts])
             read = _reading(lambda: read_query(query, self._schemas))  # noqa: B023
             if self._is_read_as(read, name, value):
                 return texts
-        raise FlowInputError(self._path, name, _MESSAGE.format("query"))
+        return None
 
     def _is_read_as(self, read: Mapping[str, Any], name: str, value: Any) -> bool:
         """A declared type makes of "5" what it makes of 5, unless it takes both."""
@@ -180,6 +223,11 @@ def _schema_in(described: Mapping[str, Any]) -> dict[str, Any]:
     """Return the schema of a parameter or of a body."""
     inner = next(iter(described.get("content", {}).values()), described)
     return dict(inner.get("schema", {}))
+
+
+def _takes_none(schema: Mapping[str, Any]) -> bool:
+    choices = schema.get("anyOf", [schema])
+    return any(each.get("type", "null") == "null" and "$ref" not in each for each in choices)
 
 
 def _reading(read: Callable[[], Mapping[str, Any]]) -> Mapping[str, Any]:
