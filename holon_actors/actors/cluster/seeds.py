@@ -89,11 +89,6 @@ class Seeds:
         """Return whether the node at an address is one of the seeds."""
         return any(seed.address == address for seed in self._seeds.values())
 
-    @property
-    def has_others(self) -> bool:
-        """True if this node has joined, or is joining, a seed other than itself."""
-        return bool(self._seeds) or self._view.joining
-
     def has_any(self, names: Iterable[str]) -> bool:
         """Return whether one of the `names` of another node is a seed of this node too."""
         return not set(self.names()).isdisjoint(names)

@@ -251,7 +251,7 @@ class Swim:
         known = self._view.table.get(sender.address)
         if known is not None and known.record.incarnation == sender.incarnation:
             return False  # this node has joined the same cluster
-        return not to.is_seed or self._seeds.has_others  # a seed may not call `join` at all
+        return not to.is_seed or self._join_number > 0  # a seed need not call `join`
 
     def _report_predecessor(self, source: str, message: Message, to: Addressee) -> None:
         """Its members cannot find out by themselves, as the link to its address is up."""
