@@ -282,3 +282,14 @@ def test_cases_keep_their_aliases_digits_and_bytes(holon, write):
     assert holon("debug", "run.json", stdin="case cases.json\n").code == 0
     tested = holon("test", file, "--test-cases", cases)
     assert (tested.code, "3 passed" in tested.out) == (0, True)
+
+
+def test_a_run_without_input_becomes_a_case_that_keeps_the_defaults(holon, write):
+    file = write(
+        "days.py", "from holon_actors import flow\n@flow\ndef keep(days=30):\n    return days\n"
+    )
+    ended = holon("debug", f"{file}:keep", stdin="resume\nsave run.json\n")
+    assert ended.out.splitlines()[0] == "keep (start): null"
+
+    assert holon("debug", "run.json", stdin="case cases.json\n").code == 0
+    assert holon("test", f"{file}:keep", "--test-cases", "cases.json").code == 0

@@ -221,7 +221,8 @@ def add_case(path: str, recording: Recording, name: str | None) -> str:
     while case["name"] in taken:
         number += 1
         case["name"] = f"{first} {number}"
-    case["input"] = with_marks(case["input"])
+    if "input" in case:
+        case["input"] = with_marks(case["input"])
     write_file(path, exact_json([*cases, case], for_people=True) + "\n")
     return str(case["name"])
 

@@ -9,7 +9,8 @@ from typing import Any, Self
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, coerce_input
-from holon_actors.flows.inputs import NO_INPUT
+from holon_actors.flows.inputs import NO_INPUT, Args, CallArguments
+from holon_actors.flows.plain_input import plain_input
 from holon_actors.viz.debugger.breakpoints import Breakpoint
 from holon_actors.viz.debugger.control import Control
 from holon_actors.viz.debugger.errors import DebuggerError, NoSuchNode, NotPaused, StillRunning
@@ -53,6 +54,7 @@ class Debugger:
         self._launched: Launched | None = None
         self._outcome: tuple[bool, Any] | None = None
         self._input: Any = None
+        self._as_args: Args | None = None  # the input, if no plain value makes the same call
         self._waiting: list[asyncio.Future[DebugState]] = []
         self._begin(stop_first=False)
 
@@ -123,6 +125,8 @@ class Debugger:
         if self._launched is not None and self._outcome is None:
             raise StillRunning("run()", self.state.status)
         self._input = coerce_input(self.flow, value)
+        is_call = type(value) is Args and type(plain_input(self.flow, value)) is CallArguments
+        self._as_args = value if is_call else None
         self._begin(stop_first=stop_first)
         self._loop = asyncio.get_running_loop()
         self._launched = Launched(self.flow, self._input, self._runner, self._ended)
@@ -259,7 +263,8 @@ class Debugger:
         if self._outcome is None:
             raise StillRunning("there is no recording yet", self.state.status)
         name, edited = self.flow.meta.name, self._first_edited
-        return Recording.of(name, self._input, self._outcome, self.history, edited=edited)
+        given = self._as_args or self._input
+        return Recording.of(name, given, self._outcome, self.history, edited=edited)
 
     # --- waiting ---
 

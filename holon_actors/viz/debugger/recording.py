@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from holon_actors.errors import ResultNotJson
+from holon_actors.flows.inputs import Args, without_flow
 from holon_actors.typed_values.json_values import (
     escape_bytes,
     mark_bytes,
@@ -73,6 +74,7 @@ class Recording:
     result: Any = None
     error: str | None = None  # "ValueError: text" if the flow failed
     no_case: str = ""  # why the run does not make a test case
+    has_input: bool = True  # False if the flow has kept its defaults
     runs: tuple[RecordedRun, ...] = field(default=(), repr=False)
 
     @classmethod
@@ -94,9 +96,15 @@ class Recording:
         problem = "" if edited is None else f"a value was edited at {edited.node!r}"
         if not succeeded and not isinstance(result, Exception):
             problem = "the run was cancelled"
-        given = repr(value)
+        given, one = repr(value), as_one_input(value)
+        is_call = type(one) is Args
+        has_input = not is_call or bool(one.args or one.kwargs)
+        if is_call and has_input:
+            problem = problem or "only Args can pass its arguments, and a case has a plain input"
         try:
-            given = served_plain(as_one_input(value))  # as the flow reads it again
+            given = served_plain(
+                without_flow(one) if is_call else one
+            )  # as the flow reads it again
             if succeeded:
                 plain(result)
         except ResultNotJson as error:
@@ -107,6 +115,7 @@ class Recording:
             result=_shown(result) if succeeded else None,
             error=None if succeeded else _error_text(result),
             no_case=problem,
+            has_input=has_input,
             runs=tuple(map(RecordedRun.of, history)),
         )
 
@@ -118,7 +127,8 @@ class Recording:
         if self.no_case:
             raise RecordingError(f"cannot create a test case from the run: {self.no_case}")
         outcome = {"expected": self.result} if self.error is None else {"error": self.error}
-        return {"name": name or f"recorded {self.flow}", "input": self.input, **outcome}
+        given = {"input": self.input} if self.has_input else {}
+        return {"name": name or f"recorded {self.flow}", **given, **outcome}
 
     def save(self, path: str | PathLike[str]) -> None:
         """Write the recording to a file. Raises `OSError`."""
@@ -136,6 +146,7 @@ class Recording:
             raise RecordingError(f"{str(path)!r} is not a recording of format {_FORMAT}")
         try:
             runs = tuple(_known(RecordedRun, each) for each in content.pop("runs"))
+            content.setdefault("has_input", True)  # earlier releases do not write it
             return cls(runs=runs, **{name: content[name] for name in _NAMES})
         except (KeyError, TypeError, AttributeError) as error:
             raise RecordingError(f"{str(path)!r} is not a recording: {error!r}") from None
@@ -155,6 +166,6 @@ def _error_text(error: BaseException) -> str:
 def _shown(value: Any) -> Any:
     """Return a value in JSON form, or else its `repr`."""
     try:
-        return plain(value)
+        return plain(without_flow(value) if type(value) is Args else value)
     except ResultNotJson:
         return repr(value)

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from holon_actors import flow, flows
+from holon_actors import Args, flow, flows
 from holon_actors.viz import Debugger, DebuggerError, Playback, Recording, RecordingError
 
 
@@ -104,3 +104,19 @@ def test_an_empty_recording_cannot_be_looked_at(tmp_path: Path) -> None:
     path.write_text(json.dumps({"format": 1, **facts}))
     with pytest.raises(DebuggerError, match="no nodes"):
         Playback(Recording.load(path))
+
+
+async def test_arguments_that_no_plain_input_can_pass_make_no_case():
+    @flow
+    def keep(days=30, *, force=False):
+        return [days, force]
+
+    debugger = Debugger(keep)
+    await debugger.run(Args(force=True))
+    with pytest.raises(RecordingError, match="only Args"):
+        debugger.recording().test_case()
+
+    await debugger.run(Args(days=7))
+    assert debugger.recording().test_case("a") == {"name": "a", "input": 7, "expected": [7, False]}
+    await debugger.run(Args())
+    assert debugger.recording().test_case("b") == {"name": "b", "expected": [30, False]}
