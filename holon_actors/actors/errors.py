@@ -12,6 +12,7 @@ import os
 from typing import Self
 
 from holon_actors.errors import HolonError
+from holon_actors.util.user_errors import error_text, safe_repr
 from holon_actors.util.wire_names import wire_named
 
 __all__ = [
@@ -43,10 +44,7 @@ _SHORT = 200
 
 def _short_text(error: BaseException) -> str:
     """Return the type of an error and the first line of its text, shortened if needed."""
-    try:
-        line = str(error).partition("\n")[0]
-    except Exception as broken:  # noqa: BLE001  # a `__str__` of the user's
-        line = f"(str() of the error raised {type(broken).__name__})"
+    line = error_text(error).partition("\n")[0]
     text = f"{type(error).__name__}: {line}" if line else type(error).__name__
     return text if len(text) <= _SHORT else f"{text[:_SHORT]}..."
 
@@ -215,7 +213,7 @@ class HandlerExited(ActorError):
     """
 
     def __init__(self, address: object, message_type: str, error: BaseException) -> None:
-        super().__init__(f"the handler of {message_type} in {address} raised {error!r}")
+        super().__init__(f"the handler of {message_type} in {address} raised {safe_repr(error)}")
         self.address = address
         self.message_type = message_type
 
@@ -271,7 +269,7 @@ class RestartsExhausted(ActorError):
         self, path: str, restarts: int, window_s: float, last: BaseException | None
     ) -> None:
         super().__init__(
-            f"{path} needed more than {restarts} restarts within {window_s:g} s: {last!r}"
+            f"{path} needed more than {restarts} restarts within {window_s:g} s: {safe_repr(last)}"
         )
         self.path = path
         self.restarts = restarts

@@ -138,14 +138,13 @@ def _read_actors(system: ActorSystem, readings: Readings) -> None:
     actors: defaultdict[type, int] = defaultdict(int)
     unread: defaultdict[type, int] = defaultdict(int)
     oldest: defaultdict[type, float] = defaultdict(float)
-    pending = [child for root in system._roots() for child in (root._children or {}).values()]
+    pending = [child for root in system._roots() for child in root.child_cells]
     while pending:
         cell = pending.pop()
-        cls = cell._cls
+        cls = cell.actor_class
         actors[cls] += 1
-        if cell._children:
-            pending.extend(cell._children.values())
-        if cell._queue or cell._first is not None:
+        pending.extend(cell.child_cells)
+        if cell.depth:
             unread[cls] += cell.depth
             came = oldest_arrival(cell)
             if came is not None:

@@ -223,7 +223,7 @@ class ActorSystem(SystemBase):
         if where.endpoint is not None and where.endpoint != self.endpoint:
             return self._remote.ref(where)
         found = self.lookup(where.path) if where.system == self.name else None
-        if isinstance(found, Cell) and where.uid in (None, found._uid):
+        if isinstance(found, Cell) and where.uid in (None, found.uid):
             return found
         if where.uid is None and where.system == self.name:
             return PathRef(self, where)
@@ -259,7 +259,7 @@ class ActorSystem(SystemBase):
 
     def _users_actors(self) -> int:
         """Return the number of living actors, without the system's own."""
-        return self._live - (0 if self._own is None else len(self._own._children or ()))
+        return self._live - (0 if self._own is None else len(self._own.child_cells))
 
     async def spawn_remote(
         self,

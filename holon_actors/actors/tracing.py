@@ -73,8 +73,7 @@ def _set_everywhere(system: ActorSystem, variable: ContextVar[Any], value: objec
     """Set a variable for all actors, those that exist and later ones."""
     system._context.run(variable.set, value)
     for cell in _cells(system):
-        if cell._context is not None:
-            cell._next_context().run(variable.set, value)
+        cell.set_variable(variable, value)
 
 
 def _switch_links(system: ActorSystem) -> None:
@@ -87,11 +86,11 @@ def _switch_links(system: ActorSystem) -> None:
 def _cells(system: ActorSystem) -> list[Cell]:
     found = list(system._roots())
     for cell in found:  # grows while it is read
-        found.extend((cell._children or {}).values())
+        found.extend(cell.child_cells)
     return found
 
 
 def _attach(cell: Cell) -> None:
     traced = _TRACED.get(type(cell))
-    if traced is not None and not cell._cls.__module__.startswith(_OWN_MODULES):
+    if traced is not None and not cell.actor_class.__module__.startswith(_OWN_MODULES):
         cell.__class__ = traced

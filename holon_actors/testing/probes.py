@@ -125,7 +125,7 @@ class Probe:
 
     def watch(self, ref: ActorRef[Any]) -> None:
         """Let the probe receive `Terminated` when an actor stops."""
-        actor: Actor = self.ref._actor  # type: ignore[attr-defined]
+        actor: Actor = self.ref.instance  # type: ignore[attr-defined]
         actor.watch(ref)
 
 

@@ -22,15 +22,10 @@ __all__ = ["SORTS", "Picker", "row_of", "walk"]
 SORTS: dict[str, Callable[[Cell, float], float]] = {
     "depth": lambda cell, now: cell.depth,
     "age": lambda cell, now: _age(oldest_arrival(cell), now),
-    "busy": lambda cell, now: _age(None if cell._current is None else since(cell), now),
-    "processed": lambda cell, now: _processed(cell),
-    "restarts": lambda cell, now: 0 if cell._rare is None else cell._rare.restarts,
+    "busy": lambda cell, now: _age(None if cell.current_item is None else since(cell), now),
+    "processed": lambda cell, now: cell.processed,
+    "restarts": lambda cell, now: cell.restarts,
 }
-
-
-def _processed(cell: Cell) -> float:
-    count: int = cell._processed
-    return count
 
 
 def _age(then: float | None, now: float) -> float:
@@ -46,7 +41,7 @@ def walk(root: Cell, levels: int | None = None) -> Iterator[Cell]:
     while pending:
         cell, level = pending.pop()
         yield cell
-        if cell._children and (levels is None or level < levels):
+        if cell.child_cells and (levels is None or level < levels):
             below = cell._ordered_children()
             pending.extend((child, level + 1) for child in reversed(below))
 
@@ -89,16 +84,15 @@ def row_of(cell: Cell, now: float) -> ActorRow:
     """Return the row that describes an actor at the time `now`."""
     message: Any = current_message(cell)
     oldest = oldest_arrival(cell)
-    rare = cell._rare
     return ActorRow(
         path=cell.path,
-        kind=cell._cls.__name__,
-        state="paused" if is_held(cell) and cell._state is State.RUNNING else cell._state.value,
+        kind=cell.actor_class.__name__,
+        state="paused" if is_held(cell) and cell.state is State.RUNNING else cell.state.value,
         mailbox_depth=cell.depth,
-        processed=cell._processed,
-        restarts=0 if rare is None else rare.restarts,
+        processed=cell.processed,
+        restarts=cell.restarts,
         current_message=None if message is None else type(message).__name__,
         current_age=None if message is None else max(0.0, now - since(cell)),
         oldest_age=None if oldest is None else max(0.0, now - oldest),
-        children=len(cell._children or ()),
+        children=len(cell.child_cells),
     )

@@ -98,7 +98,7 @@ class ActorWatch:
         for count, cell in enumerate(self._cells(), start=1):
             if count % _SLICE == 0:
                 await asyncio.sleep(0)
-            kind = cell._cls
+            kind = cell.actor_class
             if kind not in lists:
                 lists[kind] = found.get(f"{kind.__module__}.{kind.__qualname__}")
             paths = lists[kind]
@@ -154,7 +154,7 @@ class ActorWatch:
             count += 1
             if count <= self._rows_max:
                 _put(table, cell)
-            elif cell._current is not None or cell.depth:
+            elif cell.current_item is not None or cell.depth:
                 for each in _with_parents(cell):
                     _put(table, each)
             if count % _SLICE == 0:
@@ -166,38 +166,37 @@ class ActorWatch:
 def _with_parents(cell: Cell) -> list[Cell]:
     """Return a cell and those above it, the root first."""
     found = [cell]
-    while found[-1]._parent is not None:
-        found.append(found[-1]._parent)
+    while found[-1].parent_cell is not None:
+        found.append(found[-1].parent_cell)
     return found[::-1]
 
 
 def _put(table: ChangeTable, cell: Cell) -> None:
-    rare = cell._rare
-    restarts = 0 if rare is None else rare.restarts
-    state = cell._state._value_  # `value` takes three times as long
-    if cell._gate and cell._state is State.RUNNING and is_held(cell):
+    restarts = cell.restarts
+    state = cell.state._value_  # `value` takes three times as long
+    if is_held(cell) and cell.state is State.RUNNING:
         state = "paused"
-    if cell._current is None and cell._first is None and not cell._queue:  # as most actors are
-        idle = (state, 0, cell._processed, restarts, "", None, None)
-        table.put(cell._uid, idle, lambda: _fixed(table, cell))
+    if cell.current_item is None and not cell.depth:  # as most actors are
+        idle = (state, 0, cell.processed, restarts, "", None, None)
+        table.put(cell.uid, idle, lambda: _fixed(table, cell))
         return
     message: Any = current_message(cell)
     oldest = oldest_arrival(cell)
     values = (
         state,
         cell.depth,
-        cell._processed,
+        cell.processed,
         restarts,
         "" if message is None else type(message).__name__,
         None if message is None else round(since(cell), 3),
         None if oldest is None else round(oldest, 3),
     )
-    table.put(cell._uid, values, lambda: _fixed(table, cell))
+    table.put(cell.uid, values, lambda: _fixed(table, cell))
 
 
 def _fixed(table: ChangeTable, cell: Cell) -> tuple[int, str, str]:
-    parent = cell._parent
-    return 0 if parent is None else table.number_of(parent._uid), cell.name, class_name_of(cell)
+    parent = cell.parent_cell
+    return 0 if parent is None else table.number_of(parent.uid), cell.name, class_name_of(cell)
 
 
 def process_usage() -> dict[str, float]:

@@ -30,7 +30,7 @@ async def deliver(system: ActorSystem, queries: QueryHandler, request: Deliver) 
     if isinstance(cell, Refused):
         return cell
     await _load_pydantic(system)
-    near = getattr(cell, "_module", cell._cls.__module__)  # a process actor has a proxy here
+    near = getattr(cell, "_module", cell.actor_class.__module__)  # a process actor has a proxy here
     try:
         message = message_from(request.text, system.ref, near=near)
         if request.ask:

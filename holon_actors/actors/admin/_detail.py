@@ -6,7 +6,10 @@ from holon_actors.actors.admin import _stacks
 from holon_actors.actors.admin._actor_list import row_of
 from holon_actors.actors.admin.messages import ActorDetail
 from holon_actors.actors.kernel._cell import Cell
+from holon_actors.actors.kernel._inspect import holdings
 from holon_actors.actors.kernel._threads import ThreadCell
+from holon_actors.actors.kernel.mailbox import Mailbox
+from holon_actors.util.user_errors import safe_repr
 
 __all__ = ["detail_of"]
 
@@ -18,23 +21,21 @@ def detail_of(cell: Cell, now: float, last_failure: str) -> ActorDetail:
 
     `last_failure` is the text of its last failure in the event history, or "".
     """
-    rare = cell._rare
-    watching = list(rare.watching) if rare is not None else []
-    ended = rare.error if rare is not None else None
+    held = holdings(cell)
     return ActorDetail(
         row=row_of(cell, now),
         address=str(cell.address),
         class_name=class_name_of(cell),
-        mailbox=_mailbox_of(cell),
+        mailbox=_mailbox_of(held.mailbox),
         dispatcher=_dispatcher_of(cell),
         pid=getattr(cell, "pid", None),
-        supervision=type(cell._policy).__name__,
-        stashed=len(rare.stash) if rare is not None else 0,
-        timers=len(rare.timers) if rare is not None else 0,
-        watchers=len(rare.watchers) if rare is not None else 0,
-        watching=[str(ref.address) for ref in watching[:_LISTED_MAX]],
-        groups=list(rare.groups)[:_LISTED_MAX] if rare is not None else [],
-        last_failure=last_failure or ("" if ended is None else repr(ended)),
+        supervision=type(held.strategy).__name__,
+        stashed=held.stashed,
+        timers=held.timers,
+        watchers=held.watchers,
+        watching=[str(ref.address) for ref in held.watching[:_LISTED_MAX]],
+        groups=held.groups[:_LISTED_MAX],
+        last_failure=last_failure or ("" if held.error is None else safe_repr(held.error)),
         stack=_stacks.of_actor(cell),
     )
 
@@ -44,7 +45,7 @@ def class_name_of(cell: Cell) -> str:
 
     For an actor in a process of its own, only the plain class name is known here.
     """
-    cls = cell._cls
+    cls = cell.actor_class
     return cls.__name__ if hasattr(cell, "pid") else f"{cls.__module__}.{cls.__qualname__}"
 
 
@@ -54,8 +55,7 @@ def _dispatcher_of(cell: Cell) -> str:
     return "process" if hasattr(cell, "pid") else "loop"
 
 
-def _mailbox_of(cell: Cell) -> str:
-    mailbox = cell._mailbox
+def _mailbox_of(mailbox: Mailbox) -> str:
     capacity = getattr(mailbox, "capacity", None)
     overflow = getattr(mailbox, "overflow", None)
     limits = ", ".join(str(each) for each in (capacity, overflow) if each is not None)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
@@ -21,7 +20,7 @@ from holon_actors.actors.admin.pause_messages import (
 )
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._holding import can_step, handle_next, hold, is_held, let_go
-from holon_actors.actors.kernel._inspect import current_message, doing
+from holon_actors.actors.kernel._inspect import current_message, doing, unread_items
 from holon_actors.actors.kernel.envelopes import is_marker, opened
 from holon_actors.actors.kernel.events import ActorFailed
 
@@ -134,17 +133,8 @@ def _mailbox(cell: Cell, limit: int, with_content: bool) -> MailboxPage:
         paused=is_held(cell),
         total=cell.depth,
         current=None if current is None else type(current).__name__,
-        messages=[_unread(item, with_content) for item in islice(_items(cell), limit)],
+        messages=[_unread(item, with_content) for item in islice(unread_items(cell), limit)],
     )
-
-
-def _items(cell: Cell) -> Iterable[Any]:
-    """Return the unread items: the signals that are due, then the messages."""
-    rare = cell._rare
-    signals = () if rare is None or rare.signals is None else tuple(rare.signals)
-    first = () if cell._first is None else (cell._first,)
-    # A tuple of a deque is made in one step, so that no other thread can change it meanwhile.
-    return (*signals, *first, *(() if cell._queue is None else tuple(cell._queue)))
 
 
 def _unread(item: Any, with_content: bool) -> UnreadMessage:

@@ -127,7 +127,7 @@ class QueryHandler:
         roots = [root for root in (self._system._user, self._system._own) if root is not None]
         if len(names) <= 1:
             wanted = [root for root in roots if not names or root.name == names[0]]
-            return [cell for root in wanted for cell in tuple((root._children or {}).values())]
+            return [cell for root in wanted for cell in tuple(root.child_cells)]
         found = self._system.lookup("/" + "/".join(names))
         return [found] if isinstance(found, Cell) else []
 

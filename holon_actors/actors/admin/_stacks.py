@@ -19,6 +19,7 @@ from typing import Any
 from holon_actors.actors.admin import _tracing
 from holon_actors.actors.admin.messages import NamedStack, Stack, StackFrame
 from holon_actors.actors.kernel import (
+    _behaviours,
     _cell,
     _dispatcher,
     _handling,
@@ -30,7 +31,6 @@ from holon_actors.actors.kernel import (
 )
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._dispatcher import Dispatcher
-from holon_actors.actors.kernel._gate import BUSY
 from holon_actors.actors.kernel._tasks import BeginsFirst
 from holon_actors.actors.kernel.context_steps import steps_in
 from holon_actors.actors.kernel.ref import ActorRef
@@ -52,6 +52,7 @@ _CODE_MAX = 200
 _MACHINERY = frozenset(
     str(Path(module.__file__ or ""))
     for module in (
+        _behaviours,
         _cell,
         _dispatcher,
         _handling,
@@ -71,11 +72,11 @@ _CALLERS = frozenset(
         "_drive",
         "_finish",
         "_handle",
-        "_handle_signal",
+        "call_handler",
         "_rebuild",
         "_run",
-        "_run_first",
         "__call__",
+        "handle",
         "build",
         "call",
         "run_now",
@@ -93,12 +94,12 @@ _DRIVERS: dict[CodeType, str] = {
 
 def of_actor(cell: Cell) -> Stack | None:
     """Return the stack of the handler or hook that an actor runs, or None if it runs neither."""
-    if not cell._gate & BUSY:
+    if not cell.is_busy:
         return None
     pid = getattr(cell, "pid", None)
     if pid is not None:
         return Stack("process", [], f"process {pid}")
-    task = cell._task
+    task = cell.task
     if isinstance(task, asyncio.Task):
         return of_task(task)
     name = f"holon-actor {cell.path}"

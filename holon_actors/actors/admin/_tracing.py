@@ -1,11 +1,8 @@
 """Records the messages that some actors handle and send, for `holon trace`.
 
 The kernel has one hook for this, as trio has its `Instrument`: the kernel calls
-`SystemBase._instruments` with the cell of each actor that is built. The tracer then changes the
-actors that a trace covers in two places, and restores them when the trace ends:
-
-- `cell._handler`, which the dispatcher calls with each message, is wrapped in a `_Handler`.
-- The actor's instance gets attributes `tell`, `ask` and `become` of its own.
+`SystemBase._instruments` with the cell of each actor that is built. The tracer observes the
+actors that a trace covers (`kernel._behaviours`), until the trace ends.
 
 Other actors pay nothing for a message. An actor on a thread records from its thread, under a lock.
 """
@@ -14,13 +11,12 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
-from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.admin._actor_list import walk
 from holon_actors.actors.admin._plain import in_words
 from holon_actors.actors.admin._trace_buffer import Seen, TraceBuffer
+from holon_actors.actors.kernel._behaviours import Handler, observe
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.envelopes import opened
@@ -47,7 +43,7 @@ class Tracer:
     @property
     def actors(self) -> int:
         """The number of traced actors."""
-        for cell in [cell for cell in self._cells if cell._state is State.STOPPED]:
+        for cell in [cell for cell in self._cells if cell.state is State.STOPPED]:
             del self._cells[cell]
         return len(self._cells)
 
@@ -68,7 +64,7 @@ class Tracer:
         with self._lock:
             for cell in [cell for cell in self._cells if not self._covers(cell)]:
                 del self._cells[cell]
-                _restore(cell)
+                observe(cell, None)
         if not self.traces and self._letters is not None:
             others = (each for each in self._system._instruments if each != self._attach)
             self._system._instruments = tuple(others)
@@ -86,27 +82,38 @@ class Tracer:
 
     def _attach(self, cell: Cell) -> None:
         with self._lock:
-            actor = cell._actor
-            if actor is None or isinstance(cell._handler, _Handler) or not self._covers(cell):
-                return
-            self._cells[cell] = None
-            wrap = partial(_Handler, self, cell)
-            cell._handler = wrap(cell._handler)
-            if cell._rare is not None:
-                cell._rare.behaviours[:] = map(wrap, cell._rare.behaviours)
-            become = actor.become
-            vars(actor).update(
-                tell=self._sender(cell, "tell", actor.tell),
-                ask=self._sender(cell, "ask", actor.ask),
-                become=lambda handler: become(wrap(handler)),
-            )
+            if cell.instance is not None and self._covers(cell):
+                self._cells[cell] = None
+                observe(cell, self)
 
-    def _sender(self, cell: Cell, verb: str, send: Callable[..., Any]) -> Callable[..., Any]:
-        def recorded(ref: ActorRef[Any], message: Any, *rest: Any, **options: Any) -> Any:
-            self.note(cell, ref, verb, message, "sent")
-            return send(ref, message, *rest, **options)
+    def handle(self, cell: Cell, handler: Handler, message: Any, sender: Any) -> Any:
+        """Call the handler of a traced actor, and record the outcome."""
+        clock = cell.system.clock
+        began = clock()
+        asked = cell.current_item is not None and opened(cell.current_item)[2] is not None
+        verb = "signal" if isinstance(message, Signal) else "ask" if asked else "tell"
 
-        return recorded
+        def done(result: Any, error: BaseException | None = None) -> None:
+            outcome = "handled"
+            if error is not None:
+                outcome = f"failed {type(error).__name__}"
+            elif verb == "ask" and not cell.has_replied:
+                outcome = f"answered {in_words(result)}"
+            self.note(sender, cell, verb, message, outcome, clock() - began)
+
+        try:
+            result = handler(message, sender)
+        except BaseException as error:
+            done(None, error)
+            raise
+        if result is not None and hasattr(result, "__await__"):
+            return _finish(result, done)
+        done(result)
+        return result
+
+    def sent(self, cell: Cell, recipient: ActorRef[Any], verb: str, message: Any) -> None:
+        """Record a message that a traced actor sends."""
+        self.note(cell, recipient, verb, message, "sent")
 
     def note(
         self,
@@ -147,54 +154,6 @@ def _label(ref: ActorRef[Any] | None) -> str:
         return ref.path
     address = ref.address
     return address.path if address.endpoint is None else f"{address.system}{address.path}"
-
-
-def _restore(cell: Cell) -> None:
-    if cell._actor is None:
-        return
-    for name in ("tell", "ask", "become"):
-        vars(cell._actor).pop(name, None)
-    cell._handler = _unwrapped(cell._handler)
-    if cell._rare is not None:
-        cell._rare.behaviours[:] = map(_unwrapped, cell._rare.behaviours)
-
-
-def _unwrapped(handler: Any) -> Any:
-    return handler.wrapped if isinstance(handler, _Handler) else handler
-
-
-@dataclass(slots=True, eq=False)
-class _Handler:
-    """Calls a handler of a traced actor and records the outcome."""
-
-    tracer: Tracer
-    cell: Cell
-    wrapped: Callable[[Any, Any], Any] | None  # None: the actor's `receive`
-
-    def __call__(self, message: Any, sender: Any) -> Any:
-        cell = self.cell
-        clock = cell.system.clock
-        began = clock()
-        asked = cell._current is not None and opened(cell._current)[2] is not None
-        verb = "signal" if isinstance(message, Signal) else "ask" if asked else "tell"
-
-        def done(result: Any, error: BaseException | None = None) -> None:
-            outcome = "handled"
-            if error is not None:
-                outcome = f"failed {type(error).__name__}"
-            elif verb == "ask" and not cell._replied:
-                outcome = f"answered {in_words(result)}"
-            self.tracer.note(sender, cell, verb, message, outcome, clock() - began)
-
-        try:
-            result = (self.wrapped or cell._actor.receive)(message, sender)  # type: ignore[union-attr]
-        except BaseException as error:
-            done(None, error)
-            raise
-        if result is not None and hasattr(result, "__await__"):
-            return _finish(result, done)
-        done(result)
-        return result
 
 
 async def _finish(awaitable: Awaitable[Any], done: Callable[..., None]) -> Any:

@@ -19,6 +19,7 @@ from asyncio import get_running_loop
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
+from itertools import repeat
 from typing import Any
 
 from holon_actors.actors.errors import AskDeadlock
@@ -27,7 +28,7 @@ from holon_actors.actors.kernel._backpressure import admit_senders, wait_for_roo
 from holon_actors.actors.kernel._cell_base import CellBase
 from holon_actors.actors.kernel._enqueue import first_queue, refuse, spill
 from holon_actors.actors.kernel._gate import BUSY, CLOSED, CONTROL, SIGNALS, WAITING
-from holon_actors.actors.kernel._handling import conclude, failed
+from holon_actors.actors.kernel._handling import deliver
 from holon_actors.actors.kernel._inspect import doing, note_backlog, watch_depth
 from holon_actors.actors.kernel._ordering import note_request
 from holon_actors.actors.kernel._running import is_of_holon
@@ -176,7 +177,7 @@ class Cell(CellBase):
         if drain:
             self._mark(Drained())
         else:
-            self.system._on_loop(_lifecycle.stop, self, STOPPED)
+            self.system._on_loop(_lifecycle.request_stop, self)
 
     def kill(self) -> None:
         self.system._on_loop(_lifecycle.kill, self)
@@ -212,7 +213,7 @@ class Cell(CellBase):
         """Queue the message of a timer or a pipe, also in a full mailbox. It is skipped if the
         source's previous message is still unread, or if its instance has been replaced.
         """
-        if source.is_queued or source.generation != self._uncommon().generation:
+        if source.is_queued or source.generation != self.generation:
             return
         with self._dispatcher.lock:
             if self._state is State.STOPPED:
@@ -226,7 +227,7 @@ class Cell(CellBase):
         """Note that an own message has left the mailbox. Returns False if it is outdated."""
         source: OwnSource = item[3]
         source.is_queued = False
-        return source.generation == self._uncommon().generation
+        return source.generation == self.generation
 
     def _hand(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
         """Do what `tell` does, but let an idle actor handle the message now. For callbacks of the
@@ -237,6 +238,39 @@ class Cell(CellBase):
             dispatcher.run_now(self, (message, sender, None))
         else:
             self.tell(message, sender)
+
+    def hand_ask(self, envelope: Envelope) -> None:
+        """Do what `_hand` does, for an ask whose asker is on another node."""
+        dispatcher = self._dispatcher
+        if self._idle and dispatcher.may_run_now():
+            dispatcher.run_now(self, envelope)
+        else:
+            self._post(envelope)
+
+    def tell_all(self, messages: list[Any], sender: ActorRef[Any] | None, *, plain: bool) -> None:
+        """Tell many messages. `plain` means that they need no envelopes.
+
+        A deque never rejects a message, so it is extended at once: on the event loop's thread the
+        actor cannot end in between.
+        """
+        if type(self) is Cell and type(self._queue) is deque:
+            self._queue.extend(messages if plain else zip(messages, repeat(sender), repeat(None)))
+            self._schedule()
+        else:
+            for message in messages:
+                self.tell(message, sender)
+
+    def try_send(self, message: Any, sender: ActorRef[Any] | None) -> bool:
+        """Do what `send` does, unless that would wait. Returns whether it was done."""
+        queue = self._queue
+        if not (isinstance(queue, QueueBase) and queue.waits):
+            self.tell(message, sender)
+            return True
+        rare = self._rare
+        if (rare is not None and rare.senders) or queue.append((message, sender, None)) is not None:
+            return False
+        self._schedule()
+        return True
 
     @property
     def _idle(self) -> bool:
@@ -273,7 +307,7 @@ class Cell(CellBase):
         """Carry out a signal whose turn among the messages has come."""
         signal, sender = marker[:2]
         if isinstance(signal, Drained):
-            _lifecycle.stop(self, STOPPED)
+            _lifecycle.request_stop(self)
         else:
             self._signal_now(signal, sender)
 
@@ -324,15 +358,8 @@ class Cell(CellBase):
 
     def _handle_signal(self) -> None:
         envelope = self._next_signal()
-        if envelope is None:
-            return
-        self._current = envelope
-        try:
-            result = self._next_context().run(self.handler(), envelope[0], envelope[1])
-            if result is not None:
-                conclude(self, envelope, result)
-        except BaseException as error:  # noqa: BLE001  # the handler's, see `failed`
-            failed(self, envelope, error)
+        if envelope is not None:
+            self._next_context().run(deliver, self, envelope)
 
     def handler(self) -> Callable[[Any, Any], Any]:
         """Return the function that handles messages now."""
@@ -382,16 +409,16 @@ class Cell(CellBase):
     # --- other actors ---
 
     def _add_watcher(self, watcher: Cell) -> None:
-        if watcher._state is State.STOPPED:
+        if watcher.has_stopped:
             return
-        watcher._uncommon().watching[self] = None
+        watcher.note_watch(self)
         if self._state is State.STOPPED:
             watcher._signal(Terminated(self, self._reason or STOPPED), self)
         else:
             self._uncommon().watchers[watcher] = None
 
     def _remove_watcher(self, watcher: Cell) -> None:
-        watcher._uncommon().watching.pop(self, None)
+        watcher.forget_watch(self)
         if self._rare is not None:
             self._rare.watchers.pop(watcher, None)
 

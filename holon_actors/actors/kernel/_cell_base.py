@@ -1,27 +1,36 @@
 """The fields of a cell: identity, place in the tree, and state. Messages are handled in `_cell`.
 
 All slots of a cell are here, and are few, because an idle actor must be small. Fields that few
-actors need are in `_rare`.
+actors need are in `_rare`. Only the kernel uses the fields. Other packages use the properties and
+methods of a cell, and the functions of `_inspect`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextvars import Context
+from collections.abc import Callable, Collection
+from contextvars import Context, ContextVar
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import ActorStopped
-from holon_actors.actors.kernel._gate import BUSY, PAUSED
-from holon_actors.actors.kernel._rare import Rare
+from holon_actors.actors.kernel._gate import BUSY, PAUSED, WAITING
+from holon_actors.actors.kernel._rare import LifecycleRecord, LimitRecord, OrderRecord, Phase, Rare
 from holon_actors.actors.kernel._state import ENDED, TRANSITIONS, State
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.events import ActorEvent, ActorFailed
-from holon_actors.actors.kernel.mailbox import Mailbox, Queue, Unbounded, make_queue
+from holon_actors.actors.kernel.mailbox import (
+    Mailbox,
+    Queue,
+    QueueBase,
+    Unbounded,
+    capacity_of,
+    make_queue,
+)
 from holon_actors.actors.kernel.reasons import FAILED, KILLED, STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.supervision import Directive, Strategy
 
 if TYPE_CHECKING:
+    from holon_actors.actors.kernel._behaviours import MessageObserver
     from holon_actors.actors.kernel._cell import Cell
     from holon_actors.actors.kernel._dispatcher import Dispatcher
     from holon_actors.actors.kernel.actor import Actor
@@ -51,6 +60,7 @@ class CellBase(ActorRef[Any]):
         "_kwargs",
         "_mailbox",
         "_name",
+        "_observer",
         "_parent",
         "_policy",
         "_processed",
@@ -113,6 +123,7 @@ class CellBase(ActorRef[Any]):
         self._actor: Actor | None = None
         # The handler that `become` has set, or None for the actor's `receive`.
         self._handler: Callable[[Any, Any], Any] | None = None
+        self._observer: MessageObserver | None = None  # while `holon trace` covers the actor
 
     # --- identity ---
 
@@ -167,7 +178,7 @@ class CellBase(ActorRef[Any]):
         children = tuple((self._children or {}).values())
         if not self._cls._orders_children:
             return children
-        return tuple(sorted(children, key=lambda child: child._uncommon().position))
+        return tuple(sorted(children, key=lambda child: child._order.position))
 
     def _is_above(self, ref: ActorRef[Any]) -> bool:
         """Return whether a reference is that of a descendant."""
@@ -182,9 +193,9 @@ class CellBase(ActorRef[Any]):
     def _failure(self) -> BaseException | None:
         """The error that has ended the actor, or None if it has not failed."""
         rare = self._rare
-        if rare is None or not (self._reason == FAILED or rare.escalated):
+        if rare is None or not (self._reason == FAILED or rare.lifecycle.escalated):
             return None
-        return rare.error
+        return rare.lifecycle.error
 
     def _ended_error(self) -> ActorStopped:
         """Return the error for callers who wait for this actor, which has ended."""
@@ -197,8 +208,8 @@ class CellBase(ActorRef[Any]):
             self._gate &= ~PAUSED
         else:
             self._gate |= PAUSED
-        if self._rare is not None and self._rare.observers:
-            self._rare.notify_observers()
+        if self._rare is not None and self._rare.order.observers:
+            self._rare.order.notify_observers()
 
     def _next_context(self) -> Context:
         """Return the context variables of the instance, for its next handler or hook.
@@ -217,7 +228,7 @@ class CellBase(ActorRef[Any]):
         return ActorStopped(self.address, KILLED)
 
     def _restarted_error(self) -> ActorStopped:
-        cause = None if self._rare is None else self._rare.cause
+        cause = None if self._rare is None else self._rare.lifecycle.cause
         return ActorStopped(self.address, "restarted", None if cause is None else cause[0])
 
     def _uncommon(self) -> Rare:
@@ -229,7 +240,19 @@ class CellBase(ActorRef[Any]):
                     rare = self._rare = Rare()
         return rare
 
-    def _key_failed(self, error: Exception, message: Any) -> None:
+    @property
+    def _lifecycle(self) -> LifecycleRecord:
+        return self._uncommon().lifecycle
+
+    @property
+    def _order(self) -> OrderRecord:
+        return self._uncommon().order
+
+    @property
+    def _limit(self) -> LimitRecord:
+        return self._uncommon().limit
+
+    def _key_failed(self, error: BaseException, message: Any) -> None:
         """Report that the user's key function has raised for a message. The message was queued all
         the same.
         """
@@ -237,6 +260,127 @@ class CellBase(ActorRef[Any]):
         if not isinstance(message, ActorEvent) and self._state is not State.STOPPED:
             failed = ActorFailed(self, error, message, Directive.RESUME)
             self.system._on_loop(self.system._publish_failure, failed)
+
+    # --- for other packages ---
+
+    @property
+    def uid(self) -> int:
+        """The number of the actor in its system."""
+        return self._uid
+
+    @property
+    def actor_class(self) -> type[Actor]:
+        """The class of the instance."""
+        return self._cls
+
+    @property
+    def instance(self) -> Actor | None:
+        """The instance, or None before it is built and after it has ended."""
+        return self._actor
+
+    @property
+    def parent_cell(self) -> Cell | None:
+        """The parent, or None for a guardian."""
+        return self._parent
+
+    @property
+    def child_cells(self) -> Collection[Cell]:
+        """A view of the children. `_ordered_children` has them in start order."""
+        return self._children.values() if self._children else ()
+
+    @property
+    def dispatcher(self) -> Dispatcher:
+        """The dispatcher that gives the actor its turns."""
+        return self._dispatcher
+
+    @property
+    def state(self) -> State:
+        """The state of the actor."""
+        return self._state
+
+    @property
+    def has_stopped(self) -> bool:
+        """True once the actor has ended, with its last hook."""
+        return self._state is State.STOPPED
+
+    @property
+    def stop_reason(self) -> str | None:
+        """Why the actor has ended, or is to end. None until a stop is requested."""
+        return self._reason
+
+    @property
+    def is_ending(self) -> bool:
+        """True if the instance is to end, by a stop or a restart."""
+        return self._reason is not None or (
+            self._rare is not None and self._rare.lifecycle.phase is Phase.RETIRING
+        )
+
+    @property
+    def is_busy(self) -> bool:
+        """True while a handler or hook waits, or runs in a thread."""
+        return bool(self._gate & BUSY)
+
+    @property
+    def awaits_restart(self) -> bool:
+        """True while the actor waits for its turn in an ordered start or restart."""
+        return bool(self._gate & WAITING)
+
+    @property
+    def task(self) -> Any:
+        """What a busy actor waits for, or None."""
+        return self._task
+
+    @property
+    def current_item(self) -> Any:
+        """The message that is being handled, as the queue held it, or None."""
+        return self._current
+
+    @property
+    def has_replied(self) -> bool:
+        """True if the current ask has its reply, or gets it later."""
+        return self._replied
+
+    @property
+    def processed(self) -> int:
+        """The number of messages that the actor has taken."""
+        return self._processed
+
+    @property
+    def restarts(self) -> int:
+        """The number of completed restarts."""
+        return 0 if self._rare is None else self._rare.lifecycle.restarts
+
+    @property
+    def generation(self) -> int:
+        """The number of instances that were replaced."""
+        return 0 if self._rare is None else self._rare.lifecycle.generation
+
+    @property
+    def capacity(self) -> int | None:
+        """The most messages that the mailbox accepts, or None without a limit."""
+        return capacity_of(self._queue)
+
+    @property
+    def has_backpressure(self) -> bool:
+        """True if `send` waits while the mailbox is full."""
+        return isinstance(self._queue, QueueBase) and self._queue.waits
+
+    def renumber(self, uid: int) -> None:
+        """Give a new, named actor the uid by which another process has addressed it."""
+        self._uid = uid
+
+    def set_variable(self, variable: ContextVar[Any], value: object) -> None:
+        """Set a context variable for the next handlers, if the instance has a context yet."""
+        if self._context is not None:
+            self._next_context().run(variable.set, value)
+
+    def note_watch(self, ref: ActorRef[Any]) -> None:
+        """Expect a `Terminated` of `ref`."""
+        self._uncommon().watching[ref] = None
+
+    def forget_watch(self, ref: ActorRef[Any]) -> None:
+        """Undo `note_watch`."""
+        self._uncommon().watching.pop(ref, None)
 
     @property
     def depth(self) -> int:

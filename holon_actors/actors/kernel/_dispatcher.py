@@ -21,8 +21,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from holon_actors.actors.kernel._enqueue import take_first
 from holon_actors.actors.kernel._gate import BATCH, BUSY, EXITS
-from holon_actors.actors.kernel._handling import conclude, failed
-from holon_actors.actors.kernel.envelopes import Envelope, enveloped
+from holon_actors.actors.kernel._handling import conclude, deliver, failed
+from holon_actors.actors.kernel.envelopes import Envelope
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
@@ -166,7 +166,7 @@ class Dispatcher:
             if now > end:
                 break
 
-    def _run(self, cell: Cell) -> int:
+    def _run(self, cell: Cell) -> int:  # noqa: C901  # one function, for speed
         """Give `cell` a turn. Return the number of messages handled.
 
         This is the hot path: call no function without need.
@@ -179,32 +179,34 @@ class Dispatcher:
             return self._run_first(cell)
         receive = cell._handler or cell._actor.receive  # type: ignore[union-attr]
         count = 0
-        item: Any = None
-        raised = None
-        try:
-            while queue:
-                cell._current = item = queue.popleft()
-                count += 1
-                if type(item) is tuple:
+        uncommon = None  # an item of four parts, which ends the turn
+        while queue:
+            cell._current = item = queue.popleft()
+            count += 1
+            try:
+                if type(item) is not tuple:
+                    result = receive(item, None)
+                    if result is not None:
+                        conclude(cell, item, result)
+                elif len(item) == 3:
                     message, sender, answer = item
                     result = receive(message, sender)
                     if result is not None or answer is not None:
                         conclude(cell, item, result)
                 else:
-                    result = receive(item, None)
-                    if result is not None:
-                        conclude(cell, item, result)
-                if cell._gate or count == BATCH:
+                    uncommon = item
                     break
-        except BaseException as error:  # noqa: BLE001  # the handler's, see `failed`
-            raised = error
+            except BaseException as error:  # noqa: BLE001  # the handler's, see `failed`
+                cell._processed += count
+                cell._scheduled = False
+                failed(cell, item, error)
+                return count
+            if cell._gate or count == BATCH:
+                break
         cell._processed += count
-        if raised is not None:  # not in the `except` block, as `failed` may call the handler
-            cell._scheduled = False
-            try:
-                failed(cell, item, raised)
-            finally:
-                del raised  # its traceback refers to this frame
+        if uncommon is not None:
+            if deliver(cell, uncommon):
+                cell.after_batch()
         elif queue or cell._gate or cell._attended:
             cell.after_batch()
         else:
@@ -219,18 +221,9 @@ class Dispatcher:
         if item is None:
             cell.after_batch()
             return 0
-        cell._current = item
         cell._processed += 1
-        message, sender, answer = enveloped(item)
-        try:
-            result = cell.handler()(message, sender)
-            if result is not None or answer is not None:
-                conclude(cell, item, result)
-        except BaseException as error:  # noqa: BLE001  # the handler's, see `failed`
-            cell._scheduled = False
-            failed(cell, item, error)
-            return 1
-        cell.after_batch()
+        if deliver(cell, item):
+            cell.after_batch()
         return 1
 
     # --- handlers that wait ---

@@ -1,4 +1,4 @@
-"""The outcome of handling a message: a result, a wait, or a failure.
+"""Delivers an item of the mailbox, and deals with the outcome: a result, a wait, or a failure.
 
 A handler that waits gets a task, which keeps its actor BUSY. The task then also handles the
 messages behind the first, while the gate allows it. A busy actor therefore does not pay for a task
@@ -8,7 +8,7 @@ per message.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import ActorStopped, HandlerCancelled, HandlerExited
@@ -21,6 +21,7 @@ from holon_actors.actors.kernel.envelopes import (
     enveloped,
     is_marker,
     is_own_message,
+    is_traced,
     opened,
 )
 from holon_actors.actors.kernel.reasons import KILLED
@@ -28,7 +29,52 @@ from holon_actors.actors.kernel.reasons import KILLED
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
 
-__all__ = ["conclude", "exited", "failed", "reply"]
+__all__ = ["call_handler", "conclude", "deliver", "exited", "failed", "open_item", "reply"]
+
+
+def deliver(cell: Cell, item: Any) -> bool:
+    """Deliver any item that was taken from the mailbox, on the event loop. Returns False if the
+    handler has failed, which ends the turn. Loops over many items inline this for plain messages.
+    """
+    envelope = open_item(cell, item)
+    if envelope is None:
+        return True
+    if is_traced(item):
+        from holon_actors.actors.kernel._traced import handle  # noqa: PLC0415  # rarely used
+
+        return handle(cell, envelope, item[3])
+    return call_handler(cell, envelope)
+
+
+def open_item(cell: Cell, item: Any) -> Envelope | None:
+    """Make an item the current one, and return its envelope. Returns None if it is not for the
+    handler: a marker, which is carried out, or the own message of an earlier instance.
+    """
+    cell._current = item
+    if type(item) is not tuple:
+        return item, None, None
+    if len(item) == 3:
+        return item
+    if is_marker(item):
+        cell._reach(item)
+        return None
+    return None if is_own_message(item) and not cell._take_own(item) else opened(item)
+
+
+def call_handler(
+    cell: Cell, envelope: Envelope, handler: Callable[[Any, Any], Any] | None = None
+) -> bool:
+    """Call the actor's handler, or one that wraps it. Returns False if it has failed."""
+    message, sender, answer = envelope
+    try:
+        result = (handler or cell.handler())(message, sender)
+        if result is not None or answer is not None:
+            conclude(cell, envelope, result)
+    except BaseException as error:  # noqa: BLE001  # the handler's, see `failed`
+        cell._scheduled = False
+        failed(cell, envelope, error)
+        return False
+    return True
 
 
 def conclude(cell: Cell, item: Any, result: Any) -> None:
@@ -68,6 +114,7 @@ async def _drive(cell: Cell, item: Any, awaitable: Awaitable[Any]) -> None:
     """Finish a waiting handler, then handle further messages while the gate allows it."""
     envelope = enveloped(item)
     error: BaseException | None = None
+    uncommon: Any = None  # an item of four parts, which ends the task
     task = cell._task = asyncio.current_task()
     try:
         dispatcher = cell._dispatcher
@@ -83,6 +130,9 @@ async def _drive(cell: Cell, item: Any, awaitable: Awaitable[Any]) -> None:
             envelope = enveloped(item)
             cell._began = dispatcher.clock()
             cell._processed += 1
+            if type(item) is tuple and len(item) != 3:
+                uncommon = item
+                break
             message, sender, answer = envelope
             result = cell.handler()(message, sender)
             if result is not None and hasattr(result, "__await__"):
@@ -98,20 +148,21 @@ async def _drive(cell: Cell, item: Any, awaitable: Awaitable[Any]) -> None:
             return
         is_cancelled = isinstance(raised, asyncio.CancelledError)
         error = _interrupted(cell, envelope, raised) if is_cancelled else raised
-    _after_task(cell, envelope, error)
+    _after_task(cell, envelope, error, uncommon)
 
 
-def _after_task(cell: Cell, envelope: Envelope, error: BaseException | None) -> None:
+def _after_task(cell: Cell, envelope: Envelope, error: BaseException | None, uncommon: Any) -> None:
     cell._task = None
     cell._gate &= ~BUSY
-    if error is not None and not isinstance(error, asyncio.CancelledError):
-        try:
+    try:
+        if error is not None and not isinstance(error, asyncio.CancelledError):
             failed(cell, envelope, error)
-        finally:
-            if not cell._gate & BUSY:  # else a message of a trace, which has begun to wait
-                cell._current = None
-        return
-    cell._current = None
+            return
+        if uncommon is not None and not deliver(cell, uncommon):
+            return
+    finally:
+        if not cell._gate & BUSY:  # else the handler of `uncommon` has begun to wait
+            cell._current = None
     cell._after_messages()
     cell._reschedule()
     if error is not None:
@@ -122,7 +173,7 @@ def _interrupted(cell: Cell, envelope: Envelope, cancelled: BaseException) -> Ba
     """Return the meaning of a CancelledError: None after a kill or a time limit, the error itself
     if the task was cancelled from outside, or `HandlerCancelled` if the handler raised it.
     """
-    is_wanted = cell._reason == KILLED or cell._uncommon().cancelled is cell._task
+    is_wanted = cell._reason == KILLED or cell._limit.cancelled is cell._task
     if not is_wanted and not cancelled_from_outside():
         return _leaked(cell, envelope[0], cancelled)
     cell._replied = False
@@ -141,22 +192,7 @@ def _leaked(cell: Cell, message: Any, cancelled: BaseException) -> HandlerCancel
 
 
 def failed(cell: Cell, item: Any, error: BaseException) -> None:
-    """Reject the ask with the handler's exception, then let the supervisor decide. If `item` has
-    four parts, nothing has failed: it is a marker whose signal is due, an own message, or a
-    message of a trace.
-    """
-    if type(item) is tuple and len(item) == 4:
-        if is_marker(item):
-            cell._reach(item)
-        elif is_own_message(item):
-            _handle_own(cell, item)
-        else:
-            from holon_actors.actors.kernel._traced import handle  # noqa: PLC0415  # rarely used
-
-            handle(cell, item)
-        cell._after_messages()
-        cell._reschedule()
-        return
+    """Reject the ask with the handler's exception, then let the supervisor decide."""
     message, _, answer = enveloped(item)
     exits = isinstance(error, EXITS)
     if isinstance(error, asyncio.CancelledError):
@@ -172,18 +208,6 @@ def failed(cell: Cell, item: Any, error: BaseException) -> None:
     if exits:
         assert error.__cause__ is not None
         raise error.__cause__
-
-
-def _handle_own(cell: Cell, item: Any) -> None:
-    if not cell._take_own(item):
-        return
-    envelope = opened(item)
-    try:
-        result = cell.handler()(envelope[0], envelope[1])
-        if result is not None:
-            conclude(cell, envelope, result)
-    except BaseException as error:  # noqa: BLE001  # the handler's, see `failed`
-        failed(cell, envelope, error)
 
 
 def _unstash_failing(cell: Cell) -> None:

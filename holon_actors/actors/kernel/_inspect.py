@@ -9,17 +9,31 @@ is exact to within one turn of the event loop.
 from __future__ import annotations
 
 from collections.abc import Sized
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holon_actors.actors.kernel._gate import BUSY
+from holon_actors.actors.kernel._rare import Rare
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.envelopes import opened
 from holon_actors.actors.kernel.mailbox import QueueBase, Unbounded
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
+    from holon_actors.actors.kernel.mailbox import Mailbox
+    from holon_actors.actors.kernel.supervision import Strategy
 
-__all__ = ["current_message", "doing", "note_backlog", "oldest_arrival", "since", "watch_depth"]
+__all__ = [
+    "Holdings",
+    "current_message",
+    "doing",
+    "holdings",
+    "is_deferred",
+    "note_backlog",
+    "oldest_arrival",
+    "since",
+    "unread_items",
+    "watch_depth",
+]
 
 
 def note_backlog(cell: Cell, unread: Sized) -> None:
@@ -88,3 +102,46 @@ def doing(cell: Cell) -> str:
 def since(cell: Cell) -> float:
     """Return when the handling of the current message began."""
     return cell._began if cell._gate & BUSY else cell._dispatcher.now
+
+
+def unread_items(cell: Cell) -> tuple[Any, ...]:
+    """Return the unread items: the signals that are due, then the messages."""
+    rare = cell._rare
+    signals = () if rare is None or rare.signals is None else tuple(rare.signals)
+    first = () if cell._first is None else (cell._first,)
+    # A tuple of a deque is made in one step, so that no other thread can change it meanwhile.
+    return (*signals, *first, *(() if cell._queue is None else tuple(cell._queue)))
+
+
+def is_deferred(cell: Cell, answer: object = None) -> bool:
+    """Return whether the actor has deferred its reply to the ask of `answer`, or else to any."""
+    deferred = () if cell._rare is None else cell._rare.deferred
+    return any(answer is None or reply._envelope[2] is answer for reply in deferred)
+
+
+class Holdings(NamedTuple):
+    """The settings of an actor, and what it holds beside its mailbox."""
+
+    mailbox: Mailbox
+    strategy: Strategy
+    stashed: int
+    timers: int
+    watchers: int
+    watching: list[Any]
+    groups: list[str]
+    error: BaseException | None
+
+
+def holdings(cell: Cell) -> Holdings:
+    """Return the present `Holdings` of an actor."""
+    rare = cell._rare or Rare()
+    return Holdings(
+        mailbox=cell._mailbox,
+        strategy=cell._policy,
+        stashed=len(rare.stash),
+        timers=len(rare.timers),
+        watchers=len(rare.watchers),
+        watching=list(rare.watching),
+        groups=list(rare.groups),
+        error=rare.lifecycle.error,
+    )

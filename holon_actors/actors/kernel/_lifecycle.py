@@ -5,9 +5,9 @@ the time limits.
 
 A step that runs a hook, or waits for children, is a coroutine in a task, and keeps the cell BUSY. A
 stop that needs neither is done at once. Steps do not interrupt each other. What becomes due during
-a step is kept in `cell._reason` (a stop) or `rare.steps`, with CONTROL set, and `advance` carries
-it out when the cell is free. A stop replaces all other steps. Only a kill or a time limit cancels
-the step that is running.
+a step is kept in `cell._reason` (a stop) or `LifecycleRecord.steps`, with CONTROL set, and
+`advance` carries it out when the cell is free. A stop replaces all other steps. Only a kill or a
+time limit cancels the step that is running.
 """
 
 from __future__ import annotations
@@ -20,7 +20,12 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel._gate import BUSY, CONTROL, WAITING
-from holon_actors.actors.kernel._ordering import OrderedRestart, continue_awaited, waits_in_vain
+from holon_actors.actors.kernel._ordering import (
+    OrderedRestart,
+    continue_awaited,
+    leave_order,
+    waits_in_vain,
+)
 from holon_actors.actors.kernel._rare import Phase
 from holon_actors.actors.kernel._reject import reject
 from holon_actors.actors.kernel._shutdown_limit import (
@@ -29,11 +34,16 @@ from holon_actors.actors.kernel._shutdown_limit import (
     cancel_task,
     clear_limit,
     detach,
+    lift_limit,
+    mark_cancelled,
+    mark_overdue,
+    reset_limit,
+    restore_limit,
     set_timer,
     shutdown_s,
 )
 from holon_actors.actors.kernel._state import State
-from holon_actors.actors.kernel._steps import build, due, run_hook, run_step
+from holon_actors.actors.kernel._steps import build, run_hook, run_step
 from holon_actors.actors.kernel._termination import finish, leave_instance, release_callers
 from holon_actors.actors.kernel.envelopes import opened
 from holon_actors.actors.kernel.events import ActorFailed, ActorRestarted
@@ -50,15 +60,22 @@ __all__ = [
     "advance",
     "defer",
     "discard",
+    "due",
+    "end_instance",
     "fail",
     "kill",
     "limit_if_ending",
+    "make_temporary",
+    "request_stop",
     "restart",
+    "restart_afresh",
     "restart_group",
     "resume",
+    "share_failure",
     "start",
     "stop",
     "stop_children",
+    "stop_failed",
     "until_gone",
 ]
 
@@ -83,21 +100,35 @@ def defer(cell: Cell) -> None:
     """Leave a new actor without an instance, until `restart` gives it one."""
     cell._become(State.STARTING)
     cell._gate |= WAITING
-    rare = cell._uncommon()
-    rare.is_new = True
-    rare.phase = Phase.RETIRED
+    lifecycle = cell._lifecycle
+    lifecycle.is_new = True
+    lifecycle.phase = Phase.RETIRED
+
+
+def make_temporary(cell: Cell) -> None:
+    """Have an actor stop whenever it would restart."""
+    cell._lifecycle.temporary = True
+
+
+def due(cell: Cell, step: Callable[[], None] | None = None) -> None:
+    """Have `advance` called when the cell is free, to take a step or to stop."""
+    if step is not None:
+        cell._lifecycle.steps += (step,)
+    cell._gate |= CONTROL
+    if not cell._gate & BUSY:
+        cell._schedule()
 
 
 def advance(cell: Cell) -> None:
-    """Take the steps that are due, until one has to wait: the stop if requested, else
-    `rare.steps`.
-    """
+    """Take the steps that are due, until one has to wait. A requested stop replaces them."""
     rare = cell._rare
-    while cell._reason is None and rare is not None and rare.steps and not cell._gate & BUSY:
-        step, rare.steps = rare.steps[0], rare.steps[1:]
+    while (
+        cell._reason is None and rare is not None and rare.lifecycle.steps and not cell._gate & BUSY
+    ):
+        step, rare.lifecycle.steps = rare.lifecycle.steps[0], rare.lifecycle.steps[1:]
         step()
     if cell._gate & BUSY:
-        if cell._reason is not None or (rare is not None and rare.steps):
+        if cell._reason is not None or (rare is not None and rare.lifecycle.steps):
             cell._gate |= CONTROL
     elif cell._reason is not None and cell.is_alive:
         _begin_stop(cell)
@@ -125,23 +156,23 @@ def fail(cell: Cell, error: BaseException, message: Any = None) -> None:
     if not cell.is_alive or cell._state is State.FAILED:
         return  # the supervisor has decided already
     parent = cell._parent
-    rare = cell._uncommon()
+    lifecycle = cell._lifecycle
     if parent is None or cell._reason is not None:
         # The actor is ending anyway. The error is only reported.
         _report(cell, error, message, Directive.STOP)
-        rare.error = rare.error or error
+        _note_error(cell, error)
         return
     cell._become(State.FAILED)
-    if rare.restart is not None:  # it restarts anyway, with a sibling
+    if cell._order.restart is not None:  # it restarts anyway, with a sibling
         cell._gate |= WAITING
-        _report(cell, error, message, Directive.STOP if rare.temporary else Directive.RESTART)
+        _report(cell, error, message, Directive.STOP if lifecycle.temporary else Directive.RESTART)
         return
     decision = _decide(cell, parent, error)
     directive = decision.directive
     if directive is Directive.RESUME and cell._actor is None:
         # The constructor of the new instance raised, so there is no instance to resume.
         directive = Directive.STOP
-    elif directive is Directive.RESUME and rare.has_abandoned_code:
+    elif directive is Directive.RESUME and cell._limit.has_abandoned_code:
         directive = Directive.RESTART  # or the instance would run two handlers at once
     _report(cell, error, message, directive)
     match directive:
@@ -150,10 +181,9 @@ def fail(cell: Cell, error: BaseException, message: Any = None) -> None:
         case Directive.RESTART:
             _restart_failed(cell, error, message, decision.delay_s)
         case Directive.STOP:
-            if not parent._uncommon().stops_children:
+            if not parent._lifecycle.stops_children:
                 parent._signal(ChildFailed(cell, error))
-            rare.error = error
-            stop(cell, FAILED)
+            stop_failed(cell, error)
         case Directive.ESCALATE:
             _escalate(cell, parent, error)
 
@@ -161,67 +191,80 @@ def fail(cell: Cell, error: BaseException, message: Any = None) -> None:
 def _restart_failed(cell: Cell, error: BaseException, message: Any, delay_s: float) -> None:
     parent = cell._parent
     assert parent is not None
-    cell._uncommon().cause = (error, message)
+    cell._lifecycle.cause = (error, message)
     siblings = (cell,) if parent._policy.restarts_only_the_failed else parent._ordered_children()
     restart_group(siblings, cell, error, delay_s)
 
 
 def _decide(cell: Cell, parent: Cell, error: BaseException) -> FailureDecision:
     """Ask the parent's strategy, and count the restart."""
-    rare = cell._uncommon()
-    if rare.temporary:
+    lifecycle = cell._lifecycle
+    if lifecycle.temporary:
         return FailureDecision(Directive.STOP)
     policy = parent._policy
     system = cell.system
-    past = rare.past if policy.counts_per_child else parent._uncommon().group_past
+    past = lifecycle.past if policy.counts_per_child else parent._lifecycle.group_past
     decision = parent._review(cell, judge(policy, error, past, system.clock(), system.rng))
     if policy.counts_per_child:
-        rare.past = decision.past
+        lifecycle.past = decision.past
     else:
-        parent._uncommon().group_past = decision.past
+        parent._lifecycle.group_past = decision.past
     return decision
 
 
 def resume(cell: Cell) -> None:
     """Keep the instance and continue. Children that escalated their failure continue too."""
     cell._become(State.RUNNING)
-    own = cell._uncommon()
+    own = cell._lifecycle
     escalated, own.escalated_children = own.escalated_children, ()
     for child in escalated:
         if _awaits_decision(child):
-            rare = child._uncommon()
-            rare.escalated = False
+            lifecycle = child._lifecycle
+            lifecycle.escalated = False
             if child._actor is None:  # no instance to resume, as in `fail`
                 stop(child, FAILED)
-            elif rare.has_abandoned_code and rare.error is not None:
-                _restart_failed(child, rare.error, None, 0.0)
+            elif child._limit.has_abandoned_code and lifecycle.error is not None:
+                _restart_failed(child, lifecycle.error, None, 0.0)
             else:
-                rare.error = None
+                lifecycle.error = None
                 resume(child)
     cell._reschedule()
 
 
 def _awaits_decision(child: Cell) -> bool:
-    rare = child._uncommon()
-    return child._state is State.FAILED and rare.escalated and rare.restart is None
+    lifecycle = child._lifecycle
+    return child._state is State.FAILED and lifecycle.escalated and child._order.restart is None
 
 
 def _report(cell: Cell, error: BaseException, message: Any, directive: Directive) -> None:
     cell.system._publish_failure(ActorFailed(cell, error, message, directive))
 
 
+def _note_error(cell: Cell, error: BaseException) -> None:
+    """Keep the first error of an actor that ends."""
+    if cell._lifecycle.error is None:
+        cell._lifecycle.error = error
+
+
+def share_failure(cell: Cell, error: BaseException) -> None:
+    """Let the callers of an actor that stops learn of the failure of its parent."""
+    cell._lifecycle.error = error
+    cell._lifecycle.escalated = True
+
+
 def _escalate(cell: Cell, parent: Cell, error: BaseException) -> None:
-    rare = cell._uncommon()
-    rare.escalated = True
-    rare.error = error
+    lifecycle = cell._lifecycle
+    lifecycle.escalated = True
+    lifecycle.error = error
     if parent._parent is None:
         stop(cell, FAILED)  # there is no supervisor above the top-level actors
         return
-    if parent._uncommon().phase is not Phase.ACTIVE:
+    if parent._lifecycle.phase is not Phase.ACTIVE:
         return  # the parent restarts anyway
-    parent._uncommon().escalated_children += (cell,)
+    parent._lifecycle.escalated_children += (cell,)
     if parent._gate & BUSY:
         due(parent, partial(_fail_for, parent, cell, error))
+        _enforce_limit(parent)
         _limit(parent)  # its handler may wait for this child
     else:
         fail(parent, error)  # if it has failed already, the decision about it applies
@@ -231,9 +274,9 @@ def _fail_for(parent: Cell, child: Cell, error: BaseException) -> None:
     """Let the parent fail for its child, if the child still waits for a decision, or if the
     parent's code was cancelled for it.
     """
-    rare = parent._uncommon()
-    if rare.phase is Phase.ACTIVE:
-        was_cancelled = rare.cancelled is not None
+    lifecycle = parent._lifecycle
+    if lifecycle.phase is Phase.ACTIVE:
+        was_cancelled = parent._limit.cancelled is not None
         clear_limit(parent)
         if was_cancelled or _awaits_decision(child):
             fail(parent, error)
@@ -256,8 +299,8 @@ def restart_group(
     if not cells:
         return
     for cell in cells:
-        rare = cell._uncommon()
-        rare.cause = rare.cause or (error, None)
+        lifecycle = cell._lifecycle
+        lifecycle.cause = lifecycle.cause or (error, None)
     earlier = [cell for cell in siblings[: siblings.index(cells[0])] if cell.is_alive]
     is_listed = failed._parent._cls._orders_children
     restart(cells, delay_s, after=earlier[-1] if earlier and is_listed else None)
@@ -268,28 +311,38 @@ def _waits_for_its_turn(cell: Cell) -> bool:
     siblings, so that there is one order.
     """
     rare = cell._rare
-    if rare is None or rare.restart is None:
+    if rare is None or rare.order.restart is None:
         return False
     assert cell._parent is not None
-    return rare.is_new or not cell._parent._policy.restarts_only_the_failed
+    return rare.lifecycle.is_new or not cell._parent._policy.restarts_only_the_failed
 
 
 def restart(cells: Sequence[Cell], delay_s: float = 0.0, *, after: Cell | None = None) -> None:
-    """Give siblings new instances, in order, once `after` is ready. Each has a `rare.cause`, unless
-    it is deferred.
+    """Give siblings new instances, in order, once `after` is ready. Each has a cause, unless it
+    is deferred.
     """
     if cells:
         ordered = OrderedRestart(cells, delay_s, retire=_retire, start=_start_instance)
         cells[0].system._start_task(ordered.run(after))
 
 
+def restart_afresh(parent: Cell, cells: Sequence[Cell], error: BaseException) -> None:
+    """Restart children, each by itself, and forget the restarts that count against their limit."""
+    parent._lifecycle.group_past = ()
+    for cell in cells:
+        lifecycle = cell._lifecycle
+        lifecycle.past = ()
+        lifecycle.cause = lifecycle.cause or (error, None)
+        restart([cell])
+
+
 def _retire(cell: Cell) -> None:
     """End the old instance after its current message."""
-    rare = cell._uncommon()
-    if rare.temporary:
+    lifecycle = cell._lifecycle
+    if lifecycle.temporary or cell._reason is not None:
         stop(cell, STOPPED)
-    elif rare.phase is Phase.ACTIVE and cell._reason is None:
-        rare.phase = Phase.RETIRING
+    elif lifecycle.phase is Phase.ACTIVE:
+        lifecycle.phase = Phase.RETIRING
         cell._gate |= WAITING
         due(cell, partial(_call_restarting, cell))
         limit_if_ending(cell)
@@ -306,46 +359,49 @@ def _call_restarting(cell: Cell) -> None:
 
 
 async def _restarting(cell: Cell, old: Actor) -> None:
-    cause = cell._uncommon().cause
+    cause = cell._lifecycle.cause
     assert cause is not None
     error = await run_hook(cell, old.restarting, *cause)
     if error is not None:  # the old instance ends anyway, so the error is only reported
         _report(cell, error, cause[1], Directive.RESTART)
 
 
-def _leave(cell: Cell, old: Actor | None) -> None:
-    rare = cell._uncommon()
+def end_instance(cell: Cell) -> None:
+    """End all that the instance owns, and make what it still sends to itself outdated."""
+    cell._lifecycle.generation += 1
     leave_instance(cell)
-    if old is not None and rare.has_abandoned_code:
+
+
+def _leave(cell: Cell, old: Actor | None) -> None:
+    lifecycle = cell._lifecycle
+    end_instance(cell)
+    if old is not None and cell._limit.has_abandoned_code:
         detach(old, cell)
     due(cell, partial(_retired, cell))
     if cell._children and not cell._keeps_children():
-        rare.stops_children = True
+        lifecycle.stops_children = True
         run_step(cell, stop_children(cell))
         _limit_next_phase(cell)
 
 
 def _retired(cell: Cell) -> None:
-    rare = cell._uncommon()
-    clear_limit(cell)
-    rare.phase = Phase.RETIRED
-    rare.has_abandoned_code = False
-    rare.escalated = False
-    rare.escalated_children = ()
-    rare.error = None
+    lifecycle = cell._lifecycle
+    reset_limit(cell)
+    lifecycle.phase = Phase.RETIRED
+    lifecycle.escalated = False
+    lifecycle.escalated_children = ()
+    lifecycle.error = None
     cell._context = None
     cell._become(State.FAILED)
 
 
 def _start_instance(cell: Cell) -> None:
-    rare = cell._uncommon()
-    cause, rare.cause = rare.cause, None
-    rare.restart = None
-    rare.phase = Phase.ACTIVE
-    rare.is_start_overdue = False
-    cell._gate &= ~WAITING
-    if rare.is_new:
-        rare.is_new = False
+    lifecycle = cell._lifecycle
+    cause, lifecycle.cause = lifecycle.cause, None
+    lifecycle.phase = Phase.ACTIVE
+    leave_order(cell)
+    if lifecycle.is_new:
+        lifecycle.is_new = False
         run_step(cell, _first_hook(cell, _build_and_call, cell, "started"))
     else:
         assert cause is not None
@@ -358,13 +414,13 @@ async def _restarted(cell: Cell, error: BaseException, message: Any) -> None:
     if again is not None:
         fail(cell, again, message)
         return
-    rare = cell._uncommon()
-    rare.restarts += 1
+    lifecycle = cell._lifecycle
+    lifecycle.restarts += 1
     cell.system._restarts[cell._cls] += 1
     cell._become(State.RUNNING)
     if cell._parent is not None:
         cell._parent._child_restarted(cell)
-    cell.system.events.publish(ActorRestarted(cell, error, rare.restarts))
+    cell.system.events.publish(ActorRestarted(cell, error, lifecycle.restarts))
 
 
 def _build_and_call(cell: Cell, hook: str, *args: Any) -> Any:
@@ -376,9 +432,31 @@ def _build_and_call(cell: Cell, hook: str, *args: Any) -> Any:
 
 def stop(cell: Cell, reason: str) -> None:
     """End the actor after its current message. `reason` is one of `kernel.reasons`."""
-    if cell._state is not State.STOPPED and cell._reason is None:
+    if cell._state is State.STOPPED:
+        return
+    if cell._reason is None:
         cell._reason = reason
         _note_stop(cell)
+    else:
+        _enforce_limit(cell)
+
+
+def request_stop(cell: Cell) -> None:
+    """Stop an actor because the program asks for it. Its code may take as long as it needs, unless
+    the actor has a `shutdown` of its own, or a restart or another stop waits for it.
+    """
+    if cell._reason is not None:
+        return
+    has_code_left = cell._gate & BUSY or cell._current is not None or cell._cls._has_stopped_hook
+    if has_code_left or cell._children:
+        lift_limit(cell)
+    stop(cell, STOPPED)
+
+
+def stop_failed(cell: Cell, error: BaseException) -> None:
+    """Stop an actor for a failure."""
+    cell._lifecycle.error = error
+    stop(cell, FAILED)
 
 
 def _note_stop(cell: Cell) -> None:
@@ -395,6 +473,7 @@ def kill(cell: Cell) -> None:
     """
     if cell._state is State.STOPPED:
         return
+    _enforce_limit(cell)
     if cell.is_alive:
         cell._reason = KILLED
     for child in _children(cell):
@@ -420,7 +499,7 @@ def abandon(root: Cell) -> None:
         root.system._abandon_task(root._task)
     if root.is_alive:
         root._become(State.STOPPING)
-    finish(root)
+    _finish(root)
 
 
 def _children(cell: Cell) -> tuple[Cell, ...]:
@@ -432,24 +511,30 @@ def _begin_stop(cell: Cell) -> None:
     cell._become(State.STOPPING)
     if cell._children or (cell._actor is not None and cell._cls._has_stopped_hook):
         if cell._children:
-            cell._uncommon().stops_children = True
+            cell._lifecycle.stops_children = True
             release_callers(cell)
         run_step(cell, _stop(cell))
         _limit_next_phase(cell)
     else:
-        finish(cell)
+        _finish(cell)
+
+
+def _finish(cell: Cell) -> None:
+    finish(cell)
+    if cell._rare is not None:
+        cell._rare.lifecycle.steps = ()
+        leave_order(cell)
 
 
 async def _stop(cell: Cell) -> None:
     try:
-        if cell._uncommon().stops_children:
+        if cell._lifecycle.stops_children:
             await stop_children(cell)
             _limit_next_phase(cell)
         actor = cell._actor
         error = None if actor is None else await run_hook(cell, actor.stopped)
         if error is not None:  # the actor ends all the same, so the error is only reported
-            rare = cell._uncommon()
-            rare.error = rare.error or error
+            _note_error(cell, error)
             _report(cell, error, None, Directive.STOP)
     except asyncio.CancelledError:
         if cell._reason != KILLED:
@@ -460,20 +545,23 @@ async def _stop(cell: Cell) -> None:
         if task is not None:
             task.uncancel()
     finally:
-        finish(cell)
+        _finish(cell)
 
 
 async def stop_children(cell: Cell) -> None:
     """Stop the children, youngest first. Where they depend on each other, as below a `Supervisor`
     or a group strategy, each has stopped before the next is told to.
     """
-    rare = cell._uncommon()
-    rare.stops_children = True
+    lifecycle = cell._lifecycle
+    lifecycle.stops_children = True
     is_ordered = cell._cls._orders_children or not cell._policy.restarts_only_the_failed
     try:
         while cell._children:  # the old instance may spawn another meanwhile
             for child in _children(cell):
-                stop(child, STOPPED)
+                if cell._limit.is_lifted and cell._keeps_children():
+                    request_stop(child)  # the reference of a pool stands for its workers
+                else:
+                    stop(child, STOPPED)
                 if is_ordered:
                     await until_gone(child)
             if cell._children and not is_ordered:
@@ -482,13 +570,13 @@ async def stop_children(cell: Cell) -> None:
                     if child._reason is not None:
                         await until_gone(child)
     finally:
-        rare.stops_children = False
+        lifecycle.stops_children = False
 
 
 async def until_gone(cell: Cell) -> None:
     if cell._state is not State.STOPPED:
         gone = cell.system.loop.create_future()
-        cell._uncommon().ended.append(gone)
+        cell._lifecycle.ended += (gone,)
         await gone
 
 
@@ -497,9 +585,7 @@ async def until_gone(cell: Cell) -> None:
 
 def limit_if_ending(cell: Cell) -> None:
     """Limit the time of the current handler or hook, if a stop or a restart waits for it."""
-    rare = cell._rare
-    is_ending = cell._reason is not None or (rare is not None and rare.phase is Phase.RETIRING)
-    if is_ending and cell._gate & BUSY:
+    if cell.is_ending and cell._gate & BUSY:
         _limit(cell)
         continue_awaited(cell)
         cell._reject_vain_requests()
@@ -507,18 +593,29 @@ def limit_if_ending(cell: Cell) -> None:
             cancel_task(cell)
 
 
+def _enforce_limit(cell: Cell) -> None:
+    """Limit a requested stop from now on, as more than the request waits for it."""
+    if not restore_limit(cell):
+        return
+    if cell._gate & BUSY:
+        set_timer(cell, shutdown_s(cell), _overdue)
+    if cell._keeps_children():
+        for child in _children(cell):
+            _enforce_limit(child)
+
+
 def _limit(cell: Cell) -> None:
-    if cell._uncommon().shutdown_timer is None:
+    if cell._limit.shutdown_timer is None:
         set_timer(cell, shutdown_s(cell), _overdue)
 
 
 def _limit_next_phase(cell: Cell) -> None:
-    rare = cell._uncommon()
+    limit = cell._limit
     if cell._state is State.STOPPED:
         return
-    if rare.is_overdue:
+    if limit.is_overdue:
         set_timer(cell, max(shutdown_s(cell), GRACE_S), _overdue)
-    elif rare.shutdown_s is None:
+    elif limit.shutdown_s is None:
         set_timer(cell, shutdown_s(cell), _overdue)
     else:
         _limit(cell)
@@ -526,17 +623,20 @@ def _limit_next_phase(cell: Cell) -> None:
 
 def _overdue(cell: Cell) -> None:
     """Cancel the code that an actor waits for, or abandon it if that was done before."""
-    rare = cell._uncommon()
-    rare.shutdown_timer = None
+    lifecycle = cell._lifecycle
     seconds = shutdown_s(cell)
     was_cancelled = _is_cancelled_by_limit(cell)
-    if rare.stops_children and rare.shutdown_s is None:
+    if lifecycle.stops_children and cell._limit.shutdown_s is None:
         return  # its children have their own limits
     if seconds == math.inf and not was_cancelled:
         return
-    rare.is_overdue = True
     log = cell.system._log
-    if rare.stops_children:
+    if cell._limit.is_lifted:
+        what = f"has not stopped within {seconds:g} s: its handler or hook is still running"
+        log.stop_overdue(cell, f"{what}; `shutdown=` sets a limit, and `kill()` ends it now")
+        return
+    mark_overdue(cell)
+    if lifecycle.stops_children:
         if seconds:
             log.stop_overdue(cell, f"has not stopped within {seconds:g} s: its children are killed")
         for child in _children(cell):
@@ -547,25 +647,29 @@ def _overdue(cell: Cell) -> None:
         abandon_task(cell)
         if cell._state is State.STOPPING:
             cell._reason = FAILED if cell._reason == FAILED else KILLED
-            finish(cell)
+            _finish(cell)
     elif cell._task is not None:
         if seconds:
             what = f"has not stopped within {seconds:g} s: its handler or hook is cancelled"
             log.stop_overdue(cell, f"{what}; `shutdown=` sets this time")
         set_timer(cell, GRACE_S, _overdue)
-        if cell._reason is None:
-            cancel_task(cell)
-        else:
-            rare.cancelled = cell._task
-            kill(cell)
-            for child in _children(cell):
-                _limit_killed(child)
+        _cancel_overdue(cell)
+
+
+def _cancel_overdue(cell: Cell) -> None:
+    if cell._reason is None:
+        cancel_task(cell)
+    else:
+        mark_cancelled(cell)
+        kill(cell)
+        for child in _children(cell):
+            _limit_killed(child)
 
 
 def _is_cancelled_by_limit(cell: Cell) -> bool:
     """Return whether a time limit has cancelled the current code, which then has `GRACE_S` left."""
-    rare = cell._uncommon()
-    return rare.is_overdue and cell._task is not None and cell._task is rare.cancelled
+    limit = cell._limit
+    return limit.is_overdue and cell._task is not None and cell._task is limit.cancelled
 
 
 def _limit_killed(cell: Cell) -> None:
@@ -574,8 +678,8 @@ def _limit_killed(cell: Cell) -> None:
     """
     for child in _children(cell):
         _limit_killed(child)
-    rare = cell._uncommon()
-    if cell._task is not None and not _is_cancelled_by_limit(cell) and not rare.stops_children:
-        rare.cancelled = cell._task
-        rare.is_overdue = True
+    lifecycle = cell._lifecycle
+    if cell._task is not None and not _is_cancelled_by_limit(cell) and not lifecycle.stops_children:
+        mark_cancelled(cell)
+        mark_overdue(cell)
         set_timer(cell, GRACE_S, _overdue)

@@ -9,10 +9,14 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from inspect import getattr_static
 from typing import TYPE_CHECKING
 
 from holon_actors.actors.kernel.reasons import FORKED, UNHANDLED
 from holon_actors.util.throttle import Throttle
+from holon_actors.util.user_errors import error_text, safe_repr
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
@@ -44,7 +48,12 @@ def instance_advice(cls: type) -> str:
 
 def _name_of(listener: Callable[..., object]) -> str:
     name = getattr(listener, "__qualname__", None)
-    return repr(listener) if name is None else f"{listener.__module__}.{name}"
+    return safe_repr(listener) if name is None else f"{listener.__module__}.{name}"
+
+
+def _tells_more(error: BaseException) -> bool:
+    """Return whether the traceback of an error says more than its text."""
+    return bool(getattr_static(error, "traceback_tells", True)) or error.__cause__ is not None
 
 
 class KernelLog:
@@ -101,15 +110,19 @@ class KernelLog:
         if self._admit("failures", logging.ERROR):
             during = "" if failed.message is None else f" handling {type(failed.message).__name__}"
             error = failed.error
-            informative = getattr(error, "traceback_tells", True) or error.__cause__ is not None
-            _logger.error(
+            log = partial(
+                _logger.error,
                 "%s failed%s: %s%s",
                 failed.ref.address,
                 during,
                 failed.directive.value,
-                "" if informative else f" after {type(error).__name__}: {error}",
-                exc_info=error if informative else None,
             )
+            if _tells_more(error):
+                # Printing an error calls its methods, and not every log handler survives that.
+                with suppress(Exception):
+                    log("", exc_info=(type(error), error, error.__traceback__))
+                    return
+            log(f" after {type(error).__name__}: {error_text(error)}")
 
     def start_overdue(self, cell: Cell, why: str) -> None:
         """Warn that the next child starts although this one is not ready."""

@@ -1,9 +1,9 @@
 """The order of starts and restarts: children stop from the last to the first, and then start from
 the first to the last, each when the previous one is ready.
 
-An `OrderedRestart` owns an actor until it starts the new instance (`rare.restart`). A later one
-takes the actor over in whatever phase it is, and the earlier one then skips it. The first start of
-a `Supervisor`'s children is a restart of actors that have no instance yet.
+An `OrderedRestart` owns an actor until it starts the new instance (`OrderRecord.restart`). A later
+one takes the actor over in whatever phase it is, and the earlier one then skips it. The first
+start of a `Supervisor`'s children is a restart of actors that have no instance yet.
 
 Actors that wait for each other could block this order until a time limit. `note_request` and
 `waits_in_vain` recognize the usual cases at once.
@@ -23,6 +23,8 @@ from holon_actors.actors.kernel._running import running_cell
 from holon_actors.actors.kernel._state import State
 
 if TYPE_CHECKING:
+    import asyncio
+
     from holon_actors.actors.kernel._cell import Cell
 
 __all__ = [
@@ -30,7 +32,11 @@ __all__ = [
     "continue_awaited",
     "is_in_vain",
     "is_ready",
+    "leave_order",
+    "next_change",
     "note_request",
+    "set_position",
+    "set_start_timeout",
     "waits_in_vain",
 ]
 
@@ -60,20 +66,20 @@ class OrderedRestart:
         """
         may_pause = True
         for cell in reversed(self._cells):
-            rare = cell._uncommon()
-            if rare.restart is not None:  # its backoff still applies
-                self._start_at = max(self._start_at, rare.restart._start_at)
-            rare.restart = self
-            rare.notify_observers()
+            order = cell._order
+            if order.restart is not None:  # its backoff still applies
+                self._start_at = max(self._start_at, order.restart._start_at)
+            order.restart = self
+            order.notify_observers()
             if may_pause or cell._state is not State.RUNNING:
                 cell._gate |= WAITING
             may_pause = may_pause and not cell._gate & BUSY
 
     def _owns(self, cell: Cell) -> bool:
-        return cell._uncommon().restart is self and cell._state is not State.STOPPED
+        return cell._order.restart is self and cell._state is not State.STOPPED
 
     def _has_old_instance(self, cell: Cell) -> bool:
-        return self._owns(cell) and cell._uncommon().phase is not Phase.RETIRED
+        return self._owns(cell) and cell._lifecycle.phase is not Phase.RETIRED
 
     async def run(self, first: Cell | None = None) -> None:
         """Do the restart. With `first`, no actor starts before that one is ready."""
@@ -97,14 +103,17 @@ class OrderedRestart:
     async def _wait_until_ready(self, cell: Cell, following: Cell) -> None:
         """Wait for an actor, and for the children of a `Supervisor`, each for a limited time."""
         assert cell._parent is not None
-        timeout_s = cell._parent._uncommon().start_timeout_s
+        timeout_s = cell._parent._order.start_timeout_s
         is_awaited = partial(self._delays, following)
-        rare = cell._uncommon()
-        before = (rare.generation, rare.phase)
+        lifecycle = cell._lifecycle
+        before = (lifecycle.generation, lifecycle.phase)
         if not await self._wait_while(cell, is_awaited, self._loop.time() + timeout_s):
             cell.system._log.start_overdue(cell, f"is not ready after {timeout_s:g} s")
-            if (rare.generation, rare.phase) == before:  # a newer instance has not had its time yet
-                rare.is_start_overdue = True
+            if (
+                lifecycle.generation,
+                lifecycle.phase,
+            ) == before:  # a newer instance has not had its time yet
+                cell._order.is_start_overdue = True
         if cell._cls._orders_children:
             for child in cell._ordered_children():
                 # A child that was stopped meanwhile has a successor of the same name.
@@ -113,7 +122,7 @@ class OrderedRestart:
 
     def _delays(self, following: Cell, cell: Cell) -> bool:
         is_starting = cell.is_alive and not _is_running(cell)
-        return is_starting and not cell._uncommon().is_start_overdue and self._owns(following)
+        return is_starting and not cell._order.is_start_overdue and self._owns(following)
 
     async def _wait_while(
         self, cell: Cell, holds: Callable[[Cell], bool], deadline: float = math.inf
@@ -125,20 +134,42 @@ class OrderedRestart:
         def expire() -> None:
             nonlocal is_late
             is_late = True
-            rare.notify_observers()
+            rare.order.notify_observers()
 
         if not holds(cell):
             return True
         timer = None if deadline == math.inf else self._loop.call_at(deadline, expire)
         try:
             while holds(cell) and not is_late:
-                changed = self._loop.create_future()
-                rare.observers += (changed,)
-                await changed
+                await next_change(cell)
         finally:
             if timer is not None:
                 timer.cancel()
         return not holds(cell)
+
+
+def set_position(cell: Cell, position: int) -> None:
+    """Give the child of a `Supervisor` its place in the list."""
+    cell._order.position = position
+
+
+def set_start_timeout(cell: Cell, seconds: float) -> None:
+    """Set how long each child of an actor may delay the start of the next."""
+    cell._order.start_timeout_s = seconds
+
+
+def leave_order(cell: Cell) -> None:
+    """Take an actor out of its ordered restart, as it starts or has ended."""
+    cell._order.restart = None
+    cell._order.is_start_overdue = False
+    cell._gate &= ~WAITING
+
+
+def next_change(cell: Cell) -> asyncio.Future[None]:
+    """Return a future that is resolved when the state or the readiness of an actor changes."""
+    changed = cell.system.loop.create_future()
+    cell._order.observers += (changed,)
+    return changed
 
 
 def _may_start(cell: Cell) -> bool:
@@ -146,13 +177,13 @@ def _may_start(cell: Cell) -> bool:
     for each in _line(cell):
         if each._gate & BUSY and each._current is not None:
             return True  # this ancestor first finishes its handler, which may need the actor
-        if each._reason or each._uncommon().stops_children:
+        if each._reason or each._lifecycle.stops_children:
             return False
     return True
 
 
 def _is_running(cell: Cell) -> bool:
-    is_running = cell._state is State.RUNNING and cell._uncommon().restart is None
+    is_running = cell._state is State.RUNNING and cell._order.restart is None
     return is_running and not cell._starts_children_elsewhere()
 
 
@@ -172,9 +203,9 @@ def _line(cell: Cell) -> Iterator[Cell]:
 
 def _restarts_with(cell: Cell, target: Cell) -> bool:
     """Return whether the restart of `target` also replaces or stops `cell`."""
-    restart = None if target._rare is None else target._rare.restart
+    restart = None if target._rare is None else target._rare.order.restart
     return restart is not None and any(
-        each._rare is not None and each._rare.restart is restart for each in _line(cell)
+        each._rare is not None and each._rare.order.restart is restart for each in _line(cell)
     )
 
 
@@ -210,18 +241,18 @@ def note_request(target: Cell, sender: Any) -> None:
 
 
 def _note_request_of(caller: Cell, target: Cell) -> None:
-    is_ending = caller._reason is not None or caller._uncommon().phase is Phase.RETIRING
+    is_ending = caller.is_ending
     if _restarts_with(caller, target):
         if target._state is State.RUNNING:  # the old instance serves until its turn
             target.system._on_loop(_continue, target)
         elif is_ending:
             raise target._restarted_error()
-    elif not is_ending and target._uncommon().phase is Phase.RETIRED:
+    elif not is_ending and target._lifecycle.phase is Phase.RETIRED:
         target.system._on_loop(_stop_waiting_for, caller, target)
 
 
 def _continue(cell: Cell) -> None:
-    if cell._uncommon().phase is Phase.ACTIVE:
+    if cell._lifecycle.phase is Phase.ACTIVE:
         cell._gate &= ~WAITING
         cell._reschedule()
 
@@ -234,8 +265,8 @@ def _stop_waiting_for(caller: Cell, target: Cell) -> None:
     for cell in _line(caller):
         if cell is parent:
             return
-        rare = cell._uncommon()
-        if cell._state in (State.STARTING, State.RESTARTING) and not rare.is_start_overdue:
+        order = cell._order
+        if cell._state in (State.STARTING, State.RESTARTING) and not order.is_start_overdue:
             cell.system._log.start_overdue(cell, f"waits for {target.path} while it starts")
-            rare.is_start_overdue = True
-            rare.notify_observers()
+            order.is_start_overdue = True
+            order.notify_observers()

@@ -1,4 +1,9 @@
-"""State that few actors need at any time, kept outside of the cell to make an idle actor small."""
+"""State that few actors need at any time, kept outside of the cell to make an idle actor small.
+
+`Rare` has the messages and the work of an actor, and three records that one module each writes:
+`LifecycleRecord` (`_lifecycle`), `OrderRecord` (`_ordering`) and `LimitRecord` (`_shutdown_limit`).
+Other modules of the kernel may read them.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +25,7 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel.reply import DeferredReply
     from holon_actors.actors.kernel.timers import Cancellable, ReceiveTimer
 
-__all__ = ["START_TIMEOUT_S", "Phase", "Rare"]
+__all__ = ["START_TIMEOUT_S", "LifecycleRecord", "LimitRecord", "OrderRecord", "Phase", "Rare"]
 
 START_TIMEOUT_S = 10.0
 
@@ -36,45 +41,109 @@ class Phase(enum.Enum):
     RETIRED = "retired"  # there is no instance, and the next one waits for its turn
 
 
-class Rare:
-    """The rarely needed state of a cell. Dictionaries with None as values are ordered sets."""
+class LifecycleRecord:
+    """The failures, restarts and due steps of an actor."""
 
     __slots__ = (
-        "behaviours",
-        "cancelled",
         "cause",
-        "childless",
-        "deferred",
         "ended",
         "error",
         "escalated",
         "escalated_children",
         "generation",
         "group_past",
-        "groups",
-        "has_abandoned_code",
         "is_new",
-        "is_overdue",
-        "is_start_overdue",
-        "marks",
-        "observers",
         "past",
         "phase",
-        "pipes",
-        "position",
-        "receive_timeout",
-        "restart",
         "restarts",
-        "senders",
-        "shutdown_s",
-        "shutdown_timer",
-        "signals",
-        "start_timeout_s",
-        "stash",
         "steps",
         "stops_children",
-        "subscriptions",
         "temporary",
+    )
+
+    def __init__(self) -> None:
+        # The steps that are due, in order, when CONTROL is set. A stop replaces them.
+        self.steps: tuple[Callable[[], None], ...] = ()
+        self.phase = Phase.ACTIVE
+        self.is_new = False  # it has not had an instance yet
+        self.generation = 0  # the number of instances that were replaced
+        self.cause: tuple[BaseException, Any] | None = None  # the error, and the failed message
+        self.error: BaseException | None = None  # the failure that ended the actor
+        self.restarts = 0
+        self.past: tuple[float, ...] = ()  # times of this actor's restarts, within the window
+        # Times of the children's restarts, for strategies that count the group.
+        self.group_past: tuple[float, ...] = ()
+        self.temporary = False  # never restarted, whatever the strategy decides
+        self.escalated = False  # failed, and its parent fails for it
+        self.escalated_children: tuple[Cell, ...] = ()
+        self.stops_children = False  # its step waits until they have stopped
+        self.ended: tuple[asyncio.Future[None], ...] = ()  # resolved when this actor has ended
+
+
+class OrderRecord:
+    """The place of an actor in the ordered starts and restarts of its siblings."""
+
+    __slots__ = (
+        "is_start_overdue",
+        "observers",
+        "position",
+        "restart",
+        "start_timeout_s",
+    )
+
+    def __init__(self) -> None:
+        self.restart: OrderedRestart | None = None  # until the new instance is to start
+        self.is_start_overdue = False  # later siblings no longer wait until it is ready
+        self.position = math.inf  # among the children of a `Supervisor`
+        self.start_timeout_s = START_TIMEOUT_S  # for each of its children
+        self.observers: tuple[asyncio.Future[None], ...] = ()  # resolved at its next change
+
+    def notify_observers(self) -> None:
+        """Wake the ordered restarts that wait for this actor."""
+        observers, self.observers = self.observers, ()
+        for observer in observers:
+            if not observer.done():
+                observer.set_result(None)
+
+
+class LimitRecord:
+    """The time limit of a stop or a restart."""
+
+    __slots__ = (
+        "cancelled",
+        "has_abandoned_code",
+        "is_lifted",
+        "is_overdue",
+        "shutdown_s",
+        "shutdown_timer",
+    )
+
+    def __init__(self) -> None:
+        self.shutdown_s: float | None = None  # of its `Child`
+        self.shutdown_timer: asyncio.TimerHandle | None = None
+        self.is_lifted = False  # only `ref.stop()` waits for the actor, so the timer only warns
+        self.is_overdue = False
+        self.cancelled: object = None  # the task that was cancelled so that it can stop or restart
+        self.has_abandoned_code = False  # a handler or hook of this instance may still be running
+
+
+class Rare:
+    """The rarely needed state of a cell. Dictionaries with None as values are ordered sets."""
+
+    __slots__ = (
+        "behaviours",
+        "deferred",
+        "groups",
+        "lifecycle",
+        "limit",
+        "marks",
+        "order",
+        "pipes",
+        "receive_timeout",
+        "senders",
+        "signals",
+        "stash",
+        "subscriptions",
         "timers",
         "watchers",
         "watching",
@@ -100,45 +169,9 @@ class Rare:
         self.watchers: dict[Cell, None] = {}
         self.watching: dict[Any, None] = {}
         self.groups: dict[str, None] = {}
-        # Lifecycle
-        # The steps that are due, in order, when CONTROL is set. A stop replaces them.
-        self.steps: tuple[Callable[[], None], ...] = ()
-        self.generation = 0  # the number of instances that were replaced
-        self.error: BaseException | None = None  # the failure that ended the actor
-        self.restarts = 0
-        self.past: tuple[float, ...] = ()  # times of this actor's restarts, within the window
-        # Times of the children's restarts, for strategies that count the group.
-        self.group_past: tuple[float, ...] = ()
-        self.temporary = False  # never restarted, whatever the strategy decides
-        self.escalated = False  # failed, and its parent fails for it
-        self.escalated_children: tuple[Cell, ...] = ()
-        self.stops_children = False  # its step waits until they have stopped
-        self.childless: asyncio.Future[None] | None = None  # resolved when the last child has ended
-        self.ended: list[asyncio.Future[None]] = []  # resolved when this actor has ended
-
-        # The time limit of a stop or restart, see `_shutdown_limit`
-        self.shutdown_s: float | None = None  # of its `Child`
-        self.shutdown_timer: asyncio.TimerHandle | None = None
-        self.is_overdue = False
-        self.cancelled: object = None  # the task that was cancelled so that it can stop or restart
-        self.has_abandoned_code = False  # a handler or hook of this instance may still be running
-
-        # Ordered starts and restarts, see `_ordering`
-        self.restart: OrderedRestart | None = None  # until the new instance is to start
-        self.phase = Phase.ACTIVE
-        self.cause: tuple[BaseException, Any] | None = None  # the error, and the failed message
-        self.is_new = False  # it has not had an instance yet
-        self.is_start_overdue = False  # later siblings no longer wait until it is ready
-        self.position = math.inf  # among the children of a `Supervisor`
-        self.start_timeout_s = START_TIMEOUT_S  # for each of its children
-        self.observers: tuple[asyncio.Future[None], ...] = ()  # resolved at its next change
-
-    def notify_observers(self) -> None:
-        """Wake the ordered restarts that wait for this actor."""
-        observers, self.observers = self.observers, ()
-        for observer in observers:
-            if not observer.done():
-                observer.set_result(None)
+        self.lifecycle = LifecycleRecord()
+        self.order = OrderRecord()
+        self.limit = LimitRecord()
 
     def note_arrivals(self, gone: int, latest: int, now: float) -> None:
         """Record at time `now` that the newest message has number `latest`, and that all messages

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import Any
 
+from holon_actors.util.user_errors import safe_repr
+
 __all__ = ["reject"]
 
 
@@ -16,7 +18,7 @@ def reject(answer: asyncio.Future[Any] | None, error: BaseException) -> None:
         return
     if isinstance(error, StopIteration):
         # A future does not accept StopIteration, which would end the coroutine that awaits it.
-        wrapped = RuntimeError(f"the handler raised {error!r}")
+        wrapped = RuntimeError(f"the handler raised {safe_repr(error)}")
         wrapped.__cause__ = error
         error = wrapped
     answer.set_exception(error)

@@ -7,7 +7,7 @@ from collections.abc import Callable, Coroutine
 from contextvars import copy_context
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.kernel._gate import BUSY, CONTROL
+from holon_actors.actors.kernel._gate import BUSY
 from holon_actors.actors.kernel._running import call_as
 from holon_actors.actors.kernel._shutdown_limit import detach
 from holon_actors.actors.kernel._tasks import cancelled_from_outside
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
     from holon_actors.actors.kernel.actor import Actor
 
-__all__ = ["build", "due", "run_hook", "run_step"]
+__all__ = ["build", "run_hook", "run_step"]
 
 
 class _Abandoned(BaseException):
@@ -30,10 +30,10 @@ def build(cell: Cell) -> Actor:
     actor._cell = cell  # before __init__, which may use self.ref or self.spawn
     cell._handler = None
     if cls.__init__ is not object.__init__ or cell._args or cell._kwargs:
-        generation = _generation(cell)
+        generation = cell.generation
         # In a copy, as the context is that of the caller of `spawn`.
         copy_context().run(call_as, cell, actor.__init__, *cell._args, **cell._kwargs or {})  # type: ignore[misc]
-        if _generation(cell) != generation:  # it has blocked its thread, and was replaced
+        if cell.generation != generation:  # it has blocked its thread, and was replaced
             detach(actor, cell)
             raise _Abandoned
     cell._actor = actor
@@ -41,19 +41,6 @@ def build(cell: Cell) -> Actor:
         for instrument in cell.system._instruments:
             instrument(cell)
     return actor
-
-
-def _generation(cell: Cell) -> int:
-    return 0 if cell._rare is None else cell._rare.generation
-
-
-def due(cell: Cell, step: Callable[[], None] | None = None) -> None:
-    """Have `_lifecycle.advance` called when the cell is free, to take a step or to stop."""
-    if step is not None:
-        cell._uncommon().steps += (step,)
-    cell._gate |= CONTROL
-    if not cell._gate & BUSY:
-        cell._schedule()
 
 
 def run_step(cell: Cell, step: Coroutine[Any, Any, None]) -> None:

@@ -69,9 +69,8 @@ class SystemBase:
         self._made_in = os.getpid()
         # In a process that was forked from the system's own: all that `_forked` has removed.
         self._left_in_fork: list[Any] | None = None
-        # Called with the cell of each actor that is built, at a spawn or a restart. They may wrap
-        # `cell._handler` to see the messages, so other actors pay nothing per message. Compare
-        # trio's `Instrument`.
+        # Called with the cell of each actor that is built, at a spawn or a restart. They may
+        # observe it, see `_behaviours`. Compare trio's `Instrument`.
         self._instruments: tuple[Callable[[Cell], None], ...] = ()
         self._tracer: Tracer | None = None  # while traces are recorded
 

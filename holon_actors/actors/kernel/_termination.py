@@ -49,7 +49,7 @@ def finish(cell: Cell) -> None:
     if rare is not None:
         _notify_end(cell, rare, reason)
     if system.events.heard:
-        error = None if rare is None else rare.error
+        error = None if rare is None else rare.lifecycle.error
         system.events.publish(ActorTerminated(cell, reason, error))
 
 
@@ -58,23 +58,17 @@ def _leave_parent(cell: Cell) -> None:
     if parent is None or not parent._children:
         return
     parent._children.pop(cell._uid if cell._name is None else cell._name, None)
-    rare = parent._rare
-    if not parent._children and rare is not None and rare.childless is not None:
-        _resolve(rare.childless)
-        rare.childless = None
 
 
 def _notify_end(cell: Cell, rare: Rare, reason: str) -> None:
     clear_limit(cell)
-    rare.restart = None
-    rare.steps = ()
     for name in tuple(rare.groups):
         cell.system.groups._forget(name, cell)
     for watched in tuple(rare.watching):
         watched._remove_watcher(cell)
     for watcher in tuple(rare.watchers):
         watcher._signal(Terminated(cell, reason), cell)
-    for future in rare.ended:
+    for future in rare.lifecycle.ended:
         _resolve(future)
     rare.watchers.clear()
     rare.groups.clear()
@@ -140,7 +134,6 @@ def leave_instance(cell: Cell) -> None:
     Messages of its timers and pipes that are still unread are dropped when their turn comes.
     """
     rare = cell._uncommon()
-    rare.generation += 1
     _cancel_work(cell, rare)
     _cancel_subscriptions(rare, only_owned=True)
     for watched in tuple(rare.watching):

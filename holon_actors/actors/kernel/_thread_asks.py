@@ -54,6 +54,16 @@ class AskFuture(Future[Any]):
         with suppress(InvalidStateError):
             super().set_exception(exception)
 
+    def result(self, timeout: float | None = None) -> Any:
+        """Return the reply, or raise the error. The base class overlooks an error that is false."""
+        error = self.exception(timeout)
+        if error is None:
+            return super().result()
+        try:
+            raise error
+        finally:
+            del error, self  # the traceback refers to this frame
+
     def cancel(self) -> bool:
         """End the ask, unless it has ended. The message may still be handled."""
         if not super().cancel():

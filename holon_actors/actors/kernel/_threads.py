@@ -23,14 +23,15 @@ import pykka
 from holon_actors.actors.kernel import _lifecycle, _steps
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._gate import BATCH, BUSY, CLOSED, CONTROL, ELSEWHERE, SIGNALS
-from holon_actors.actors.kernel._handling import conclude, exited, failed
+from holon_actors.actors.kernel._handling import conclude, deliver, exited, failed
 from holon_actors.actors.kernel._ordering import is_in_vain
 from holon_actors.actors.kernel._reject import reject
 from holon_actors.actors.kernel._running import call_as
+from holon_actors.actors.kernel._shutdown_limit import mark_abandoned
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._thread_asks import BlockedAsk
 from holon_actors.actors.kernel.construction import Construction
-from holon_actors.actors.kernel.envelopes import Envelope, is_own_message, opened
+from holon_actors.actors.kernel.envelopes import Envelope, is_marker, is_own_message, opened
 
 __all__ = ["ThreadCell", "Threads"]
 
@@ -225,7 +226,7 @@ class ThreadCell(Cell):
         self._task = None
         self._gate &= ~BUSY
         self._replied = False
-        self._uncommon().has_abandoned_code = True
+        mark_abandoned(self)
         if self._construction is not None:
             self._construction.settle()
         self._replace_thread()
@@ -298,7 +299,8 @@ class ThreadCell(Cell):
         """Handle messages until the gate closes, the batch is full, or a message needs the event
         loop.
 
-        Returns that last message with its handler's exception or awaitable, or None.
+        Returns that last message with its handler's exception or awaitable, a marker with None, or
+        None.
         """
         queue = self._queue
         for _ in range(BATCH):
@@ -311,6 +313,8 @@ class ThreadCell(Cell):
                         continue
                     item = opened(item)
                 self._processed += 1
+            if is_marker(item):
+                return item, None
             outcome = self._handle(item, running)
             if outcome is not None:
                 return outcome
@@ -318,17 +322,17 @@ class ThreadCell(Cell):
 
     def _handle(self, item: Any, running: _ThreadWork) -> tuple[Any, Any] | None:
         self._began = self.system.clock()
+        message, sender, answer = envelope = opened(item)
         try:
-            message, sender, answer = opened(item)
             result = self.handler()(message, sender)
+            if result is not None and hasattr(result, "__await__"):
+                return envelope, result
         except Exception as error:  # noqa: BLE001  # for the asker and the supervisor
-            return item, error
+            return envelope, error
         except BaseException as error:  # noqa: BLE001
             # Pykka would end all threads for this exception, and asyncio the loop. Here it ends one
             # actor.
-            return item, exited(self, message, error)
-        if result is not None and hasattr(result, "__await__"):
-            return item, result
+            return envelope, exited(self, message, error)
         if answer is not None and not running.abandoned:
             replied, self._replied = self._replied, False
             if not replied:
@@ -351,7 +355,9 @@ class ThreadCell(Cell):
         self._task = None
         self._gate &= ~BUSY
         item, result = outcome or (None, None)
-        if isinstance(result, BaseException):
+        if is_marker(item):
+            deliver(self, item)
+        elif isinstance(result, BaseException):
             failed(self, item, result)
         elif result is not None:
             conclude(self, item, result)
@@ -378,7 +384,7 @@ class ThreadCell(Cell):
             result = await asyncio.wrap_future(done, loop=self.system.loop)
         except asyncio.CancelledError:
             if not done.done():
-                self._uncommon().has_abandoned_code = True
+                mark_abandoned(self)
                 self._replace_thread()  # the hook blocks the old one
             done.add_done_callback(_close_result)
             raise

@@ -2,9 +2,8 @@
 
 While nobody wants traces, nothing here is used. `actors.tracing` begins them: then the cells of the
 users' actors get a subclass whose `tell` looks for a trace in the context of the caller. The
-envelope of a message in a trace has the trace as a fourth part. The code that handles messages
-unpacks three, so such an envelope raises ValueError there, as a marker does (see `envelopes`), and
-`_handling.failed` hands it to `handle`. Other messages pay for one look at a context variable.
+envelope of a message in a trace has the trace as a fourth part. `_handling.deliver` passes it to
+`handle`. Other messages pay for one look at a context variable.
 
 The dispatcher (`_observed`) begins a trace with a message now and then.
 Actors on threads are in `_traced_threads`. Those in processes are in `process.traced_cell`.
@@ -13,15 +12,16 @@ Actors on threads are in `_traced_threads`. Those in processes are in `process.t
 from __future__ import annotations
 
 from collections.abc import Awaitable, Generator
+from functools import partial
 from typing import Any, ClassVar, TypeVar
 
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._enqueue import first_queue, refuse, spill
 from holon_actors.actors.kernel._gate import BATCH
-from holon_actors.actors.kernel._handling import conclude, failed
+from holon_actors.actors.kernel._handling import call_handler, open_item
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._termination import reject_late
-from holon_actors.actors.kernel.envelopes import Envelope, is_marker, is_own_message, opened
+from holon_actors.actors.kernel.envelopes import Envelope, is_marker, is_traced, opened
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.telemetry.tracer import Tracer
 from holon_actors.trace_context import TraceContext, current_trace
@@ -113,15 +113,15 @@ class TracedCell(Cell):
             if is_marker(item):
                 self._queue.extendleft((item,))
                 return count
-            if is_own_message(item) and not self._take_own(item):
+            envelope = open_item(self, item)
+            if envelope is None:
                 continue
             tracer.left -= 1
             self._processed += 1
-            if type(item) is tuple and len(item) == 4 and not is_own_message(item):
-                handle(self, item)
+            if is_traced(item):
+                handle(self, envelope, item[3])
             else:
-                message, sender, answer = opened(item)
-                _handle(self, message, sender, answer, tracer, tracer.begin())
+                _handle(self, envelope, tracer, tracer.begin(), "")
         return BATCH
 
     def traced(self, awaitable: Awaitable[T], tracer: Tracer) -> Awaitable[T]:
@@ -151,40 +151,25 @@ class TracedCell(Cell):
         return True
 
 
-def handle(cell: Cell, item: Any) -> None:
-    """Handle a message that belongs to a trace, and record its span."""
-    message, sender, answer, above = item
+def handle(cell: Cell, envelope: Envelope, above: TraceContext) -> bool:
+    """Handle a message that belongs to a trace, and record its span. See `_handling.deliver`."""
+    cell._current = envelope
     tracer = cell.system._tracer
     if tracer is None or not tracer.admits(above):  # or traces have ended since it was sent
-        _handle(cell, message, sender, answer)
-    else:
-        _handle(cell, message, sender, answer, tracer, above.child(tracer.rng), above.span_id)
+        return call_handler(cell, envelope)
+    return _handle(cell, envelope, tracer, above.child(tracer.rng), above.span_id)
 
 
 def _handle(
-    cell: Cell,
-    message: Any,
-    sender: Any,
-    answer: Any,
-    tracer: Tracer | None = None,
-    own: TraceContext | None = None,
-    parent_id: str = "",
-) -> None:
-    """Handle a message, with a tracer as the span `own`."""
-    envelope = cell._current = (message, sender, answer)
-    try:
-        if tracer is None or own is None:
-            result = cell.handler()(message, sender)
-        else:
-            result = _traced(cell, message, sender, tracer, own, parent_id)
-        if result is not None or answer is not None:
-            conclude(cell, envelope, result)
-    except BaseException as error:  # noqa: BLE001  # the handler's, see `failed`
-        failed(cell, envelope, error)
+    cell: Cell, envelope: Envelope, tracer: Tracer, own: TraceContext | None, parent_id: str
+) -> bool:
+    """Handle a message as the span `own`, if there is one."""
+    handler = None if own is None else partial(_traced, cell, tracer, own, parent_id)
+    return call_handler(cell, envelope, handler)
 
 
 def _traced(
-    cell: Cell, message: Any, sender: Any, tracer: Tracer, own: TraceContext, parent_id: str
+    cell: Cell, tracer: Tracer, own: TraceContext, parent_id: str, message: Any, sender: Any
 ) -> Any:
     """Call the handler within a trace, and return what it returns."""
     began = tracer.clock()

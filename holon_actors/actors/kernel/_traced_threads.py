@@ -6,7 +6,7 @@ from typing import Any
 
 from holon_actors.actors.kernel._threads import ThreadCell, _ThreadWork
 from holon_actors.actors.kernel._traced import TracedCell, record_message
-from holon_actors.actors.kernel.envelopes import is_marker, opened
+from holon_actors.actors.kernel.envelopes import is_traced, opened
 from holon_actors.telemetry.tracer import Tracer, current_tracer
 from holon_actors.trace_context import TraceContext, current_trace
 
@@ -24,9 +24,9 @@ class TracedThreadCell(TracedCell, ThreadCell):
         """Handle a message in the thread. Of a handler that waits, the span ends where the event
         loop takes over.
         """
-        tracer = None if is_marker(item) else self.system._tracer
+        tracer = self.system._tracer
         envelope = opened(item)
-        above = item[3] if type(item) is tuple and len(item) == 4 else None
+        above = item[3] if is_traced(item) else None
         own = None if tracer is None else _own_span(tracer, above)
         if tracer is None or own is None:
             return super()._handle(envelope, running)

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Coroutine, MutableMapping
 from typing import TYPE_CHECKING, Any, ClassVar, TypeVar, overload
 
 from holon_actors.actors.errors import AlreadyReplied, MailboxFull, MessageUnhandled, NotInHandler
-from holon_actors.actors.kernel import _lifecycle, _spawn
+from holon_actors.actors.kernel import _behaviours, _lifecycle, _spawn
 from holon_actors.actors.kernel._gate import ELSEWHERE
 from holon_actors.actors.kernel._inspect import watch_depth
 from holon_actors.actors.kernel._log import instance_advice
@@ -22,7 +22,7 @@ from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.envelopes import Envelope, OwnSource, is_own_message, opened
 from holon_actors.actors.kernel.mailbox import Mailbox, capacity_of
 from holon_actors.actors.kernel.message import Request
-from holon_actors.actors.kernel.reasons import NOT_FOUND, STOPPED, UNHANDLED
+from holon_actors.actors.kernel.reasons import NOT_FOUND, UNHANDLED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.reply import DeferredReply
 from holon_actors.actors.kernel.signals import (
@@ -49,8 +49,9 @@ _logger = logging.getLogger("holon_actors.actor")
 class Actor:
     """Base of all actors. Override `receive`, and hooks such as `started` as needed.
 
-    When the actor stops or restarts, its current handler and its last hook are each cancelled after
-    10 seconds. `class Uploader(Actor, shutdown=60)` sets another time, and `math.inf` none.
+    When the actor restarts, or stops with its parent, its current handler and its last hook are
+    each cancelled after 10 seconds. `stop()` waits for them. `class Uploader(Actor, shutdown=60)`
+    sets a limit for all of these, and `math.inf` none.
     """
 
     __slots__ = ("_cell",)
@@ -135,7 +136,10 @@ class Actor:
 
     def tell(self, ref: ActorRef[Any], message: Any) -> None:
         """Send a message with this actor as its sender."""
-        ref.tell(message, self._cell)
+        cell = self._cell
+        if cell._observer is not None:
+            _behaviours.note_sent(cell, ref, "tell", message)
+        ref.tell(message, cell)
 
     @overload
     def ask(
@@ -149,7 +153,10 @@ class Actor:
         """Ask another actor, with this actor as the sender. For `async` handlers. See
         `ActorRef.ask`.
         """
-        return ref.ask(message, timeout, sender=self._cell)
+        cell = self._cell
+        if cell._observer is not None:
+            _behaviours.note_sent(cell, ref, "ask", message)
+        return ref.ask(message, timeout, sender=cell)
 
     def ask_blocking(self, ref: ActorRef[Any], message: Any, timeout: float | None = None) -> Any:
         """Ask another actor, and block the thread until the reply arrives. For actors on threads
@@ -218,7 +225,7 @@ class Actor:
         if is_own_message(cell._current):
             envelope = cell._current  # so that it ends with this instance, also from the stash
         elif envelope[2] is None and _is_own_signal(cell, envelope[0]):
-            own: Any = (*envelope, OwnSource(rare.generation))
+            own: Any = (*envelope, OwnSource(cell.generation))
             envelope = own
         capacity = capacity_of(cell._queue)
         if capacity is not None and len(rare.stash) >= capacity:
@@ -255,17 +262,11 @@ class Actor:
         """Handle messages with `handler(message, sender)`, from the next message on. `unbecome`
         returns to the current handler.
         """
-        cell = self._cell
-        cell._uncommon().behaviours.append(cell._handler)
-        cell._handler = handler
-        cell.end_batch()
+        _behaviours.become(self._cell, handler)
 
     def unbecome(self) -> None:
         """Return to the handler before the last `become`. Does nothing if there is none."""
-        behaviours = self._cell._uncommon().behaviours
-        if behaviours:
-            self._cell._handler = behaviours.pop()
-            self._cell.end_batch()
+        _behaviours.unbecome(self._cell)
 
     # --- other actors ---
 
@@ -292,7 +293,7 @@ class Actor:
         """
         cell = self._cell
         if not drain and cell._dispatcher.current is cell and not cell._gate & ELSEWHERE:
-            _lifecycle.stop(cell, STOPPED)
+            _lifecycle.request_stop(cell)
         else:
             cell.stop(drain=drain)
 
@@ -355,20 +356,20 @@ class Actor:
         The awaitable is cancelled when this actor stops or restarts. If the actor has already
         stopped, the awaitable is not started.
         """
-        source = OwnSource(self._cell._uncommon().generation)
+        source = OwnSource(self._cell.generation)
         self._cell.system._on_loop(self._start_pipe, awaitable, source)
 
     def _start_pipe(self, awaitable: Awaitable[Any], source: OwnSource) -> None:
         cell = self._cell
         rare = cell._uncommon()
-        if not cell.is_alive or source.generation != rare.generation:
+        if not cell.is_alive or source.generation != cell.generation:
             if isinstance(awaitable, Coroutine):
                 awaitable.close()  # avoids the warning that it was never awaited
             return
         pipes = rare.pipes
 
         def report(error: BaseException) -> None:
-            if source.generation == rare.generation:
+            if source.generation == cell.generation:
                 cell._signal(PipeFailed(error), cell)
 
         async def pipe() -> None:

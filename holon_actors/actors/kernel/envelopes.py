@@ -1,18 +1,25 @@
 """The items of a queue: messages, alone or in envelopes, and markers.
 
 A *marker* is an item that the kernel puts between the messages: a signal that is due when all
-messages before it have been handled. A marker is a tuple of four, an envelope a tuple of three. The
-code that handles messages unpacks three, so a marker raises ValueError there, and
-`_handling.failed` recognizes it. Thus no message pays for a check. The envelope of a message that
-belongs to a trace has four parts as well, of which the last one is not None: see `_traced`. So has
-an *own message*, from a timer or a pipe of the actor: its last part is an `OwnSource`.
+messages before it have been handled. An envelope is a tuple of three. Three kinds of items
+are tuples of four, and differ in their last part: None for a marker, an `OwnSource` for an *own
+message* from a timer or a pipe of the actor, and the trace for a message that belongs to one (see
+`_traced`). `_handling.deliver` takes any item.
 """
 
 from __future__ import annotations
 
 from typing import Any, TypeAlias
 
-__all__ = ["Envelope", "OwnSource", "enveloped", "is_marker", "is_own_message", "opened"]
+__all__ = [
+    "Envelope",
+    "OwnSource",
+    "enveloped",
+    "is_marker",
+    "is_own_message",
+    "is_traced",
+    "opened",
+]
 
 # Message, sender, and the future that waits for the answer of an ask. A plain tuple, as it is made
 # for many messages. A message without sender and answer needs no envelope, unless it is a tuple or
@@ -50,3 +57,8 @@ class OwnSource:
 def is_own_message(item: Any) -> bool:
     """Return whether an item of a queue comes from a timer or a pipe of its actor."""
     return type(item) is tuple and len(item) == 4 and type(item[3]) is OwnSource
+
+
+def is_traced(item: Any) -> bool:
+    """Return whether an item of a queue is a message that belongs to a trace."""
+    return type(item) is tuple and len(item) == 4 and not (is_marker(item) or is_own_message(item))

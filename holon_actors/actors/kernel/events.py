@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from itertools import count
 from typing import TYPE_CHECKING, Any, Self, TypeAlias, cast
 
+from holon_actors.actors.kernel._gate import USER_ERRORS
 from holon_actors.actors.kernel._running import is_of_holon, running_cell
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.ref import ActorRef, may_be_alive
@@ -248,7 +249,7 @@ class Subscription:
         """Cancel the same subscription that an earlier instance of the caller has made. It outlives
         that instance, as its listener is another actor.
         """
-        self._made_by = (caller._uid, caller._uncommon().generation)
+        self._made_by = (caller._uid, caller.generation)
         if self._made_by[1] == 0:
             return
         if self._cell is not None:
@@ -362,7 +363,7 @@ class Events:
         for subscription in listeners:
             try:
                 subscription._deliver(event)
-            except Exception as error:  # noqa: BLE001  # a listener must not stop the kernel
+            except USER_ERRORS as error:  # a listener must not stop the kernel
                 self._system.loop.call_exception_handler(
                     {"message": f"listener for {kind.__name__} failed", "exception": error}
                 )

@@ -167,6 +167,5 @@ class _RemoteMembers(Watcher):
 
     def _signal(self, signal: Signal, sender: Any = None) -> None:
         if isinstance(signal, Terminated):
-            self.watching.pop(signal.ref, None)
             for name in self._names.pop(signal.ref, {}):
                 self._groups._forget(name, signal.ref)

@@ -14,12 +14,14 @@ from __future__ import annotations
 import heapq
 import math
 from _thread import allocate_lock
+from bisect import insort
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, Literal, NamedTuple, Protocol, TypeAlias
 
-from holon_actors.actors.kernel.envelopes import is_own_message, opened
+from holon_actors.actors.kernel._gate import USER_ERRORS
+from holon_actors.actors.kernel.envelopes import is_marker, is_own_message, opened
 from holon_actors.errors import ConfigError
 from holon_actors.util.wire_names import wire_named
 
@@ -210,7 +212,7 @@ class Priority:
 Mailbox: TypeAlias = Unbounded | Bounded | Priority
 
 # Called with the exception of a key function, and the message that it was raised for.
-KeyReport: TypeAlias = Callable[[Exception, Any], object]
+KeyReport: TypeAlias = Callable[[BaseException, Any], object]
 
 
 class BoundedQueue(QueueBase):
@@ -288,11 +290,32 @@ class _Ranked(NamedTuple):
     item: Any
 
 
+# Errors of keys, each with its item.
+_Failures: TypeAlias = list[tuple[BaseException, Any]]
+
+
+def _in_order(entries: Iterable[_Ranked], failures: _Failures) -> list[_Ranked]:
+    """Return the entries sorted, which is also a heap. One whose key does not compare with those
+    that came before it moves to the next stage, and is added to `failures`.
+    """
+    ordered: list[_Ranked] = []
+    for ranked in sorted(entries, key=lambda ranked: ranked.arrival):
+        try:
+            insort(ordered, ranked)
+        except USER_ERRORS as error:
+            failures.append((error, ranked.item))
+            insort(ordered, ranked._replace(rank=(ranked.rank[0] + 1, 0)))
+    return ordered
+
+
 class PriorityQueue(QueueBase):
     """A heap ordered by rank. Arrival numbers keep equals in order and items out of comparisons.
 
     A rank is a stage and a key. The stages are: 0 for messages, 1 for those without a key that
     compares, 2 for the last marker, and again 3 and 4 for the messages that come after this marker.
+
+    Any comparison of two keys may raise, also long after both were accepted. Errors are reported
+    without the lock, as a subscriber may send a message to this queue.
     """
 
     __slots__ = (
@@ -329,35 +352,31 @@ class PriorityQueue(QueueBase):
 
     def append(self, item: Any) -> Any:
         """Add an item. Return the item if the queue is full, else None."""
-        rank = self._rank(item, self._stage)
-        with self._lock:
-            if len(self._heap) >= self._limit:
-                return item
-            self._arrivals += 1
-            error = self._push(_Ranked(rank, self._arrivals, item))
-        if error is not None:  # without the lock, as a subscriber may send a message to this queue
-            self._report_error(error, item)
-        return None
+        return self._add(item, self._limit)
 
     def append_own(self, item: Any) -> None:
-        rank = self._rank(item, self._stage)
-        with self._lock:
-            self._arrivals += 1
-            error = self._push(_Ranked(rank, self._arrivals, item))
-        if error is not None:
-            self._report_error(error, item)
+        self._add(item, math.inf)
 
-    def _push(self, ranked: _Ranked) -> TypeError | None:
+    def _add(self, item: Any, limit: float) -> Any:
+        failures: _Failures = []
+        rank = self._rank(item, self._stage, failures)
+        with self._lock:
+            is_full = len(self._heap) >= limit
+            if not is_full:
+                self._arrivals += 1
+                self._push(_Ranked(rank, self._arrivals, item), failures)
+        if failures:
+            self._report_all(failures)
+        return item if is_full else None
+
+    def _push(self, ranked: _Ranked, failures: _Failures) -> None:
         try:
             heapq.heappush(self._heap, ranked)
-        except TypeError as error:  # does not compare with the other ranks, so it comes last
-            self._heap = [other for other in self._heap if other is not ranked]
-            heapq.heapify(self._heap)
-            heapq.heappush(self._heap, ranked._replace(rank=(ranked.rank[0] + 1, 0)))
-            return error
-        return None
+        except USER_ERRORS:  # the entry is in the list, but not in its place
+            self._heap = _in_order(self._heap, failures)
 
     def mark(self, marker: Any, *, last: bool) -> None:
+        failures: _Failures = []
         with self._lock:
             self._arrivals += 1
             if last:
@@ -365,44 +384,56 @@ class PriorityQueue(QueueBase):
                 self._stage = 3
             else:
                 rank = self._highest()
-            self._push(_Ranked(rank, self._arrivals, marker))
+            self._push(_Ranked(rank, self._arrivals, marker), failures)
+        self._report_all(failures)
 
     def _highest(self) -> Any:
         """Return the rank of the present item that leaves last."""
         try:
             return max(self._heap).rank if self._heap else (-1, 0)
-        except TypeError:  # not all keys compare with each other
+        except USER_ERRORS:  # not all keys compare with each other
             return (1, 0)
 
-    def _rank(self, item: Any, stage: int) -> tuple[int, Any]:
+    def _rank(self, item: Any, stage: int, failures: _Failures) -> tuple[int, Any]:
         # `tell` never raises, so an exception of the key function may not reach it.
         try:
             return (stage, self._key(opened(item)[0]))
-        except Exception as error:  # noqa: BLE001  # the key function's
-            self._report_error(error, item)
+        except USER_ERRORS as error:
+            failures.append((error, item))
             return (stage + 1, 0)
 
-    def _report_error(self, error: Exception, item: Any) -> None:
-        if self._report is not None:
-            self._report(error, opened(item)[0])
+    def _report_all(self, failures: _Failures) -> None:
+        for error, item in failures:
+            if self._report is not None and not is_marker(item):
+                self._report(error, opened(item)[0])
 
     def popleft(self) -> Any:
         with self._lock:
-            return heapq.heappop(self._heap).item
+            first = self._heap[0]
+            try:
+                return heapq.heappop(self._heap).item
+            except USER_ERRORS:  # the first entry has left, and all others are still in the list
+                failures: _Failures = []
+                self._heap = _in_order(self._heap, failures)
+        self._report_all(failures)
+        return first.item
 
     def extendleft(self, items: Iterable[Any]) -> None:
         # Items are given last first, as to a deque. Numbers below all others put them ahead of
         # their equals.
+        failures: _Failures = []
+        ranks = [(self._rank(item, 0, failures), item) for item in items]
         with self._lock:
             first = min((ranked.arrival for ranked in self._heap), default=0)
-            for n, item in enumerate(items, start=1):
-                self._push(_Ranked(self._rank(item, 0), min(first, 0) - n, item))
+            for n, (rank, item) in enumerate(ranks, start=1):
+                self._push(_Ranked(rank, min(first, 0) - n, item), failures)
+        self._report_all(failures)
 
     def __len__(self) -> int:
         return len(self._heap)
 
     def __iter__(self) -> Iterator[Any]:
-        return iter([ranked.item for ranked in sorted(self._heap)])
+        return iter([ranked.item for ranked in _in_order(self._heap, [])])
 
 
 def make_queue(spec: Mailbox, report: KeyReport | None = None) -> Queue:

@@ -25,13 +25,13 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel import _lifecycle, _spawn
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._gate import BUSY
+from holon_actors.actors.kernel._gate import BUSY, USER_ERRORS
 from holon_actors.actors.kernel._shutdown_limit import DEFAULT_S
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._thread_asks import AskFuture, gathered
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.mailbox import Mailbox
-from holon_actors.actors.kernel.reasons import FAILED, STOPPED
+from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.routing import make_router
 from holon_actors.actors.kernel.supervision import Directive, FailureDecision, Strategy
@@ -205,12 +205,13 @@ class _PoolCell(Cell, PoolRef[Any]):
                     worker.senders -= 1
 
     def _nobody_left(self) -> ActorStopped:
-        return ActorStopped(self.address, self._reason or STOPPED, self._failure or self._error)
+        error = self._error if self._failure is None else self._failure
+        return ActorStopped(self.address, self._reason or STOPPED, error)
 
     def _pick(self, workers: tuple[_Worker, ...], message: Any) -> tuple[_Worker, ...]:
         try:
             return self._route(workers, message)
-        except Exception as error:  # noqa: BLE001  # the user's key function; `tell` never raises
+        except USER_ERRORS as error:  # the user's key function; `tell` never raises
             # Report the error, and send the message to the first worker.
             self._key_failed(error, message)
             return (workers[0],)
@@ -321,34 +322,30 @@ class _PoolCell(Cell, PoolRef[Any]):
         """Give all workers a new instance and a new restart limit, and replace those that have
         stopped.
         """
-        self._uncommon().group_past = ()
         workers = [*self._members.values(), *self._removed.values()]
         for worker in workers:
             worker.over_limit_at = -math.inf
-            rare = worker.cell._uncommon()
-            rare.past = ()
-            rare.cause = rare.cause or (error, None)
-            _lifecycle.restart([worker.cell])
+        _lifecycle.restart_afresh(self, [worker.cell for worker in workers], error)
         if not self._draining:
             self._fill()
 
     def _child_stops(self, child: Cell) -> None:
         if self._failure is not None and child._failure is None:  # so that its callers learn why
-            rare = child._uncommon()
-            rare.error = self._failure
-            rare.escalated = True
+            _lifecycle.share_failure(child, self._failure)
         self._removed.pop(child, None)
         self._unable.pop(child, None)
         if self._members.pop(child, None) is not None:
-            self._error = child._failure or self._error
+            if child._failure is not None:
+                self._error = child._failure
             self._update_routing()
         if not self._removed and self._idle_check is not None:
             self._idle_check.cancel()
             self._idle_check = None
         if not (self._members or self._removed) and self._reason is None:
-            is_failure = self._error is not None and not self._draining
-            self._uncommon().error = self._error if is_failure else None
-            _lifecycle.stop(self, FAILED if is_failure else STOPPED)
+            if self._error is None or self._draining:
+                _lifecycle.stop(self, STOPPED)
+            else:
+                _lifecycle.stop_failed(self, self._error)
 
     def stop(self, *, drain: bool = False) -> None:
         if not drain:

@@ -65,14 +65,13 @@ def _walk(root: Cell) -> Iterator[Cell]:
 
 def _of(cell: Cell, now: float) -> ActorSnapshot:
     message = current_message(cell)
-    rare = cell._rare
     oldest = oldest_arrival(cell)
     return ActorSnapshot(
         path=cell.path,
         state=cell._state.value,
         mailbox_depth=cell.depth,
         processed=cell._processed,
-        restarts=rare.restarts if rare is not None else 0,
+        restarts=cell.restarts,
         current_message=None if message is None else type(message).__name__,
         current_age=None if message is None else max(0.0, now - since(cell)),
         oldest_age=None if oldest is None else max(0.0, now - oldest),

@@ -17,6 +17,7 @@ from typing import TypeVar
 from holon_actors.errors import ConfigError
 from holon_actors.util.backoff import backoff_s
 from holon_actors.util.random_source import UniformSource
+from holon_actors.util.user_errors import add_note, safe_repr
 from holon_actors.util.wire_names import wire_named
 
 __all__ = [
@@ -184,18 +185,20 @@ def judge(
     """
     try:
         directive: object = strategy.decide(error)
-    except Exception as broken:  # noqa: BLE001  # added as a note to the child's error
-        error.add_note(f"supervision: decide() raised {broken!r}")
+    except BaseException as broken:  # noqa: BLE001  # added as a note to the child's error
+        add_note(error, f"supervision: decide() raised {safe_repr(broken)}")
         return FailureDecision(Directive.ESCALATE, past=past)
     if not isinstance(directive, Directive):
-        error.add_note(f"supervision: decide() returned {directive!r}, which is not a Directive")
+        text = safe_repr(directive)
+        add_note(error, f"supervision: decide() returned {text}, which is not a Directive")
         return FailureDecision(Directive.ESCALATE, past=past)
     if directive is not Directive.RESTART:
         return FailureDecision(directive, past=past)
     allowed, recent = allow_restart(past, now, strategy.max_restarts, strategy.window)
     if not allowed:
-        error.add_note(
-            f"supervision: more than {strategy.max_restarts} restarts within {strategy.window:g} s"
+        add_note(
+            error,
+            f"supervision: more than {strategy.max_restarts} restarts within {strategy.window:g} s",
         )
         return FailureDecision(Directive.ESCALATE, past=recent, is_over_limit=True)
     delay_s = strategy.backoff.delay_s(len(recent), rng) if strategy.backoff else 0.0

@@ -14,8 +14,9 @@ from typing import Any, Literal, TypeAlias
 from holon_actors.actors.errors import ActorStopped, RestartsExhausted
 from holon_actors.actors.kernel import _lifecycle, _spawn
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._ordering import is_ready
+from holon_actors.actors.kernel._ordering import is_ready, set_position, set_start_timeout
 from holon_actors.actors.kernel._rare import START_TIMEOUT_S
+from holon_actors.actors.kernel._shutdown_limit import set_shutdown
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.reasons import FAILED
 from holon_actors.actors.kernel.ref import ActorRef
@@ -112,7 +113,7 @@ class Supervisor(Actor):
             )
         self._strategy = strategy or OneForOne()
         self._cell._policy = self._strategy
-        self._cell._uncommon().start_timeout_s = start_timeout
+        set_start_timeout(self._cell, start_timeout)
         self._specs = tuple(children)
         self._running: dict[ActorRef[Any], int] = {}  # with the index in `_specs`
         self._past: dict[int | None, tuple[float, ...]] = {}
@@ -153,10 +154,10 @@ class Supervisor(Actor):
                 **spec.kwargs,
             )
         assert isinstance(ref, Cell)
-        rare = ref._uncommon()
-        rare.shutdown_s = spec.shutdown
-        rare.temporary = spec.restart == "temporary"
-        rare.position = index
+        set_shutdown(ref, spec.shutdown)
+        set_position(ref, index)
+        if spec.restart == "temporary":
+            _lifecycle.make_temporary(ref)
         self._running[ref] = index
         self.watch(ref)
         return ref
@@ -177,7 +178,7 @@ class Supervisor(Actor):
         )
         if not allowed:
             raise RestartsExhausted(ref.path, strategy.max_restarts, strategy.window, None)
-        was_waiting = isinstance(ref, Cell) and ref._uncommon().is_new  # for its first start
+        was_waiting = isinstance(ref, Cell) and ref._lifecycle.is_new  # for its first start
         if strategy.restarts_only_the_failed and not was_waiting:
             self._start(index, is_deferred=False)
             return

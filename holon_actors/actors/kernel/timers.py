@@ -48,11 +48,11 @@ class Timer:
         self._due = 0.0
         self._handle: asyncio.TimerHandle | None = None
         self._active = cell._uncommon().timers
-        self._source = OwnSource(cell._uncommon().generation)
+        self._source = OwnSource(cell.generation)
         self.cancelled = False
 
     def _start(self, delay_s: float) -> None:
-        is_replaced = self._source.generation != self._cell._uncommon().generation
+        is_replaced = self._source.generation != self._cell.generation
         if self.cancelled or is_replaced or not self._cell.is_alive:
             return
         self._active[self] = None

@@ -6,10 +6,9 @@ The kernel notifies a watcher by the methods of a cell. `Watcher` has those that
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel._cell_base import CellBase
-from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.construction import release_loop
 from holon_actors.actors.kernel.reasons import NODE_LOST, STOPPED
 from holon_actors.actors.kernel.signals import Signal, Terminated
@@ -23,14 +22,18 @@ __all__ = ["EndWaiter", "Watcher", "reason_after_shutdown", "wait_stopped"]
 class Watcher:
     """Base of watchers that are no actors. Subclasses override `_signal`."""
 
-    __slots__ = ("_state", "watching")
+    __slots__ = ()
 
-    def __init__(self) -> None:
-        self._state = State.RUNNING
-        self.watching: dict[Any, None] = {}
+    @property
+    def has_stopped(self) -> bool:
+        """True if the watcher needs no notice any more."""
+        return False
 
-    def _uncommon(self) -> Self:
-        return self
+    def note_watch(self, ref: ActorRef[Any]) -> None:
+        """Do nothing: only an actor keeps a list of what it watches."""
+
+    def forget_watch(self, ref: ActorRef[Any]) -> None:
+        """Do nothing, as `note_watch`."""
 
     def _signal(self, signal: Signal, sender: Any = None) -> None:
         raise NotImplementedError
@@ -42,7 +45,6 @@ class EndWaiter(Watcher):
     __slots__ = ("reason",)
 
     def __init__(self, reason: asyncio.Future[str]) -> None:
-        super().__init__()
         self.reason = reason
 
     def _signal(self, signal: Signal, sender: Any = None) -> None:

@@ -21,7 +21,7 @@ from holon_actors.actors.kernel._reject import reject
 from holon_actors.actors.kernel._shutdown_limit import GRACE_S
 from holon_actors.actors.kernel._termination import release_callers
 from holon_actors.actors.kernel.envelopes import OwnSource
-from holon_actors.actors.kernel.reasons import CODEC, KILLED, STOPPED
+from holon_actors.actors.kernel.reasons import CODEC, KILLED
 from holon_actors.actors.kernel.signals import Terminated
 from holon_actors.actors.process import _protocol
 from holon_actors.actors.process.error_codec import packed_error, unpacked_error
@@ -79,7 +79,7 @@ class ActorProcess:
         # Resolved when the present message is handled.
         self._handling: asyncio.Future[bool] | None = None
         self._number = 0
-        self._generation = cell._uncommon().generation
+        self._generation = cell.generation
         self._timers: dict[int, OwnSource] = {}  # the periodic ones, by their number
         self._span: TraceContext | None = None  # of the present message
         self._memory_kills = OomKills()
@@ -160,7 +160,7 @@ class ActorProcess:
         except asyncio.CancelledError:
             if turn.done() and not turn.cancelled():
                 turn.exception()  # the result is not needed any more
-            if self._cell._uncommon().cancelled is asyncio.current_task():
+            if self._cell.is_cancelled_to_end():
                 self._cancel_overdue(is_running=turn.cancelled())
             else:
                 self._cancel()
@@ -234,7 +234,7 @@ class ActorProcess:
         """
         if self.ended or self._killed:
             return
-        self._is_cancelled = self._cell._reason == KILLED
+        self._is_cancelled = self._cell.stop_reason == KILLED
         self.rpc.send_item((_protocol.CANCEL if self._is_cancelled else _protocol.INTERRUPT,))
         if is_running:
             self._is_handler_overdue = True
@@ -294,7 +294,7 @@ class ActorProcess:
         self._calls.close()
         expected = bool(self._exit_errors) or self._killed
         cell = self._cell
-        stopped = cell._restarted_error() if cell._reason is None else cell._ended_error()
+        stopped = cell._restarted_error() if cell.stop_reason is None else cell._ended_error()
         self.rpc.end(stopped if expected else error)
         if not expected and self._end_awaited:
             self._exit_errors.append(error)
@@ -307,7 +307,7 @@ class ActorProcess:
     def _died(self, error: BaseException) -> None:
         cell = self._cell
         if cell.child is self and not self._end_awaited:
-            cell._actor = None  # no instance is left that could be resumed
+            cell.lose_instance()
         if self._handling is not None and not self._handling.done():
             self._handling.set_exception(error)
         elif cell.child is self and self._has_started and not self._end_awaited:
@@ -352,7 +352,7 @@ class ActorProcess:
 
     def _on_children_ready(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         self.starts_children = False
-        self._cell._uncommon().notify_observers()
+        self._cell.note_readiness()
 
     def _on_done(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         self._handler_finished()
@@ -400,7 +400,7 @@ class ActorProcess:
 
     def _on_stopping(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         self._interrupt()
-        _lifecycle.stop(self._cell, STOPPED)
+        _lifecycle.request_stop(self._cell)
 
     def _interrupt(self) -> None:
         """Note that the handler of the present message was not started, and will not be."""
@@ -423,7 +423,7 @@ class ActorProcess:
 
     def _on_own_ended(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         ref = self.rpc.ref_of(item[1])
-        self._cell._uncommon().watching[ref] = None
+        self._cell.note_watch(ref)
         self._cell._signal(Terminated(ref, item[2]), ref)
 
     def _on_watch(self, item: list[Any], buffers: Sequence[Buffer]) -> None:

@@ -8,17 +8,14 @@ actors of the process, unknown to this system, may live below the cell.
 from __future__ import annotations
 
 from contextvars import copy_context
-from functools import lru_cache, partial
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.kernel import _lifecycle, _steps
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._enqueue import refuse, spill
-from holon_actors.actors.kernel._gate import BUSY
+from holon_actors.actors.kernel._proxy_cell import ProxyCell
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.address import Address
-from holon_actors.actors.kernel.envelopes import Envelope
-from holon_actors.actors.kernel.mailbox import Mailbox, capacity_of
+from holon_actors.actors.kernel.mailbox import Mailbox
 from holon_actors.actors.kernel.supervision import Strategy
 from holon_actors.actors.process.process_ref import ProcessRef
 from holon_actors.actors.process.proxy import ProcessProxy
@@ -41,7 +38,7 @@ def _proxy_named(name: str) -> type[ProcessProxy]:
     return type(name, (ProcessProxy,), {"__module__": ProcessProxy.__module__})
 
 
-class ProcessCell(Cell):
+class ProcessCell(ProxyCell):
     """The cell of an actor that lives in a process of its own."""
 
     __slots__ = ("_kind", "_module", "_shutdown_s", "_starts", "_variables", "child", "spawn_spec")
@@ -68,13 +65,6 @@ class ProcessCell(Cell):
         self._shutdown_s = cls._shutdown_s
         self._starts = 0
         super().__init__(system, parent, name, _proxy_named(self._kind), (), None, mailbox, policy)
-
-    @property
-    def name(self) -> str:
-        if self._name is not None:
-            return self._name
-        kind = self._kind.strip("_").lower()
-        return f"{kind if kind.isascii() else 'actor'}~{self._uid}"
 
     @property
     def pid(self) -> int | None:
@@ -129,34 +119,8 @@ class ProcessCell(Cell):
     def _is_internal(self) -> bool:
         return self._module.startswith("holon_actors.")
 
-    def put_back(self, envelope: Envelope) -> None:
-        """Put the message that is being handled back at the head of the mailbox."""
-        with self._dispatcher.lock:
-            queue = spill(self)
-        queue.extendleft((envelope,))
-        if envelope[2] is not None:
-            self._replied = True  # the end of this handler must not reply
-
-    def put_aside(self) -> None:
-        """Stash the message that is being handled, until `_unstash`."""
-        rare = self._uncommon()
-        envelope = self._current
-        capacity = capacity_of(self._queue)
-        if capacity is not None and len(rare.stash) >= capacity:
-            refuse(self, envelope)
-        else:
-            rare.stash.append(envelope)
-
-    def fail_aside(self, error: BaseException) -> None:
-        """Fail the actor with an error that the present message, if any, has not caused."""
-        if self._gate & BUSY:
-            _steps.due(self, partial(_lifecycle.fail, self, error))
-        else:
-            _lifecycle.fail(self, error)
-            self._reschedule()
-
     def _become(self, state: State) -> None:
-        resumed = self._state is State.FAILED and state is State.RUNNING
+        resumed = self.state is State.FAILED and state is State.RUNNING
         super()._become(state)
         if resumed and self.child is not None:
             self.child.resume()

@@ -112,7 +112,7 @@ class ProcessRef(ActorRef[Any]):
         return self._find_rpc() is not None
 
     def _add_watcher(self, watcher: Cell) -> None:
-        watcher._uncommon().watching[self] = None
+        watcher.note_watch(self)
         rpc = self._find_rpc()
         if rpc is None:
             watcher._signal(Terminated(self, NOT_FOUND), self)
@@ -120,7 +120,7 @@ class ProcessRef(ActorRef[Any]):
             rpc.watches.add(self, watcher)
 
     def _remove_watcher(self, watcher: Cell) -> None:
-        watcher._uncommon().watching.pop(self, None)
+        watcher.forget_watch(self)
         rpc = self._find_rpc()
         if rpc is not None:
             rpc.watches.remove(self, watcher)

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any
 from holon_transports import CodecError
 
 from holon_actors.actors.kernel.actor import Actor
-from holon_actors.actors.kernel.envelopes import is_own_message
 from holon_actors.actors.kernel.events import ActorEvent
 from holon_actors.actors.kernel.reasons import CODEC, KILLED
 from holon_actors.actors.kernel.ref import ActorRef
@@ -72,7 +71,7 @@ class ProcessProxy(Actor):
             await child.start(error)
         except Exception:
             if child.ended:
-                self._cell._actor = None
+                self._cell.lose_instance()
             raise
 
     async def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
@@ -93,11 +92,11 @@ class ProcessProxy(Actor):
             return
         # The process has not handled the message, as the actor has failed or is stopping.
         if isinstance(message, Terminated):
-            cell._uncommon().watching[message.ref] = None
+            cell.note_watch(message.ref)
             cell._signal_now(message, sender)
         else:
             child.withdraw_ask(number)
-            cell.put_back(cell._current if is_own_message(cell._current) else envelope)
+            cell.put_back(envelope)
 
     def _send_message(
         self, child: ActorProcess, number: int, message: Any, sender: ActorRef[Any] | None
@@ -126,7 +125,7 @@ class ProcessProxy(Actor):
     async def stopped(self) -> None:
         child = self._cell.child
         if child is not None:
-            await child.finish(killed=self._cell._reason == KILLED)
+            await child.finish(killed=self._cell.stop_reason == KILLED)
 
     @property
     def _child(self) -> ActorProcess:

@@ -21,9 +21,7 @@ from holon_transports.codec import Decoder, Encoder, Limits
 
 from holon_actors.actors.errors import MailboxFull
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._gate import WAITING
 from holon_actors.actors.kernel._ordering import is_in_vain, note_request
-from holon_actors.actors.kernel._rare import Phase
 from holon_actors.actors.kernel._running import is_of_holon
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.events import ActorEvent
@@ -159,7 +157,7 @@ class RpcConnection:
         hold = (
             number == self.current_ask
             and self.actor_cell is not None
-            and not self.actor_cell._replied
+            and not self.actor_cell.has_replied
         )
         try:
             self.send_item((_protocol.ANSWER, number), value, hold=hold)
@@ -240,7 +238,7 @@ class RpcConnection:
     async def _asked(
         self, ref: ActorRef[Any], message: Any, limit_s: float, sender: ActorRef[Any] | None
     ) -> Any:
-        if isinstance(ref, Cell) and ref._gate & WAITING:
+        if isinstance(ref, Cell) and ref.awaits_restart:
             if sender is not ref and self._is_in_vain(ref):  # else it is an `AskDeadlock`
                 raise ref._restarted_error()
             note_request(ref, self.served_cell or sender)
@@ -280,10 +278,9 @@ class RpcConnection:
 
     def _is_in_vain(self, target: Cell) -> bool:
         cell = self.served_cell
-        if cell is None or not target._gate & WAITING:
+        if cell is None or not target.awaits_restart:
             return False
-        is_ending = cell._reason is not None or cell._uncommon().phase is Phase.RETIRING
-        return is_ending and is_in_vain(cell, target)
+        return cell.is_ending and is_in_vain(cell, target)
 
     def serve(self, number: int, work: Coroutine[Any, Any, Any]) -> None:
         """Run a coroutine, and send its result or error as the reply to a request."""

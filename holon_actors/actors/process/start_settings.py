@@ -34,13 +34,13 @@ _OF_SYSTEM = (
 
 def packed_settings(cell: ProcessCell, log_levels: Levels | None) -> bytes:
     """Return the settings for another process of an actor, pickled."""
-    assert cell._parent is not None
+    assert cell.parent_cell is not None
     settings = {
         "spawn_spec": cell.spawn_spec,
         "variables": cell.next_variables(),
         "address": str(cell.address),
-        "parent": str(cell._parent.address),
-        "uid_base": ((cell._uid << _STARTS_BITS) + cell.next_start()) << _UIDS_BITS,
+        "parent": str(cell.parent_cell.address),
+        "uid_base": ((cell.uid << _STARTS_BITS) + cell.next_start()) << _UIDS_BITS,
         "system": {name: getattr(cell.system, name) for name in _OF_SYSTEM},
         "path": import_path(),
         "environ": dict(os.environ),

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any
 
 from holon_transports import Buffer
 
-from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.reasons import KILLED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Signal, Terminated
+from holon_actors.actors.kernel.watchers import Watcher
 from holon_actors.actors.process import _protocol
 
 if TYPE_CHECKING:
@@ -20,22 +20,15 @@ if TYPE_CHECKING:
 __all__ = ["ProcessWatches"]
 
 
-class _WatcherProxy:
-    """A proxy for a watcher in the other process, with the methods of a cell that the kernel
-    uses.
-    """
+class _WatcherProxy(Watcher):
+    """A proxy for a watcher in the other process."""
 
-    __slots__ = ("_number", "_state", "_watches", "target", "watching")
+    __slots__ = ("_number", "_watches", "target")
 
     def __init__(self, watches: ProcessWatches, number: int, target: ActorRef[Any]) -> None:
         self._watches = watches
         self._number = number
-        self._state = State.RUNNING
         self.target = target
-        self.watching: dict[Any, None] = {}
-
-    def _uncommon(self) -> _WatcherProxy:
-        return self
 
     def _signal(self, signal: Signal, sender: ActorRef[Any] | None = None) -> None:
         if isinstance(signal, Terminated):

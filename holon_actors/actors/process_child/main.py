@@ -13,7 +13,6 @@ import pickle
 import socket
 import sys
 import time
-from collections import deque
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any
@@ -23,11 +22,9 @@ from holon_transports import Buffer, CodecError
 from holon_actors.actors.kernel import _lifecycle, _steps
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._current_system import enter_system
-from holon_actors.actors.kernel._gate import BUSY, SIGNALS, WAITING
-from holon_actors.actors.kernel._ordering import is_ready
+from holon_actors.actors.kernel._ordering import is_ready, next_change
 from holon_actors.actors.kernel._shutdown_limit import cancel_task
 from holon_actors.actors.kernel._state import State
-from holon_actors.actors.kernel._termination import leave_instance
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.envelopes import Envelope
 from holon_actors.actors.kernel.mailbox import Unbounded
@@ -52,6 +49,7 @@ from holon_actors.actors.process_child.system import (
 )
 from holon_actors.interprocess.context_parts import set_variables
 from holon_actors.interprocess.log_records import LogSender
+from holon_actors.util.user_errors import safe_repr
 
 __all__ = ["run"]
 
@@ -162,20 +160,12 @@ class _ActorRunner:
             system._context.run(set_variables, variables)
         if own_variables is not None:
             set_variables(own_variables)
-        root = system._user
-        root._policy = Upstream(decide=self._failed)
         address = system._actor_address
-        # The name in the parent process, also if the system has generated it.
-        name = address.name
-        cell = ChildCell(system, root, name, cls, args, kwargs, Unbounded(), policy)
         assert address.uid is not None
-        cell._uid = address.uid
-        cell._attended = True  # `_after_messages` is called after each turn
-        root._children = {name: cell}
-        system._live += 1
+        # The name is that in the parent process, also if the system has generated it.
+        cell = ChildCell(system, system._user, address.name, cls, args, kwargs, Unbounded(), policy)
         self._cell = system.actor_cell = self.rpc.actor_cell = cell
-        cell._become(State.STARTING)
-        _steps.build(cell)
+        cell.build(address.uid, Upstream(decide=self._failed))
 
     def _on_start(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         packed = self.rpc.value(item, buffers)
@@ -191,7 +181,7 @@ class _ActorRunner:
 
     async def _started(self, cause: BaseException | None) -> None:
         cell = self._cell
-        actor = cell._actor
+        actor = cell.instance
         assert actor is not None
         hook = actor.started if cause is None else partial(actor.restarted, cause)
         error = await _steps.run_hook(cell, hook)
@@ -206,16 +196,14 @@ class _ActorRunner:
 
     async def _report_children_ready(self) -> None:
         while (starting := _first_not_ready(self._cell)) is not None:
-            changed = self._system.loop.create_future()
-            starting._uncommon().observers += (changed,)
-            await changed
+            await next_change(starting)
         self.rpc.send_item((_protocol.CHILDREN_READY,))
 
     # --- messages ---
 
     def _on_handle(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         cell = self._cell
-        if cell._state is not State.RUNNING:
+        if cell.state is not State.RUNNING:
             return  # the parent process gets the reason, and keeps the message
         _, number, source, is_ask, _, _ = item
         sender = self.rpc.ref_or_none(source)
@@ -229,18 +217,14 @@ class _ActorRunner:
         self._handle((message, sender, answer))
 
     def _on_handle_packed(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        if self._cell._state is State.RUNNING:
+        if self._cell.state is State.RUNNING:
             self._number = item[1]
             sender = self.rpc.ref_or_none(item[2])
             self._handle((unpacked_event(self.rpc.value(item, buffers)), sender, None))
 
     def _handle(self, envelope: Envelope) -> None:
-        cell = self._cell
         self._envelope = envelope
-        if cell._idle:
-            cell._dispatcher.run_now(cell, envelope)
-        else:
-            cell._post(envelope)
+        self._cell.take(envelope)
 
     def _unreadable(
         self, number: int, sender: ActorRef[Any] | None, is_ask: bool, error: CodecError
@@ -253,7 +237,7 @@ class _ActorRunner:
 
     def _on_notice(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         cell = self._cell
-        if cell._state is not State.RUNNING:
+        if cell.state is not State.RUNNING:
             return  # as above
         _, number, target, reason, _, _ = item
         ref = self.rpc.ref_of(target)
@@ -261,39 +245,30 @@ class _ActorRunner:
         self._envelope = (Terminated(ref, reason), ref, None)
         if isinstance(ref, ParentRef):
             # The parent process has checked that the actor is watched.
-            cell._uncommon().watching[ref] = None
+            cell.note_watch(ref)
         cell._signal_now(self._envelope[0], ref)
 
     def settled(self) -> None:
         """Report the present message as handled, if it is. See `ParentConnection`."""
         self._report_pipes()
         number = self._number
-        if number is None or not self._begun or self._cell._gate & BUSY:
+        if number is None or self._cell.has_unread or self._cell.is_busy:
             return
         self._report_stash()
         self._number = self.rpc.current_ask = None
         error, self._reported = self._reported, None
         self.rpc.send_item((_protocol.DONE, number), None if error is None else packed_error(error))
 
-    @property
-    def _begun(self) -> bool:
-        """True if the message that the parent process waits for has left the mailbox here."""
-        cell = self._cell
-        return not (cell._queue or cell._first is not None or cell._gate & SIGNALS)
-
     def _report_pipes(self) -> None:
         """Report whether pipes are running, as a pool keeps a removed worker for them."""
-        pipes = self._cell._uncommon().pipes
-        has_pipes = bool(pipes) and not all(pipe.done() for pipe in pipes)
+        has_pipes = self._cell._has_pipes()
         if has_pipes != self._has_pipes:
             self._has_pipes = has_pipes
             self.rpc.send_item((_protocol.PIPES, has_pipes))
 
     def _report_stash(self) -> None:
         """Report that the present message was stashed. The stash is in the parent process."""
-        stash = self._cell._uncommon().stash
-        if stash and self._envelope is not None and stash[-1][0] is self._envelope[0]:
-            stash.pop()
+        if self._envelope is not None and self._cell.take_stashed(self._envelope[0]):
             self.rpc.send_item((_protocol.STASH, self._number))
 
     def unstash(self) -> None:
@@ -307,7 +282,7 @@ class _ActorRunner:
     def _failed(self, error: BaseException) -> Directive:
         number, self._number = self._number, None
         self.rpc.current_ask = None
-        if number is not None and self._begun:
+        if number is not None and not self._cell.has_unread:
             assert self._envelope is not None
             self._failure = (error, self._envelope[0])
             self.rpc.send_item((_protocol.DONE, number), packed_error(error))
@@ -321,15 +296,7 @@ class _ActorRunner:
         """Drop the unread message. The parent process still has it, and sends it again to the next
         instance.
         """
-        cell, envelope = self._cell, self._envelope
-        cell._first = None
-        while cell._queue:
-            cell._queue.popleft()
-        rare = cell._uncommon()
-        if rare.signals and envelope is not None:
-            rare.signals = deque(other for other in rare.signals if other[0] is not envelope[0])
-            if not rare.signals:
-                cell._gate &= ~SIGNALS
+        self._cell.drop_unread(self._envelope)
 
     def reported(self, error: BaseException) -> None:
         """See `ParentConnection`."""
@@ -337,7 +304,7 @@ class _ActorRunner:
 
     def _on_resume(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         self._reported = None
-        if self._cell._state is State.FAILED:
+        if self._cell.state is State.FAILED:
             _lifecycle.resume(self._cell)
 
     # --- the end ---
@@ -350,16 +317,16 @@ class _ActorRunner:
         if self._leaving is None:
             # As a step: after the handler that is running, and in the context of the instance.
             cell = self._cell
-            cell._gate |= WAITING
-            _steps.due(cell, lambda: _steps.run_step(cell, self._retire(error, message)))
+            cell.await_restart()
+            _lifecycle.due(cell, lambda: _steps.run_step(cell, self._retire(error, message)))
 
     async def _retire(self, error: BaseException, message: Any) -> None:
         cell = self._cell
         again = None
-        if cell._actor is not None:
-            hook = cell._actor.restarting
+        if cell.instance is not None:
+            hook = cell.instance.restarting
             again = await _steps.run_hook(cell, hook, error, message)
-        leave_instance(cell)
+        _lifecycle.end_instance(cell)
         await _lifecycle.stop_children(cell)
         self._send_gone(again)
 
@@ -370,7 +337,7 @@ class _ActorRunner:
         self._end(lambda: _lifecycle.kill(self._cell))
 
     def _on_interrupt(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        if self._number is not None and self._cell._task is not None:
+        if self._number is not None and self._cell.task is not None:
             cancel_task(self._cell)
 
     def _end(self, order: Callable[[], None]) -> None:
@@ -420,12 +387,12 @@ class _ActorRunner:
         try:
             self.rpc.send_item(header, message)
         except CodecError:
-            self.rpc.send_item(header, repr(message)[:_REPR_CHARS])
+            self.rpc.send_item(header, safe_repr(message)[:_REPR_CHARS])
 
 
 def _first_not_ready(cell: Cell) -> Cell | None:
     """Return the actor that keeps `cell` from being ready: a descendant, or `cell` itself."""
-    children = cell._ordered_children() if cell._cls._orders_children else ()
+    children = cell._ordered_children() if cell.actor_class._orders_children else ()
     for child in children:
         if (found := _first_not_ready(child)) is not None:
             return found

@@ -23,6 +23,7 @@ from holon_actors.actors.kernel import _steps
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._dispatcher import Dispatcher
 from holon_actors.actors.kernel._log import KernelLog
+from holon_actors.actors.kernel._proxy_cell import HostedCell
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.address import Address
@@ -156,7 +157,7 @@ class ChildSystem(CallingSystem):
                 return self.actor_cell
             if where.path.startswith(self._below):
                 found = self._lookup_here(where.path)
-                if isinstance(found, Cell) and where.uid in (None, found._uid):
+                if isinstance(found, Cell) and where.uid in (None, found.uid):
                     return found
                 table = self._process_table
                 return (table and table.find(where, self._lookup_here)) or DeadRef(self, where)
@@ -307,7 +308,7 @@ class ParentCell(_ForwardingCell):
         self.process_ref._remove_watcher(watcher)
 
 
-class ChildCell(_ForwardingCell):
+class ChildCell(_ForwardingCell, HostedCell):
     """The cell of the process actor."""
 
     __slots__ = ()
@@ -343,16 +344,13 @@ class ChildCell(_ForwardingCell):
 
     def _post_own(self, message: Any, source: OwnSource, *, repeats: bool = False) -> None:
         # The mailbox is in the parent process.
-        if source.generation == self._uncommon().generation:
+        if source.generation == self.generation:
             try:
                 self.connection.rpc.send_item(
                     (_protocol.OWN, id(source) if repeats else 0), message
                 )
             except CodecError:
                 self.system.dead_letter(message, self, self, CODEC)
-
-    def _shutdown_of_class(self) -> float | None:
-        return math.inf  # the parent process has the time limit
 
     def _unstash(self) -> None:
         self.connection.unstash()

@@ -9,9 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections import deque
 from collections.abc import Callable, Sequence
-from itertools import repeat
 from typing import TYPE_CHECKING, Any
 
 from holon_transports import Buffer, CodecError
@@ -325,14 +323,12 @@ def _now(ref: ActorRef[Any]) -> ActorRef[Any]:
 def _deliver_all(
     ref: ActorRef[Any], messages: list[Any], sender: ActorRef[Any] | None, *, plain: bool
 ) -> None:
-    """Put all messages into the actor's mailbox. A plain deque never refuses a message, so it is
-    extended at once instead of calling `Cell.tell` for each message: on the event loop's thread the
-    actor cannot end in between. `plain` means that the messages need no envelopes.
+    """Put all messages into the actor's mailbox. `plain` means that the messages need no
+    envelopes.
     """
     cell = _now(ref)
-    if type(cell) is Cell and type(cell._queue) is deque:
-        cell._queue.extend(messages if plain else zip(messages, repeat(sender), repeat(None)))
-        cell._schedule()
+    if isinstance(cell, Cell):
+        cell.tell_all(messages, sender, plain=plain)
         return
     for message in messages:
         cell.tell(message, sender)
@@ -355,12 +351,7 @@ def _deliver(
     if not cell.is_alive:
         asker.set_exception(cell._ended_error())
         return
-    envelope = (message, sender, asker)
-    dispatcher = cell._dispatcher
-    if cell._idle and dispatcher.may_run_now():
-        dispatcher.run_now(cell, envelope)
-    else:
-        cell._post(envelope)
+    cell.hand_ask((message, sender, asker))
 
 
 async def _through(work: Any, asker: AskerProxy) -> None:

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any, TypeGuard
 
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel.mailbox import QueueBase
 from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Terminated
@@ -132,9 +131,8 @@ class IncomingSends:
         peer = self._conversation.session.peer
         if peer is None or packets.SEND_AHEAD not in peer.capabilities:
             return None
-        queue = actor._queue if isinstance(actor, Cell) else None
-        if isinstance(queue, QueueBase) and queue.waits:
-            return room_to_grant(queue.capacity, len(queue))
+        if isinstance(actor, Cell) and actor.has_backpressure:
+            return room_to_grant(actor.capacity, actor.depth)
         return room_to_grant(None, 0)
 
     # --- full mailboxes ---
@@ -177,14 +175,4 @@ def _enter(actor: ActorRef[Any], message: Any, sender: ActorRef[Any] | None) -> 
     """Put a message into the mailbox of an actor, unless the message has to wait for room. Returns
     whether the mailbox has the message.
     """
-    if not (_has_mailbox(actor) and actor.is_alive):
-        return False
-    queue = actor._queue
-    if not (isinstance(queue, QueueBase) and queue.waits):
-        actor.tell(message, sender)
-        return True
-    rare = actor._rare
-    if (rare is not None and rare.senders) or queue.append((message, sender, None)) is not None:
-        return False
-    actor._schedule()
-    return True
+    return _has_mailbox(actor) and actor.is_alive and actor.try_send(message, sender)

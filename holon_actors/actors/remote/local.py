@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.ref import ActorRef, DeadRef
 from holon_actors.actors.kernel.signals import Signal, Terminated
@@ -62,12 +61,12 @@ class PathRef(ActorRef[Any]):
         return self.now().is_alive
 
     def _add_watcher(self, watcher: Cell) -> None:
-        if watcher._state is not State.STOPPED:
-            watcher._uncommon().watching[self] = None
+        if not watcher.has_stopped:
+            watcher.note_watch(self)
             self.now()._add_watcher(_PathWatch(self, watcher))  # type: ignore[arg-type]
 
     def _remove_watcher(self, watcher: Cell) -> None:
-        watcher._uncommon().watching.pop(self, None)
+        watcher.forget_watch(self)
         self.now()._remove_watcher(_PathWatch(self, watcher))  # type: ignore[arg-type]
 
     def _status(self) -> tuple[int, str]:
@@ -105,7 +104,7 @@ def own_ref(system: ActorSystem, address: Address) -> ActorRef[Any]:
     if address.uid is None:
         return PathRef(system, address)
     found = system.lookup(address.path)
-    if isinstance(found, Cell) and found._uid == address.uid:
+    if isinstance(found, Cell) and found.uid == address.uid:
         return found
     return _inside_process(system, address)
 
@@ -122,4 +121,4 @@ def is_protected(ref: ActorRef[Any]) -> bool:
     actors.
     """
     cell = ref.now() if isinstance(ref, PathRef) else ref
-    return isinstance(cell, Cell) and (cell._parent is None or cell.path.startswith("/system/"))
+    return isinstance(cell, Cell) and (cell.parent_cell is None or cell.path.startswith("/system/"))

@@ -330,7 +330,7 @@ class Outbound:
         key: Any
         if isinstance(sender, Cell) and sender.system is self._system:
             # The uid, so that the table does not keep the actor alive.
-            key = sender._uid
+            key = sender.uid
         else:
             key = text_of(sender)
         return self._numbers.get(key) or self._name(key, text_of(sender))

@@ -7,7 +7,6 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NoReturn, TypeAlias
 
 from holon_actors.actors.errors import MailboxFull
-from holon_actors.actors.kernel.mailbox import capacity_of
 from holon_actors.actors.kernel.reasons import MAILBOX_FULL
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote.local import PathRef
@@ -69,7 +68,7 @@ class PendingSends(PathRef):
     async def ask(
         self, message: Any, timeout: float | None = None, *, sender: ActorRef[Any] | None = None
     ) -> NoReturn:
-        raise MailboxFull(self.address, capacity_of(self._cell._queue) or 0)
+        raise MailboxFull(self.address, self._cell.capacity or 0)
 
     def stop(self, *, drain: bool = False) -> None:
         if drain:

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Signal, Terminated
+from holon_actors.actors.kernel.watchers import Watcher
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
@@ -80,24 +80,18 @@ class AskerProxy:
         self._finish()
 
 
-class WatcherProxy:
+class WatcherProxy(Watcher):
     """A proxy for all actors of another node that watch `target`."""
 
-    __slots__ = ("_conversation", "_state", "_watch", "target", "watching")
+    __slots__ = ("_conversation", "_watch", "target")
 
     def __init__(self, conversation: Conversation, watch: int, target: ActorRef[Any]) -> None:
         self._conversation = conversation
         self._watch = watch
-        self._state = State.RUNNING
         self.target = target
-        self.watching: dict[Any, None] = {}
-
-    def _uncommon(self) -> WatcherProxy:
-        return self
 
     def _signal(self, signal: Signal, sender: Cell | None = None) -> None:
         if isinstance(signal, Terminated):
-            self.watching.clear()
             self._conversation.terminated(self._watch, signal.reason)
 
     def cancel(self) -> None:

@@ -259,14 +259,14 @@ class RemoteRef(ActorRef[Any]):
 
     def _add_watcher(self, watcher: Cell) -> None:
         self._forget_end()  # the watch reports it again if the path is still free
-        watcher._uncommon().watching[self] = None
+        watcher.note_watch(self)
         try:
             self._reach().watches.add(self, watcher)
         except NodeUnreachable:
             watcher._signal(Terminated(self, NODE_LOST), self)
 
     def _remove_watcher(self, watcher: Cell) -> None:
-        watcher._uncommon().watching.pop(self, None)
+        watcher.forget_watch(self)
         conversation = self._link()  # another reference with this address may have added it
         if conversation is not None:
             conversation.watches.remove(self, watcher)

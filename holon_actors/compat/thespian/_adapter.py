@@ -16,6 +16,7 @@ from typing import Any, ClassVar
 
 from holon_actors import actors
 from holon_actors.actors import ActorFailed, ActorRef, Address, ChildFailed, Directive, Terminated
+from holon_actors.actors.kernel._lifecycle import make_temporary
 from holon_actors.actors.kernel.envelopes import opened
 from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.compat.thespian._asker import Asker, Forwarder
@@ -82,7 +83,7 @@ class Adapter(actors.Actor):
                 Worker, self.kind, arguments, name="process", dispatcher="process"
             )
             # Like any other actor of Thespian, one whose process has died is not started again.
-            self._process._uncommon().temporary = True  # type: ignore[attr-defined]
+            make_temporary(self._process)  # type: ignore[arg-type]
         else:
             self._instance = build(self.kind, self, shared.capabilities, self.requirements)
         shared.adapters[self.ref] = self
@@ -138,7 +139,7 @@ class Adapter(actors.Actor):
         """Return an actor that stands for the caller of an `ask`, or None if the message was told.
         Thespian actors answer by sending a message to the sender.
         """
-        answer = opened(self._cell._current)[2]
+        answer = opened(self._cell.current_item)[2]
         if answer is None:
             return None
         asker = self.spawn(Asker, self.defer_reply())
@@ -303,7 +304,7 @@ class Adapter(actors.Actor):
             _number(child, address)
         if is_adapter:
             try:
-                child._actor.begin()  # type: ignore[attr-defined]
+                child.instance.begin()  # type: ignore[attr-defined]
             except BaseException:
                 child.kill()
                 raise
@@ -328,7 +329,7 @@ class Adapter(actors.Actor):
 
 def _number(child: ActorRef[Any], address: Address) -> None:
     """Give a new actor the uid with which its creator, in another process, has addressed it."""
-    child._uid = address.uid  # type: ignore[attr-defined]
+    child.renumber(address.uid)  # type: ignore[attr-defined]
 
 
 def adapted(kind: type[Actor]) -> type[actors.Actor]:

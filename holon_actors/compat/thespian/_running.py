@@ -85,7 +85,7 @@ class Running:
         shared.capabilities.update(capabilities)
         root = self.system.spawn(adapted(_Root))
         shared.processes = processes
-        adapter = root._actor  # type: ignore[attr-defined]
+        adapter = root.instance  # type: ignore[attr-defined]
         assert isinstance(adapter, Adapter)
         shared.shut_down = adapter.request_exit
         return adapter

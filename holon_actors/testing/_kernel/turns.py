@@ -15,11 +15,9 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._dispatcher import Dispatcher
-from holon_actors.actors.kernel._enqueue import take_first
-from holon_actors.actors.kernel._gate import BUSY
-from holon_actors.actors.kernel._handling import conclude, failed
+from holon_actors.actors.kernel._simulated import single_turn
 from holon_actors.actors.kernel._tasks import BeginsFirst
-from holon_actors.actors.kernel.envelopes import is_own_message, opened
+from holon_actors.actors.kernel.envelopes import Envelope
 from holon_actors.testing._kernel.recording import RunRecorder
 from holon_actors.testing._loop.handles import TurnGiver
 from holon_actors.testing._loop.life import NODE
@@ -30,9 +28,6 @@ if TYPE_CHECKING:
 __all__ = ["SimDispatcher", "SimHandlerTasks"]
 
 T = TypeVar("T")
-
-# Messages between two checks of the length of a mailbox.
-_LOOK_EVERY = 64
 
 
 class _NoWatchdog:
@@ -115,49 +110,13 @@ class SimDispatcher(Dispatcher, TurnGiver):
         recorder = self._recorder
         self.current = recorder.current = cell
         try:
-            if cell._gate:
-                cell.gated_turn()
-            else:
-                cell._next_context().run(self._handle_one, cell)
+            single_turn(cell, self._record)
         finally:
             self.current = recorder.current = None
-            if not cell._gate & BUSY:
-                cell._current = None
 
-    def _handle_one(self, cell: Cell) -> None:
-        queue = cell._queue
-        item: Any
-        if queue:
-            item = queue.popleft()
-        else:
-            item = take_first(cell) if queue is None else None
-            if item is None:
-                cell.after_batch()
-                return
-        cell._current = item
-        if is_own_message(item):
-            if not cell._take_own(item):
-                cell.after_batch()
-                return
-            item = opened(item)
-        cell._processed += 1
+    def _record(self, cell: Cell, envelope: Envelope) -> None:
         recorder = self._recorder
-        try:
-            message, sender, answer = item if type(item) is tuple else (item, None, None)
-            recorder.append((recorder.now_ns, "handled", cell, sender, message))
-            result = (cell._handler or cell._actor.receive)(message, sender)  # type: ignore[union-attr]
-            if result is not None or answer is not None:
-                conclude(cell, item, result)
-        except BaseException as error:  # noqa: BLE001  # the handler's; see failed
-            cell._scheduled = False
-            failed(cell, item, error)
-            return
-        if cell._gate or cell._processed % _LOOK_EVERY == 0 or _reports_turns(cell):
-            cell.after_batch()
-        elif cell._queue:
-            self.ready.append(cell)
-        else:
-            cell._scheduled = False
+        recorder.append((recorder.now_ns, "handled", cell, envelope[1], envelope[0]))
 
     @types.coroutine
     def watched(self, cell: Cell, awaitable: Awaitable[T]) -> Generator[Any, Any, T]:
@@ -183,14 +142,6 @@ class SimDispatcher(Dispatcher, TurnGiver):
                 raise
             except BaseException as thrown:  # noqa: BLE001  # passed on to the handler
                 error = thrown
-
-
-def _reports_turns(cell: Cell) -> bool:
-    """Return True if each turn of the actor has to be reported, to a pending `send` or a receive
-    timer.
-    """
-    rare = cell._rare
-    return rare is not None and (bool(rare.senders) or rare.receive_timeout is not None)
 
 
 class SimHandlerTasks:

@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel._asks import AskDeadlines
 from holon_actors.actors.kernel._cell import Cell
+from holon_actors.actors.kernel._inspect import is_deferred
 from holon_actors.actors.kernel._reject import reject
 from holon_actors.actors.kernel.envelopes import Envelope
 from holon_actors.testing._loop.life import NODE, Life
@@ -61,7 +62,7 @@ class Waits:
     def _begin(self, answer: asyncio.Future[Any], wait: Wait) -> None:
         self._pending[answer] = wait
         asker = wait.asker
-        if isinstance(asker, Cell) and asker._task is asyncio.current_task():
+        if isinstance(asker, Cell) and asker.task is asyncio.current_task():
             self._handlers[asker] = answer
             if self._on_cycle is not None and wait.target in self._handlers:
                 self._find_cycle(asker)
@@ -101,7 +102,7 @@ class Waits:
                 for bucket in tuple(deadlines._buckets.values()):
                     bucket.discard(answer)
                 self.end(answer)
-            elif not wait.remote and wait.target._dispatcher.life is life:  # type: ignore[attr-defined]
+            elif not wait.remote and wait.target.dispatcher.life is life:  # type: ignore[attr-defined]
                 reject(answer, ActorStopped(wait.target.address, "crashed"))
 
 
@@ -110,11 +111,8 @@ def _needs_the_handler(wait: Wait) -> bool:
     answer = wait.envelope[2]
     if answer is None or answer.done():
         return False
-    rare = wait.target._rare
-    deferred = () if rare is None else rare.deferred
-    if wait.remote:
-        return not deferred  # any of the deferred answers may belong to this ask
-    return not any(reply._envelope[2] is answer for reply in deferred)
+    # For an ask from another node, any of the deferred replies may be the one.
+    return not is_deferred(wait.target, None if wait.remote else answer)
 
 
 def _name(ref: Any) -> str:

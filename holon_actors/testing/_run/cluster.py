@@ -7,13 +7,11 @@ import contextvars
 import inspect
 import math
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any, Protocol, TypeAlias
 
 from holon_actors.actors._shutdown import ShutdownReport
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._rare import Rare
-from holon_actors.actors.kernel._state import State
-from holon_actors.actors.kernel.signals import Terminated
+from holon_actors.actors.kernel._simulated import crash as crash_cell
 from holon_actors.actors.kernel.watchers import EndWaiter
 from holon_actors.actors.system import ActorSystem
 from holon_actors.errors import ConfigError
@@ -128,7 +126,7 @@ class SimNodes:
         system = node.system
         system.events._close()
         for root in filter(None, (system._user, system._own)):
-            _end(root, life)
+            crash_cell(root, partial(_is_outside, life=life))
         self._end_shutdown(system)
         system.events.subscribe(self._platform.recorded_events, self._platform.record_event)
 
@@ -242,29 +240,7 @@ async def _await(begun: Awaitable[object]) -> None:
     await begun
 
 
-def _end(cell: Cell, life: Life) -> None:
-    """Mark an actor and its children as stopped, without running any of their code."""
-    for child in tuple(cell._children.values()) if cell._children else ():
-        _end(child, life)
-    cell._state = State.STOPPED
-    cell._reason = "crashed"
-    cell._queue = None
-    cell._first = None
-    if cell._rare is not None:
-        _notify_outsiders(cell, cell._rare, life)
-
-
 def _is_outside(watcher: object, life: Life) -> bool:
     """Return True for an actor of another node, and for code that awaits `wait_stopped`."""
-    dispatcher = getattr(watcher, "_dispatcher", None)
+    dispatcher = getattr(watcher, "dispatcher", None)
     return isinstance(watcher, EndWaiter) or getattr(dispatcher, "life", life) is not life
-
-
-def _notify_outsiders(cell: Cell, rare: Rare, life: Life) -> None:
-    """Inform code outside of the node that waits for the actor directly, without the network."""
-    for waiter in (*rare.senders, *rare.ended, rare.childless):
-        if waiter is not None and not waiter.done():
-            waiter.set_result(None)
-    for watcher in tuple(rare.watchers):
-        if _is_outside(watcher, life):
-            watcher._signal(Terminated(cell, "node-lost"), cell)

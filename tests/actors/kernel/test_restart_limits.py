@@ -1,4 +1,4 @@
-"""Every stop and restart is bounded by the shutdown time, whatever the actor's code waits for."""
+"""The shutdown time bounds a stop or a restart, whatever the actor's code waits for."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import pytest
 from holon_actors import Actor, ActorRef, ActorStopped, Bounded, ConfigError, OneForAll
 from tests.actors.kernel.scene import GRACE_S, IN_A_PROCESS, LONG_S, Scene, everywhere, start_ask
 from tests.actors.kernel.steps import FAIL, PING, Stepper, Unlimited, do
+from tests.actors.kit import Scripted
 from tests.support.waiting import until
 
 
@@ -257,13 +258,95 @@ async def test_a_parent_off_the_event_loop_restarts_while_its_child_waits_in_sen
 async def test_the_default_shutdown_time_is_ten_seconds(
     scene: Scene, dispatcher: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    actor = scene.spawn("a", dispatcher, Stepper)
+    parent = scene.system.spawn(Scripted, spawn_stepper)
+    actor = await parent.ask((scene.probe, dispatcher))
     actor.tell(do(("wait", "never")))
     await scene.reached("never")
-    actor.stop()
+    parent.stop()
     await scene.skip(10)
     assert await actor.wait_stopped() == "killed"
     assert "has not stopped within 10 s" in caplog.text
+
+
+def spawn_stepper(parent: Actor, message: Any, sender: object) -> Any:
+    probe, dispatcher = message
+    return parent.spawn(Stepper, probe, name="a", dispatcher=dispatcher)
+
+
+@everywhere
+@pytest.mark.parametrize("drain", [False, True])
+async def test_a_requested_stop_waits_for_the_handler_and_the_hook_and_warns(
+    scene: Scene, dispatcher: str, drain: bool, caplog: pytest.LogCaptureFixture
+) -> None:
+    actor = scene.spawn("a", dispatcher, Stepper, stopped=[("wait", "hook")])
+    asking = await scene.occupy(actor, "busy", ("echo", "done"))
+    actor.stop(drain=drain)
+    await scene.skip(LONG_S)
+    scene.open("busy")
+    assert await asking == "done"
+    await scene.reached("hook")
+    await scene.skip(LONG_S)
+    scene.open("hook")
+    assert await actor.wait_stopped() == "stopped"
+    assert "a stopped" in await scene.take_notes()
+    assert "`shutdown=` sets a limit, and `kill()` ends it now" in caplog.text
+
+
+@everywhere
+async def test_an_actor_that_stops_itself_finishes_its_hook(scene: Scene, dispatcher: str) -> None:
+    actor = scene.spawn("a", dispatcher, Stepper, stopped=[("wait", "hook")])
+    actor.tell(do(("stop",)))
+    await scene.reached("hook")
+    await scene.skip(LONG_S)
+    scene.open("hook")
+    assert await actor.wait_stopped() == "stopped"
+
+
+async def test_the_requested_stop_of_a_pool_waits_for_its_workers(scene: Scene) -> None:
+    pool = scene.system.spawn_pool(Stepper, scene.probe, size=2)
+    asking = await scene.occupy(pool, "busy", ("echo", "done"))
+    pool.stop()
+    await scene.skip(LONG_S)
+    scene.open("busy")
+    assert await asking == "done"
+
+
+@everywhere
+@pytest.mark.parametrize("cause", ["stop of the parent", "restart of a sibling"])
+async def test_a_requested_stop_gets_its_limit_when_another_actor_waits_for_it(
+    scene: Scene, dispatcher: str, cause: str
+) -> None:
+    def spawn_two(parent: Actor, message: Any, sender: object) -> Any:
+        if message == "spawn":
+            sibling = parent.spawn(Stepper, scene.probe, name="b")
+            return sibling, spawn_stepper(parent, (scene.probe, dispatcher), None)
+        return None
+
+    parent = scene.system.spawn(Scripted, spawn_two, supervision=OneForAll())
+    sibling, actor = await parent.ask("spawn")
+    actor.tell(do(("wait", "never")))
+    await scene.reached("never")
+    actor.stop()
+    await scene.skip(LONG_S)
+    if cause == "stop of the parent":
+        parent.stop()
+    else:
+        sibling.tell(FAIL)
+    await scene.skip(10)
+    assert await actor.wait_stopped() == "killed"
+
+
+async def test_a_kill_after_a_requested_stop_abandons_code_that_ignores_it(scene: Scene) -> None:
+    actor = scene.spawn("a", "loop", Stepper)
+    actor.tell(do(("wait_despite_cancellation", "late")))
+    await scene.reached("late")
+    actor.stop()
+    await scene.skip(LONG_S)
+    actor.kill()
+    await scene.skip(10)
+    await scene.skip(GRACE_S)
+    assert await actor.wait_stopped() == "killed"
+    scene.open("late")
 
 
 @everywhere

@@ -1,0 +1,33 @@
+"""Notes on errors and texts of values whose classes are the user's. Nothing here raises."""
+
+from __future__ import annotations
+
+__all__ = ["add_note", "error_text", "safe_repr"]
+
+
+def add_note(error: BaseException, note: str) -> None:
+    """Add `note` to the traceback, once.
+
+    `BaseException.add_note` sets an attribute, which frozen errors reject.
+    """
+    notes = vars(error).setdefault("__notes__", [])
+    if not isinstance(notes, list):
+        notes = vars(error)["__notes__"] = list(notes) if isinstance(notes, tuple) else [notes]
+    if note not in notes:
+        notes.append(note)
+
+
+def error_text(error: BaseException) -> str:
+    """Return `str(error)`, also if that raises an error of its own."""
+    try:
+        return str(error)
+    except Exception as broken:  # noqa: BLE001  # a `__str__` of the user's
+        return f"(str() of the error raised {type(broken).__name__})"
+
+
+def safe_repr(value: object) -> str:
+    """Return `repr(value)`, or the name of its class if that raises."""
+    try:
+        return repr(value)
+    except Exception as broken:  # noqa: BLE001  # a `__repr__` of the user's
+        return f"{type(value).__name__} (its repr() raised {type(broken).__name__})"
