@@ -41,4 +41,5 @@ def _prepare_readline(complete: Complete) -> None:
 
     readline.set_completer_delims(" ")
     readline.set_completer(completer)
-    readline.parse_and_bind("tab: complete")
+    is_libedit = "libedit" in (readline.__doc__ or "")  # `readline.backend` needs Python 3.13
+    readline.parse_and_bind("bind ^I rl_complete" if is_libedit else "tab: complete")
