@@ -348,6 +348,34 @@ def test_post_init_does_not_change_a_value_a_second_time():
     assert not again[0].lock.locked()
 
 
+def test_only_attributes_that_the_constructor_would_get_wrong_are_stored():
+    @dataclass
+    class Order:
+        lines: list[list[int]]
+        fee: InitVar[int] = 0
+
+        def __post_init__(self, fee):
+            self.total = sum(map(sum, self.lines)) + fee
+
+    allow_type(Order)
+    assert b"total" not in dump(Order([[1, 2]]))
+    assert copied(Order([[1, 2]])).total == 3
+    assert copied(Order([[1, 2]], fee=5)).total == 8
+
+
+def test_storing_a_dataclass_changes_nothing_in_its_fields():
+    @dataclass
+    class Route:
+        legs: list[list[str]]
+
+        def __post_init__(self):
+            self.legs[0].append("home")
+
+    allow_type(Route)
+    route = Route([["work"]])
+    assert copied(route).legs == route.legs == [["work", "home"]]
+
+
 def test_models_keep_their_unset_private_and_generic_parts():
     class Page(BaseModel, Generic[T]):
         items: list[T]

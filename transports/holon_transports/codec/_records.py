@@ -1,19 +1,23 @@
 """Reads the fields of the user's classes for storage, and restores values from them.
 
 A restored value has the fields that were stored, whatever a validator or `__post_init__` would make
-of them a second time. If the class has changed, a new field takes its default and a removed one is
-ignored. A new field without a default is a `CodecError`, and so is a value that fitted the type
-hint of its field when it was stored, and no longer does.
+of them a second time, and the derived attributes that are data. If the class has changed, a new
+field takes its default and a removed one is ignored. A new field without a default is a
+`CodecError`, and so is a value that fitted the type hint of its field when it was stored, and no
+longer does.
 """
 
 from __future__ import annotations
 
 import dataclasses
 import enum
+import inspect
 from collections.abc import Callable, Collection
 from contextlib import suppress
+from copy import deepcopy
 from functools import lru_cache
 from operator import is_
+from types import MemberDescriptorType
 from typing import Any
 
 from holon_actors.errors import builtin_base
@@ -25,7 +29,17 @@ from holon_transports.codec._models import is_model
 from holon_transports.codec._shapes import is_plain
 from holon_transports.errors import CodecError, UnknownEnumMember
 
-__all__ = ["KINDS", "NOTES", "Record", "is_data", "record_of", "without_class"]
+__all__ = [
+    "KINDS",
+    "NOTES",
+    "Record",
+    "attributes_of",
+    "is_data",
+    "is_settable",
+    "record_of",
+    "slots_of",
+    "without_class",
+]
 
 # The last field of each stored value: None, or a dict with some of the keys below.
 NOTES = "+"
@@ -34,6 +48,9 @@ _UNSET = "u"  # the names of a model's fields that were left at their defaults
 _EXTRA = "x"  # the undeclared fields of a model
 _EXCLUDED = "e"  # the names of a model's fields that its JSON form leaves out
 _HIDDEN = "h"  # private attributes, and fields that count for neither `__init__` nor equality
+# The other attributes of a dataclass, only if its constructor would not restore the value. Another
+# form needs another key.
+_DERIVED = "d1"
 
 _CONTAINERS = (list, dict, set)
 _DATA_DEPTH_MAX = 8
@@ -162,10 +179,30 @@ class _Dataclass(Record):
         self.is_flat = self._is_plain and self._takes_fields and may_be_simple
 
     def _notes(self, value: Any) -> dict[str, Any]:
-        if not self._hidden:
+        if self._is_plain:
             return {}
         present = {name: getattr(value, name) for name in self._hidden if hasattr(value, name)}
-        return {_HIDDEN: _only_data(present)}
+        derived = _only_data(attributes_of(value, (*self.fields, *self._hidden)))
+        # In a list, as an empty note is left out.
+        noted = [] if self._is_restored(value, derived) else [derived]
+        return {_HIDDEN: _only_data(present), _DERIVED: noted}
+
+    def _is_restored(self, value: Any, derived: dict[str, Any]) -> bool:
+        """Return whether the constructor derives these attributes again from the fields, and leaves
+        alone what the fields contain.
+        """
+        values = {name: getattr(value, name) for name in self.fields}
+        nested = {name: item for name, item in values.items() if not _is_shallow(item)}
+        if not (derived or nested):
+            return True
+        try:
+            made = self._made(deepcopy(values), {}, False)
+            again = attributes_of(made, self.fields)
+            if derived != {name: again[name] for name in derived if name in again}:
+                return False
+            return nested == {name: getattr(made, name) for name in nested}
+        except Exception:  # noqa: BLE001  # of the user's fields, which cannot be copied or compared
+            return not derived
 
     def _made(self, values: dict[str, Any], notes: dict[str, Any], checked: bool) -> Any:
         if self._is_plain and self._takes_fields and len(values) == len(self.fields):
@@ -174,15 +211,28 @@ class _Dataclass(Record):
         before = {name: item.copy() for name, item in values.items() if type(item) in _CONTAINERS}
         made = None
         if self._takes_fields:
+            given = {name: values[name] for name in self._arguments & values.keys()}
+            if _DERIVED in notes:
+                with suppress(Exception):  # a field cannot be copied
+                    given = deepcopy(given)
             with suppress(*(() if checked else (Exception,))):  # it may not accept its own output
-                made = self.cls(**{name: values[name] for name in self._arguments & values.keys()})
+                made = self.cls(**given)
         if made is None:
             made = self._with_defaults(values)
         hidden = {n: item for n, item in notes.get(_HIDDEN, {}).items() if n in self._hidden}
         for name, item in (values | hidden).items():
             has_changed = name in before and not _has_same_items(before[name], item)
             object.__setattr__(made, name, before[name] if has_changed else item)
+        for derived in notes.get(_DERIVED, ()):
+            self._set_derived(made, derived)
         return made
+
+    def _set_derived(self, made: Any, derived: dict[str, Any]) -> None:
+        """Set the attributes that today's class has a place for."""
+        for name, item in derived.items():
+            has_place = hasattr(made, "__dict__") or name in slots_of(self.cls)
+            if has_place and name not in self.fields and is_settable(self.cls, name):
+                object.__setattr__(made, name, item)
 
     def bare(self, values: dict[str, Any]) -> Any:
         made = builtin_base(self.cls).__new__(self.cls)
@@ -196,6 +246,37 @@ class _Dataclass(Record):
             if field.name not in values and (default := _default_of(field)) is not None:
                 object.__setattr__(made, field.name, default())
         return made
+
+
+def is_settable(cls: type, name: str) -> bool:
+    """Return whether a name is that of plain data, and not of a method or a property."""
+    found = type(inspect.getattr_static(cls, name, None))
+    return not name.startswith("__") and (
+        found is MemberDescriptorType or not hasattr(found, "__get__")
+    )
+
+
+@lru_cache(1024)
+def slots_of(cls: type) -> tuple[str, ...]:
+    """Return the names of the slots of a class and of its bases."""
+    members = (each for base in cls.__mro__ for each in vars(base).items())
+    return tuple(name for name, member in members if type(member) is MemberDescriptorType)
+
+
+def attributes_of(value: Any, fields: Collection[str]) -> dict[str, Any]:
+    """Return the attributes that a value has besides these fields."""
+    cls: type = type(value)
+    slots = {name: getattr(value, name) for name in slots_of(cls) if hasattr(value, name)}
+    return {
+        name: item
+        for name, item in (getattr(value, "__dict__", {}) | slots).items()
+        if type(name) is str and name not in fields and is_settable(cls, name)
+    }
+
+
+def _is_shallow(item: Any) -> bool:
+    """Return whether a shallow copy keeps a constructor from changing a field's value."""
+    return isinstance(item, enum.Enum) or is_data(item, 1)
 
 
 def _has_same_items(before: Any, after: Any) -> bool:

@@ -10,16 +10,14 @@ from __future__ import annotations
 
 import dataclasses
 import enum
-import inspect
 from collections.abc import Callable
 from functools import cached_property, lru_cache
-from types import MemberDescriptorType
 from typing import Any
 
 from holon_transports.codec._checks import check_of
 from holon_transports.codec._hints import resolved_hints
 from holon_transports.codec._models import EXTRA, UNSET, generic_origin, is_model
-from holon_transports.codec._records import is_data, record_of
+from holon_transports.codec._records import attributes_of, is_data, is_settable, record_of, slots_of
 from holon_transports.codec._shapes import Field, Shape, shape_of
 from holon_transports.codec.django_values import is_choices
 from holon_transports.codec.registry import REGISTRY, Registry
@@ -87,16 +85,8 @@ def _derives(cls: Any) -> bool:
         code is None
         or code.co_filename != "<string>"  # not the one that `dataclass` generates
         or hasattr(cls, "__post_init__")
-        or not all(each.init and _is_settable(cls, each.name) for each in fields)
+        or not all(each.init and is_settable(cls, each.name) for each in fields)
         or not (cls.__dataclass_params__.frozen or cls.__setattr__ is object.__setattr__)
-    )
-
-
-def _is_settable(cls: type, name: str) -> bool:
-    """Return whether a name is that of plain data, and not of a method or a property."""
-    found = type(inspect.getattr_static(cls, name, None))
-    return not name.startswith("__") and (
-        found is MemberDescriptorType or not hasattr(found, "__get__")
     )
 
 
@@ -117,9 +107,7 @@ class _State:
         return [*self._shape.read(value), [data, len(data) == len(found), absent]]
 
     def _attributes_of(self, value: Any) -> dict[str, Any]:
-        slots = {name: getattr(value, name) for name in self._slots if hasattr(value, name)}
-        found = getattr(value, "__dict__", {}) | slots
-        return {name: item for name, item in found.items() if self._is_attribute(name)}
+        return attributes_of(value, self._fields)
 
     @cached_property
     def _declared(self) -> list[str]:
@@ -128,14 +116,8 @@ class _State:
         names = [] if issubclass(self._cls, tuple) else dataclasses.fields(self._cls)
         return [each.name for each in names if each.name not in self._fields]
 
-    @cached_property
-    def _slots(self) -> list[str]:
-        members = (each for base in self._cls.__mro__ for each in vars(base).items())
-        slots = [name for name, member in members if type(member) is MemberDescriptorType]
-        return list(filter(self._is_attribute, slots))
-
     def _is_attribute(self, name: Any) -> bool:
-        return type(name) is str and name not in self._fields and _is_settable(self._cls, name)
+        return type(name) is str and name not in self._fields and is_settable(self._cls, name)
 
     @cached_property
     def _checks(self) -> dict[str, Callable[[Any], bool]]:
@@ -167,7 +149,7 @@ class _State:
             shape_of(self._cls, self._shape.name)  # raises if the constructor takes other arguments
             made = record.restore(values, {}, checked=True)
         for name, item in attributes.items():
-            if name in self._slots or hasattr(made, "__dict__"):
+            if name in slots_of(self._cls) or hasattr(made, "__dict__"):
                 object.__setattr__(made, name, item)
         return made
 
