@@ -31,6 +31,7 @@ class Message:
     traceparent: bytes | None = None  # of the flow's run, if that is recorded
     timestamp_ms: int | None = None  # since 1970
     may_batch: bool = True  # False once it may have made a batch fail
+    empty_input: Any = None  # what the flow gets if the content has no value
 
     def call_origin(self) -> Origin:
         """Return what `current_call()` tells the flow of this message."""

@@ -124,7 +124,7 @@ class ConsumerSettings:
         content = message.content
         if content or (content is not None and self.format is BYTES):  # no bytes are bytes, too
             return self.types.fit(self.format.read(content, self.types.exact)).value
-        return None
+        return message.empty_input
 
     def call_of(self, message: Message) -> Call:
         """Return the call of the flow for a message. Raises as `input_of`, and for its headers."""

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.errors import ConfigError
+from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.consuming.message import Message, Settled
 from holon_actors.integrations.consuming.session import Session
@@ -464,4 +465,5 @@ def _message_of(entry: Entry, stream: str) -> Message:
         headers=headers,
         attempts=entry.deliveries,
         timestamp_ms=int(entry.id.partition(b"-")[0]),
+        empty_input=NO_INPUT if content is None else None,
     )

@@ -402,6 +402,17 @@ async def test_a_flow_without_parameters_needs_no_data(client: Redis, redis_url:
     assert await letters(client, "ticks") == []
 
 
+async def test_entries_without_data_keep_the_defaults_in_batches_too(
+    client: Redis, redis_url: str
+) -> None:
+    for _ in range(100):
+        await client.xadd("purges", {"at": "noon"})
+    purge = flow(lambda days=30: days, name="purge")
+    async with consumer(redis_url, "purges", flow=purge, output="purges.out") as found:
+        await until(lambda: found.counts["done"] == 100)
+    assert {fields[b"data"] for _, fields in await client.xrange("purges.out")} == {b"30"}
+
+
 async def test_results_and_letters_keep_to_their_length_limits(
     client: Redis, redis_url: str, caplog: pytest.LogCaptureFixture
 ) -> None:
