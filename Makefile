@@ -38,7 +38,8 @@ test-system: $(VENV)/.installed-dev ## run the tests with processes, sockets and
 	$(PYTEST) --tier system --timeout 180 $(ARGS)
 
 # Ray may never connect in a process that has run many other tests, so its tests get their own.
-BACKENDS := tests/distributed/test_backends.py tests/distributed/test_backends_dask.py tests/distributed/test_example.py
+BACKENDS := tests/distributed/test_backends.py tests/distributed/test_backends_dask.py tests/distributed/test_example.py \
+	tests/conformance/test_on_backends.py
 
 test-services: $(VENV)/.installed-dev ## run the tests with Kafka, Redis, PostgreSQL, etcd, Prometheus, Chromium, Dask and Ray
 ifneq ($(SERVICE),backends)

@@ -132,6 +132,7 @@ nav:
           - Resources: resources.md
           - Retries: retries.md
           - Values between processes: values.md
+          - Differences between the ways of running: differences.md
           - Debugging: debugging.md
           - Simulation: simulation.md
       - Jobs and entities:

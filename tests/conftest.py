@@ -19,6 +19,7 @@ from tests.support.last_release import (
     WITH_SERVICES,
     WITH_STORES,
     WITH_WORKERS,
+    WITHOUT_ARGS,
     Release,
     unpack_release,
 )
@@ -97,6 +98,14 @@ def release_0_2_0(
 ) -> Release:
     """The first release with durable jobs and entities, like `last_release`."""
     return _unpacked(request, tmp_path_factory, WITH_STORES)
+
+
+@pytest.fixture(scope="session")
+def release_0_3_0(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Release:
+    """The last release without `Args`, like `last_release`."""
+    return _unpacked(request, tmp_path_factory, WITHOUT_ARGS)
 
 
 def _unpacked(

@@ -19,6 +19,7 @@ from pathlib import Path
 
 __all__ = [
     "THIS_VERSION",
+    "WITHOUT_ARGS",
     "WITH_SERVICES",
     "WITH_STORES",
     "WITH_WORKERS",
@@ -32,6 +33,7 @@ COMMIT = "fa66e218fbd8"
 WITH_SERVICES = "99266a4ab677"
 WITH_WORKERS = "88bf088ac38e"
 WITH_STORES = "6b85196b7e23"  # 0.2.0
+WITHOUT_ARGS = "983f458f7255"  # 0.3.0
 
 
 @dataclass(frozen=True)
