@@ -245,11 +245,11 @@ class DeadRef(ActorRef[Any]):
         # Imported here, as signals need this module.
         from holon_actors.actors.kernel.signals import Terminated  # noqa: PLC0415
 
-        watcher._uncommon().watching[self] = None
+        watcher.note_watch(self)
         watcher._signal(Terminated(self, NOT_FOUND), self)
 
     def _remove_watcher(self, watcher: Cell) -> None:
-        watcher._uncommon().watching.pop(self, None)
+        watcher.forget_watch(self)
 
 
 def _unpickle(text: str) -> ActorRef[Any]:
