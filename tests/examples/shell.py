@@ -198,10 +198,12 @@ def shell() -> Iterator[Shell]:
             "COLUMNS": "120",
             "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
             "PYTHONPATH": f"{folder}{os.pathsep}{REPOSITORY}",
+            "TMPDIR": name,
             "XDG_RUNTIME_DIR": name,
         }
         kept = list(sys.path)
-        with patch.dict(os.environ, environment), contextlib.chdir(folder):
+        temporary = patch.object(tempfile, "tempdir", name)
+        with patch.dict(os.environ, environment), temporary, contextlib.chdir(folder):
             opened = Shell(folder)
             try:
                 yield opened

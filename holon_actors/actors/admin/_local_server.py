@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import os
 import selectors
 import socket
@@ -19,13 +20,14 @@ import struct
 import threading
 from collections.abc import Callable, Coroutine
 from concurrent.futures import CancelledError, Future, wait
-from pathlib import Path
 from typing import Any
 
 from holon_transports import CodecError
 
+from holon_actors.actors.admin.errors import RuntimeFolderRefused
 from holon_actors.actors.admin.framing import read_blocking, write_blocking
 from holon_actors.actors.admin.messages import Refused
+from holon_actors.actors.admin.runtime_folder import Place
 
 __all__ = ["BLOCKED_S", "LocalServer"]
 
@@ -35,10 +37,14 @@ BLOCKED_S = 0.5
 _STILL_BLOCKED_S = 0.1
 _CONNECTIONS_MAX = 32
 _IDLE_S = 600.0
+CHECK_S = 10.0  # between two checks that the files of the system are still there
+_BACKOFF_S = 0.5  # after a connection that could not be accepted
+_NO_DESCRIPTOR = (errno.EMFILE, errno.ENFILE)
 
 
 class LocalServer:
-    """The server of the socket at `path`.
+    """The server of a system's socket, which it announces in the runtime folder. Raises `OSError`
+    and `RuntimeFolderRefused`.
 
     `answer(request)` answers a request on the event loop. While the loop is blocked,
     `answer_blocked(request)` answers on any thread, as far as possible.
@@ -46,12 +52,14 @@ class LocalServer:
 
     def __init__(
         self,
-        path: Path,
+        name: str,
+        endpoint: str | None,
         loop: asyncio.AbstractEventLoop,
         answer: Callable[[Any], Coroutine[Any, Any, Any]],
         answer_blocked: Callable[[Any], Any],
     ) -> None:
-        self._path = path
+        self._name = name
+        self._endpoint = endpoint
         self._loop = loop
         self._answer = answer
         self._answer_blocked = answer_blocked
@@ -62,19 +70,31 @@ class LocalServer:
         self._alive = 0
         self._ended: asyncio.Event | None = None
         self._threads: list[threading.Thread] = []
-        self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        self._waker, self._woken = socket.socketpair()  # closing the first ends `_accept`
-        try:
-            self._path.unlink(missing_ok=True)
-            self._listener.bind(str(path))
-            path.chmod(0o600)
-            self._listener.listen(_CONNECTIONS_MAX)
-            self._listener.setblocking(False)
-        except OSError:
-            for each in (self._listener, self._waker, self._woken):
-                each.close()
-            raise
-        self._start(self._accept, f"holon-admin {path.stem}")
+        # Closed to accept a client in a process that has no file descriptor left.
+        self._spare: socket.socket | None = None
+        with contextlib.ExitStack() as opened:
+            self._ready = opened.enter_context(selectors.DefaultSelector())
+            # Closing the first ends `_accept`.
+            self._waker, self._woken = map(opened.enter_context, socket.socketpair())
+            self._ready.register(self._woken, selectors.EVENT_READ)
+            self._place, self._listener = self._listen()
+            opened.pop_all()
+        self._keep_spare()
+        self._start(self._accept, f"holon-admin {self._place.socket.stem}")
+
+    def _listen(self) -> tuple[Place, socket.socket]:
+        place = Place(os.getpid())
+        with contextlib.ExitStack() as opened:
+            listener = opened.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_STREAM))
+            opened.callback(place.remove)
+            listener.bind(str(place.socket))
+            place.socket.chmod(0o600)
+            listener.listen(_CONNECTIONS_MAX)
+            listener.setblocking(False)
+            place.announce(self._name, os.getpid(), self._endpoint)
+            self._ready.register(listener, selectors.EVENT_READ)
+            opened.pop_all()
+        return place, listener
 
     async def close(self) -> None:
         """Close all connections, and wait until the threads have ended."""
@@ -92,7 +112,7 @@ class LocalServer:
             self._ended.clear()
         for thread in self._threads:
             thread.join()  # returns at once, as the thread has no code left to run
-        self._path.unlink(missing_ok=True)
+        self._place.remove()
 
     # --- threads ---
 
@@ -114,15 +134,44 @@ class LocalServer:
                     self._loop.call_soon_threadsafe(ended.set)
 
     def _accept(self) -> None:
-        with self._listener, self._woken, selectors.DefaultSelector() as ready:
-            ready.register(self._listener, selectors.EVENT_READ)
-            ready.register(self._woken, selectors.EVENT_READ)
-            while not any(key.fileobj is self._woken for key, _ in ready.select()):
-                try:
-                    connection, _ = self._listener.accept()
-                except OSError:
-                    continue  # the client has disconnected already
-                self._take(connection)
+        with self._woken, self._ready:
+            while not self._closing:
+                if any(key.fileobj is self._listener for key, _ in self._ready.select(CHECK_S)):
+                    self._accept_one()
+                self._keep_spare()
+                if not self._closing and not self._place.is_intact:
+                    self._listen_again()
+        self._listener.close()
+        if self._spare is not None:
+            self._spare.close()
+
+    def _accept_one(self) -> None:
+        try:
+            self._take(self._listener.accept()[0])
+        except (BlockingIOError, ConnectionError):
+            pass  # the client has disconnected already
+        except OSError as error:
+            if error.errno in _NO_DESCRIPTOR and self._spare is not None:
+                self._spare.close()
+                self._spare = None
+                self._accept_one()
+                return
+            self._ready.unregister(self._listener)  # it stays readable
+            self._ready.select(_BACKOFF_S)
+            self._ready.register(self._listener, selectors.EVENT_READ)
+
+    def _keep_spare(self) -> None:
+        if self._spare is None:
+            with contextlib.suppress(OSError):
+                self._spare = socket.socket(socket.AF_UNIX)
+
+    def _listen_again(self) -> None:
+        place, listener = self._place, self._listener
+        with contextlib.suppress(OSError, RuntimeFolderRefused):  # the next check retries
+            self._place, self._listener = self._listen()
+            self._ready.unregister(listener)
+            listener.close()
+            place.remove()
 
     def _take(self, connection: socket.socket) -> None:
         connection.setblocking(True)
@@ -133,7 +182,7 @@ class LocalServer:
                 return
             self._connections[connection] = None
             try:
-                self._start(self._serve, f"{self._path.stem} attached", connection)
+                self._start(self._serve, f"{self._place.socket.stem} attached", connection)
             except RuntimeError:  # the system can start no more threads
                 del self._connections[connection]
                 connection.close()

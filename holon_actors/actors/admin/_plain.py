@@ -1,14 +1,16 @@
 """Converts values to plain data, and messages to short texts, for attached clients.
 
-The functions do not fail, do not take long, and run no user code except for reading attributes. A
-value that is too deep, too large or of an unknown kind becomes a label in angle brackets.
+The functions do not take long, and run no user code except for reading attributes. A value of an
+unknown kind becomes a label in angle brackets. No part of a value is left out in silence.
 """
 
 from __future__ import annotations
 
 import base64
+import json
 import math
-from collections.abc import Iterator, Mapping
+from collections import deque
+from collections.abc import Iterator, KeysView, Mapping, ValuesView
 from dataclasses import fields, is_dataclass
 from datetime import date, time, timedelta
 from decimal import Decimal
@@ -20,48 +22,68 @@ from uuid import UUID
 from holon_actors.actors.kernel.message import wire_name
 from holon_actors.actors.kernel.ref import ActorRef
 
-__all__ = ["in_words", "plain"]
+__all__ = ["TooLarge", "in_words", "plain"]
 
-_DEPTH_MAX = 32
-_ITEMS_MAX = 100_000
-_BYTES_MAX = 1_000_000
+_DEPTH_MAX = 48
+_ITEMS_MAX = 1_000_000
+_BYTES_MAX = 16 * 2**20
 _WORDS_MAX = 120
 _WORD_MAX = 40
 _LEADING = 6
+
+_Above = tuple[int, ...]  # the ids of the values that contain the current one
+
+
+class TooLarge(ValueError):
+    """A value cannot be shown whole."""
 
 
 def plain(value: Any) -> Any:
     """Return `value` as the types of JSON: dicts, lists, strings, numbers, booleans and None.
 
-    A message becomes a dict with its "type", and bytes become base64 text.
+    A message becomes a dict with its "type", and bytes become base64 text. Raises `TooLarge`.
     """
     # One limit for the whole value, as a few nested lists can hold each other a vast number of
     # times.
-    return _plain(value, 0, iter(range(_ITEMS_MAX)))
+    return _plain(value, (), iter(range(_ITEMS_MAX)))
 
 
-def _plain(value: Any, depth: int, room: Iterator[int]) -> Any:
+def _plain(value: Any, above: _Above, room: Iterator[int]) -> Any:
+    if next(room, None) is None:
+        raise _too_large(f"has more than {_ITEMS_MAX:,} parts")
     if value is None or isinstance(value, (str, bool, int)):
         return value
     if isinstance(value, float):
         return value if math.isfinite(value) else None
-    if depth >= _DEPTH_MAX:
-        return _label(value)
+    if id(value) in above:
+        return _label(value)  # it contains itself, and is shown further out
+    if len(above) >= _DEPTH_MAX:
+        raise _too_large(f"has more than {_DEPTH_MAX} levels")
+    above = (*above, id(value))
     if isinstance(value, Mapping):
-        pairs = zip(room, value.items(), strict=False)
-        return {_key(key, room): _plain(item, depth + 1, room) for _, (key, item) in pairs}
-    if isinstance(value, (list, tuple, set, frozenset)):
-        return [_plain(item, depth + 1, room) for _, item in zip(room, value, strict=False)]
-    return _rich(value, depth, room)
+        return _object(value, above, room)
+    if isinstance(value, (list, tuple, set, frozenset, deque, range, KeysView, ValuesView)):
+        return [_plain(item, above, room) for item in value]
+    return _rich(value, above, room)
 
 
-def _key(key: Any, room: Iterator[int]) -> str:
-    return key if isinstance(key, str) else str(_plain(key, _DEPTH_MAX, room))
+def _too_large(reason: str) -> TooLarge:
+    return TooLarge(f"the value cannot be shown whole, as it {reason}")
 
 
-def _rich(value: Any, depth: int, room: Iterator[int]) -> Any:
+def _object(value: Mapping[Any, Any], above: _Above, room: Iterator[int]) -> Any:
+    """Return a dict with strings as keys, or pairs if two keys would be the same."""
+    pairs = [
+        [key if type(key) is str else _plain(key, above, room), _plain(item, above, room)]
+        for key, item in value.items()
+    ]
+    named = {json.dumps(k) if type(k) in (list, dict) else str(k): item for k, item in pairs}
+    return named if len(named) == len(pairs) else pairs
+
+
+def _rich(value: Any, above: _Above, room: Iterator[int]) -> Any:
     if isinstance(value, Enum):
-        return _plain(value.value, depth + 1, room)
+        return _plain(value.value, above, room)
     if isinstance(value, (date, time)):
         return value.isoformat()
     if isinstance(value, timedelta):
@@ -72,15 +94,18 @@ def _rich(value: Any, depth: int, room: Iterator[int]) -> Any:
         return str(value.address)
     if isinstance(value, BaseException):
         return f"{type(value).__name__}: {value}"
-    if isinstance(value, (bytes, bytearray)) and len(value) <= _BYTES_MAX:
+    if isinstance(value, (bytes, bytearray)):
+        if len(value) > _BYTES_MAX:
+            raise _too_large(f"has a part of more than {_BYTES_MAX:,} bytes")
         return base64.b64encode(value).decode()
-    if hasattr(value, "tolist") and getattr(value, "size", 1) <= _ITEMS_MAX:  # numpy's
-        return _plain(value.tolist(), depth + 1, room)
+    if hasattr(value, "tolist"):  # numpy's
+        if getattr(value, "size", 1) > _ITEMS_MAX:
+            raise _too_large(f"has more than {_ITEMS_MAX:,} parts")
+        return _plain(value.tolist(), above, room)
     named = _fields(value)
     if named is None:
         return _label(value)
-    pairs = zip(room, named.items(), strict=False)
-    form = {name: _plain(item, depth + 1, room) for _, (name, item) in pairs}
+    form = {name: _plain(item, above, room) for name, item in named.items()}
     kind = wire_name(type(value))
     return form if kind is None else {"type": kind, **form}
 
@@ -92,7 +117,8 @@ def _fields(value: Any) -> dict[str, Any] | None:
         return {f.name: getattr(value, f.name, None) for f in fields(value)}
     names = getattr(kind, "model_fields", None)
     if isinstance(names, dict):
-        return {name: getattr(value, name, None) for name in names}
+        extra = getattr(value, "__pydantic_extra__", None) or {}
+        return {name: getattr(value, name, None) for name in names} | extra
     return None
 
 

@@ -8,7 +8,6 @@ value, in the worst case `Refused`; no request makes the actor fail.
 from __future__ import annotations
 
 import logging
-import os
 from collections.abc import Coroutine
 from typing import Any
 
@@ -33,7 +32,6 @@ from holon_actors.actors.admin.messages import (
     StopTrace,
     TraceStarted,
 )
-from holon_actors.actors.admin.runtime_folder import Place
 from holon_actors.actors.errors import AlreadyReplied
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.reasons import UNHANDLED
@@ -65,7 +63,6 @@ class Admin(Actor):
         self._trace_number = 0
         self._running = 0
         self._subscription = self._history.listen(self.system)
-        self._place: Place | None = None
         self._server: LocalServer | None = None
         if local:  # not in a hook: clients may attach as soon as the system has started
             try:
@@ -76,11 +73,9 @@ class Admin(Actor):
 
     def _open(self) -> None:
         system = self.system
-        self._place = place = Place(os.getpid())
         self._server = LocalServer(
-            place.socket, system.loop, self._answer_local, self._live.answer_blocked
+            system.name, system.endpoint, system.loop, self._answer_local, self._live.answer_blocked
         )
-        place.announce(system.name, os.getpid(), system.endpoint)
 
     async def stopped(self) -> None:
         for trace in self._tracer.traces:
@@ -90,8 +85,6 @@ class Admin(Actor):
         self._pausing.close()
         if self._server is not None:
             await self._server.close()
-        if self._place is not None:
-            self._place.remove()
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> Any:
         try:

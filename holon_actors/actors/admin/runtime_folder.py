@@ -4,6 +4,9 @@ The folder is `$XDG_RUNTIME_DIR/holon`, or `holon-<uid>` in the folder for tempo
 owns it, and its mode is 0700. A system with a local socket has two files there: the socket, and an
 entry that describes the system. An entry is stale if its process has ended or its socket does not
 answer. `local_systems` and systems that start remove stale entries.
+
+A service has no `XDG_RUNTIME_DIR`, and a login shell has one. So commands also look in the folder
+that they would have with the other environment.
 """
 
 from __future__ import annotations
@@ -15,13 +18,14 @@ import secrets
 import socket
 import stat
 import tempfile
+from contextlib import suppress
 from dataclasses import asdict, dataclass
 from itertools import islice
 from pathlib import Path
 
 from holon_actors.actors.admin.errors import RuntimeFolderRefused
 
-__all__ = ["LocalSystem", "Place", "local_systems", "runtime_folder"]
+__all__ = ["LocalSystem", "Place", "local_systems", "runtime_folder", "systems_elsewhere"]
 
 _FORMAT = 1
 _ENTRY_MAX = 16_384
@@ -110,6 +114,11 @@ class Place:
         draft.write_text(json.dumps({"format": _FORMAT, **entry}), encoding="utf-8")
         draft.replace(self._entry)
 
+    @property
+    def is_intact(self) -> bool:
+        """False once a logout, or a cleanup of temporary files, has removed one of the files."""
+        return os.path.exists(self.socket) and os.path.exists(self._entry)  # noqa: PTH110  # raises nothing
+
     def remove(self) -> None:
         """Remove the files of the system."""
         _remove(self._entry)
@@ -120,7 +129,22 @@ def local_systems() -> list[LocalSystem]:
 
     Raises `RuntimeFolderRefused` if the folder is not safe to use.
     """
-    folder = runtime_folder()
+    return _systems_in(runtime_folder())
+
+
+def systems_elsewhere() -> list[LocalSystem]:
+    """Like `local_systems`, for the systems of this user that have another runtime folder."""
+    uid = os.getuid()
+    folders = {Path(f"/run/user/{uid}/holon"), Path(tempfile.gettempdir()) / f"holon-{uid}"}
+    found = []
+    for folder in sorted(folders - {runtime_folder()}):
+        with suppress(OSError, RuntimeFolderRefused):  # it is missing, or not this user's
+            _check(folder)
+            found += _systems_in(folder)
+    return found
+
+
+def _systems_in(folder: Path) -> list[LocalSystem]:
     if not folder.is_dir():
         return []
     found = []

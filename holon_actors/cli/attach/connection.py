@@ -14,6 +14,7 @@ from holon_transports import CodecError, Curve, EndpointRefused
 from holon_actors.actors import Actor, ActorSystem, AskTimeout, NodeUnreachable
 from holon_actors.actors.admin import LocalSystem, LoopBlocked, Refused, local_systems
 from holon_actors.actors.admin.framing import read_value, write_value
+from holon_actors.actors.admin.runtime_folder import systems_elsewhere
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.ref import ActorRef
@@ -148,7 +149,8 @@ async def attached(target: AttachTarget, access: Access) -> AsyncIterator[Attach
 def _local_system_at(endpoint: str) -> LocalSystem | None:
     """Return the local system that listens at an endpoint, or None."""
     text = endpoint_text(endpoint)
-    return next((each for each in local_systems() if each.endpoint == text), None)
+    found = (*local_systems(), *systems_elsewhere())
+    return next((each for each in found if each.endpoint == text), None)
 
 
 # --- the socket of a local system ---

@@ -119,9 +119,13 @@ def _of_address(text: str) -> AttachTarget:
 
 def _local(wanted: str | None) -> AttachTarget:
     from holon_actors.actors.admin import local_systems  # noqa: PLC0415  # not for --help
+    from holon_actors.actors.admin.runtime_folder import systems_elsewhere  # noqa: PLC0415
 
     found = local_systems()
     fitting = [each for each in found if wanted in _names_of(each)]
+    if not fitting:
+        found += systems_elsewhere()
+        fitting = [each for each in found if wanted in _names_of(each)]
     if not fitting:
         if wanted is not None and _HOST_AND_PORT.fullmatch(wanted):
             raise click.UsageError(f"{wanted!r} is not a valid endpoint: write tcp://{wanted}")

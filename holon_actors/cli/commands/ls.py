@@ -16,6 +16,7 @@ from holon_actors.actors.admin import (
     LocalSystem,
     local_systems,
 )
+from holon_actors.actors.admin.runtime_folder import systems_elsewhere
 from holon_actors.cli.attach.connection import Access, Attached, attached
 from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.attach.session import run_attached
@@ -93,7 +94,7 @@ def _show(page: ActorPage, path: str, as_json: bool) -> None:
 
 async def _systems(access: Access) -> list[dict[str, Any]]:
     quick = replace(access, timeout_s=min(access.timeout_s, VERSION_S))
-    systems = local_systems()
+    systems = [*local_systems(), *systems_elsewhere()]
     versions = await asyncio.gather(*(_version_of(system, quick) for system in systems))
     return [
         asdict(system) | {"version": version}

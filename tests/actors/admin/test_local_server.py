@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import logging
 import os
+import shutil
 import socket
 import struct
 import threading
@@ -38,6 +40,7 @@ from holon_actors.actors.admin.framing import (
     write_value,
 )
 from tests.actors.kit import turns_until
+from tests.support.waiting import until
 
 
 class Hog(Actor):
@@ -246,3 +249,32 @@ async def test_a_shutdown_does_not_wait_for_an_answer_that_takes_long():
         assert (await read_value(reader)).kind == "stopped"
     writer.close()
     await writer.wait_closed()
+
+
+async def test_the_socket_comes_back_after_its_directory_was_removed(monkeypatch, runtime_dir):
+    monkeypatch.setattr(_local_server, "CHECK_S", 0.01)
+    async with ActorSystem("bank", attach=True):
+        (runtime_dir / "holon").rename(runtime_dir / "removed")
+        shutil.rmtree(runtime_dir / "removed")
+        await until(local_systems)
+
+        with connected() as stream:
+            assert (await asyncio.to_thread(asked, stream, GetIdentity())).system == "bank"
+
+
+async def test_a_process_without_file_descriptors_can_be_attached_to_and_does_not_spin(monkeypatch):
+    accept, attempts = socket.socket.accept, []
+
+    def accept_with_spare(listener):
+        attempts.append(server._spare is None)
+        if not attempts[-1]:
+            raise OSError(errno.EMFILE, "Too many open files")
+        return accept(listener)
+
+    async with ActorSystem("bank", attach=True) as system:
+        server = system.lookup("/system/admin")._actor._server
+        monkeypatch.setattr(socket.socket, "accept", accept_with_spare)
+        with connected() as stream:
+            assert (await asyncio.to_thread(asked, stream, GetIdentity())).system == "bank"
+
+    assert attempts == [False, True]

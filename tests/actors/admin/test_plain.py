@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 from pydantic import BaseModel
 
 from holon_actors import message
-from holon_actors.actors.admin._plain import in_words, plain
+from holon_actors.actors.admin._plain import TooLarge, in_words, plain
 from tests.actors.kit import Note
 from tests.support.soak import runs
 
@@ -55,7 +55,6 @@ class Heavy:
         (UUID(int=0), "00000000-0000-0000-0000-000000000000"),
         (ValueError("no"), "ValueError: no"),
         (b"\0\1\2", "AAEC"),
-        (bytes(2_000_000), "<2000000 bytes>"),
         (np.arange(3), [0, 1, 2]),
         (np.int64(5), 5),
         (object(), "<object>"),
@@ -120,4 +119,15 @@ def test_a_few_lists_that_hold_each_other_many_times_have_an_end():
     value = []
     for _ in range(30):
         value = [value, value]
-    assert len(json.dumps(plain(value))) < 1_000_000
+    with pytest.raises(TooLarge, match="parts"):
+        plain(value)
+
+
+def test_a_large_value_is_converted_whole():
+    rows = [{"id": number, "cents": 350} for number in range(60_000)]
+    assert plain(rows) == rows
+
+
+def test_no_entry_is_lost_for_its_key():
+    assert plain({(1, 2): "a", (3, 4): "b", 5: "c"}) == {"[1, 2]": "a", "[3, 4]": "b", "5": "c"}
+    assert plain({1: "a", "1": "b"}) == [[1, "a"], ["1", "b"]]

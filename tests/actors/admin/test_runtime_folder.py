@@ -13,6 +13,7 @@ import pytest
 from holon_actors import ActorSystem
 from holon_actors.actors.admin import RuntimeFolderRefused, local_systems, runtime_folder
 from holon_actors.actors.admin.runtime_folder import Place
+from holon_actors.cli.attach.targets import find_target
 
 
 async def test_a_system_is_found_while_it_runs_and_not_after(runtime_dir):
@@ -130,3 +131,13 @@ async def test_an_unsafe_folder_keeps_nobody_from_running(runtime_dir, caplog):
     async with ActorSystem("bank", attach=True) as system:
         assert system.lookup("/system/admin") is not None
     assert "bank cannot be attached to" in caplog.text
+
+
+async def test_a_login_shell_finds_a_system_that_runs_as_a_service(monkeypatch, runtime_dir):
+    monkeypatch.setattr(tempfile, "tempdir", str(runtime_dir))
+    monkeypatch.delenv("XDG_RUNTIME_DIR")
+    async with ActorSystem("service", attach=True):
+        monkeypatch.setenv("XDG_RUNTIME_DIR", str(runtime_dir))
+
+        assert local_systems() == []
+        assert find_target("service").local.pid == os.getpid()

@@ -105,6 +105,8 @@ class Running:
 def runtime_dir(monkeypatch):
     folder = Path(tempfile.mkdtemp(prefix="holon-", dir="/tmp"))
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(folder))
+    monkeypatch.setenv("TMPDIR", str(folder))  # commands look there too
+    monkeypatch.setattr(tempfile, "tempdir", str(folder))
     yield folder
     shutil.rmtree(folder)
 
@@ -161,7 +163,7 @@ def app(write, start_holon, environment, runtime_dir):
     """Run a program with a bank in it as a process of its own; returns its process, ready."""
     import sys
 
-    environment["XDG_RUNTIME_DIR"] = str(runtime_dir)
+    environment["XDG_RUNTIME_DIR"] = environment["TMPDIR"] = str(runtime_dir)
     name = write(
         "bank_app.py",
         dedent(
