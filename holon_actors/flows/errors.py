@@ -8,6 +8,7 @@ from a file or module are in `loading_errors`.
 from __future__ import annotations
 
 from holon_actors.errors import HolonError
+from holon_actors.util.user_errors import add_note as add_note  # noqa: PLC0414
 from holon_actors.util.wire_names import wire_named
 
 _PATH_KEY = "_holon_flow_path"
@@ -96,13 +97,3 @@ def failure_path(error: BaseException) -> str | None:
 def set_failure_path(error: BaseException, path: str | None) -> None:
     """Record `path` on `error`. Bypasses `__setattr__`, which frozen errors reject."""
     error.__dict__[_PATH_KEY] = path
-
-
-def add_note(error: BaseException, note: str) -> None:
-    """Add `note` to the traceback, once.
-
-    `BaseException.add_note` sets an attribute, which frozen errors reject.
-    """
-    notes = error.__dict__.setdefault("__notes__", [])
-    if note not in notes:
-        notes.append(note)

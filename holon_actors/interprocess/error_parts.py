@@ -24,6 +24,7 @@ from typing import Any, Literal, NamedTuple, TypeAlias
 from holon_actors.errors import builtin_base
 from holon_actors.util.secret_errors import without_secrets
 from holon_actors.util.tracebacks import TRACEBACK_TITLE, application_frames
+from holon_actors.util.user_errors import error_text
 
 __all__ = ["Describe", "PackedError", "error_text", "pack_error", "type_name", "unpack_error"]
 
@@ -77,14 +78,6 @@ def type_name(value: object) -> str:
     cls = type(value)
     name: str = cls.__qualname__
     return name if cls.__module__ == "builtins" else f"{cls.__module__}.{name}"
-
-
-def error_text(error: BaseException) -> str:
-    """Return `str(error)`, also if that raises an error of its own."""
-    try:
-        return str(error)
-    except Exception as broken:  # noqa: BLE001  # a `__str__` of the user's
-        return f"(str() of the error raised {type(broken).__name__})"
 
 
 # --- sending ---

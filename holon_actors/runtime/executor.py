@@ -68,7 +68,7 @@ class Executor(Actor):
         a short flow. This executor has a thread.
         """
         assert self._thread is not None
-        if self._cell._reason is None:
+        if self._cell.stop_reason is None:
             self._lease, self._is_direct = lease, True
             self._thread.work(lease, partial(self._finished, lease))
         # Otherwise it is about to stop, and then returns the lease's executions to the queue.
@@ -90,7 +90,7 @@ class Executor(Actor):
 
     @property
     def _is_killed(self) -> bool:
-        return self._cell._reason == KILLED
+        return self._cell.stop_reason == KILLED
 
     async def _clean_up(self, reason: str) -> None:
         """End the thread and the process, and settle the current lease."""

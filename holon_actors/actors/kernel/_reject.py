@@ -7,18 +7,21 @@ from typing import Any
 
 from holon_actors.util.user_errors import safe_repr
 
-__all__ = ["reject"]
+__all__ = ["for_future", "reject"]
 
 
 def reject(answer: asyncio.Future[Any] | None, error: BaseException) -> None:
     """End an ask with an error, unless the ask has ended. `answer` is None if the message was no
     ask.
     """
-    if answer is None or answer.done():
-        return
-    if isinstance(error, StopIteration):
-        # A future does not accept StopIteration, which would end the coroutine that awaits it.
-        wrapped = RuntimeError(f"the handler raised {safe_repr(error)}")
-        wrapped.__cause__ = error
-        error = wrapped
-    answer.set_exception(error)
+    if answer is not None and not answer.done():
+        answer.set_exception(for_future(error))
+
+
+def for_future(error: BaseException) -> BaseException:
+    """Return an error as a future accepts it. StopIteration would end the awaiting coroutine."""
+    if not isinstance(error, StopIteration):
+        return error
+    wrapped = RuntimeError(f"the handler raised {safe_repr(error)}")
+    wrapped.__cause__ = error
+    return wrapped

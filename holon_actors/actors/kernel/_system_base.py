@@ -20,6 +20,7 @@ from holon_actors.actors.kernel._dispatcher import Dispatcher
 from holon_actors.actors.kernel._inspect import current_message
 from holon_actors.actors.kernel._log import KernelLog, is_own
 from holon_actors.actors.kernel._tasks import BeginsFirst, HandlerTasks
+from holon_actors.actors.kernel._thread_asks import AskFuture
 from holon_actors.actors.kernel.construction import release_loop
 from holon_actors.actors.kernel.events import (
     ActorEvent,
@@ -164,7 +165,7 @@ class SystemBase:
             return function(*args)
 
         loop = self.loop
-        result: Future[T] = Future()
+        result: Future[T] = AskFuture()
 
         def call() -> None:
             if result.set_running_or_notify_cancel():

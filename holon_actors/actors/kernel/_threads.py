@@ -25,7 +25,7 @@ from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._gate import BATCH, BUSY, CLOSED, CONTROL, ELSEWHERE, SIGNALS
 from holon_actors.actors.kernel._handling import conclude, deliver, exited, failed
 from holon_actors.actors.kernel._ordering import is_in_vain
-from holon_actors.actors.kernel._reject import reject
+from holon_actors.actors.kernel._reject import for_future, reject
 from holon_actors.actors.kernel._running import call_as
 from holon_actors.actors.kernel._shutdown_limit import mark_abandoned
 from holon_actors.actors.kernel._state import State
@@ -377,7 +377,7 @@ class ThreadCell(Cell):
             try:
                 done.set_result(context.run(call_as, self, hook, *args))
             except BaseException as error:  # noqa: BLE001  # raised again where the hook is awaited
-                done.set_exception(error)
+                done.set_exception(for_future(error))
 
         self._worker.tell(call)
         try:

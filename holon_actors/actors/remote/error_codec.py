@@ -153,7 +153,11 @@ def _traceback_of(error: BaseException) -> str:
     """Return the traceback. A long one loses its middle: the first cause is at its start, and the
     line that raised at its end. A long message does not displace the frames.
     """
-    whole = traceback.format_exception(type(error), error, application_frames(error))
+    frames = application_frames(error)
+    try:
+        whole = traceback.format_exception(type(error), error, frames)
+    except Exception:  # noqa: BLE001  # a `__bool__` or `__getattr__` of the user's
+        whole = traceback.format_tb(frames)
     entries = (_abridged(entry, _ENTRY_CHARS) for entry in whole)
     return _clean(_abridged("".join(entries), _TRACEBACK_CHARS))
 

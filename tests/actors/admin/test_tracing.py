@@ -311,3 +311,44 @@ async def test_a_message_between_nodes_is_noted_on_both_with_the_others_name():
         assert ("here/user/asker", "/user/echo", "ask", "'x'", "answered 'x'") in on_there
         for tracer, trace_buffer in followed:
             tracer.end(trace_buffer)
+
+
+class Slotted(Actor):
+    __slots__ = ("peer",)
+
+    def __init__(self, peer: Any) -> None:
+        self.peer = peer
+
+    def receive(self, message: Any, sender: object) -> None:
+        self.tell(self.peer, message)
+        self.become(self.again)
+
+    def again(self, message: Any, sender: object) -> str:
+        return "again"
+
+
+async def test_an_actor_without_a_dict_is_traced_like_any_other(system, tracer):
+    slotted = system.spawn(Slotted, system.spawn(Echo, name="echo"), name="slotted")
+    trace_buffer = follow(tracer, system, "/user/slotted")
+    await slotted.ask(1)
+    await slotted.ask(2)
+    assert [each[-1] for each in records(tracer, trace_buffer)] == [
+        "sent",
+        "answered None",
+        "answered 'again'",
+    ]
+    tracer.end(trace_buffer)
+    assert await slotted.ask(3) == "again"
+
+
+async def test_a_trace_leaves_the_attributes_of_an_instance_alone(system, tracer):
+    def handler(me, message, sender):
+        me.tell = "mine"
+        return dict(vars(me))
+
+    actor = system.spawn(Scripted, handler, name="own")
+    before = await actor.ask(1)
+    trace_buffer = follow(tracer, system, "/user/own")
+    assert await actor.ask(2) == before
+    tracer.end(trace_buffer)
+    assert vars(actor.instance) == before
