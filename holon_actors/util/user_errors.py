@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-__all__ = ["add_note", "error_text", "safe_repr"]
+import traceback
+from types import TracebackType
+
+__all__ = ["add_note", "error_text", "safe_repr", "traceback_entries"]
 
 
 def add_note(error: BaseException, note: str) -> None:
@@ -31,3 +34,11 @@ def safe_repr(value: object) -> str:
         return repr(value)
     except Exception as broken:  # noqa: BLE001  # a `__repr__` of the user's
         return f"{type(value).__name__} (its repr() raised {type(broken).__name__})"
+
+
+def traceback_entries(error: BaseException, frames: TracebackType | None) -> list[str]:
+    """Return what `traceback.format_exception` does, or without causes and notes if that raises."""
+    try:
+        return traceback.format_exception(type(error), error, frames)
+    except Exception:  # noqa: BLE001  # a `__bool__` or `__getattr__` of the user's
+        return [*traceback.format_tb(frames), f"{type(error).__name__}: {error_text(error)}\n"]

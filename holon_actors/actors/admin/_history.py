@@ -6,7 +6,6 @@ limited number of events is kept per second; the others are counted.
 
 from __future__ import annotations
 
-import traceback
 from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING
@@ -28,6 +27,7 @@ from holon_actors.actors.kernel.events import (
     Subscription,
 )
 from holon_actors.util.throttle import Throttle
+from holon_actors.util.user_errors import traceback_entries
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
@@ -105,7 +105,7 @@ def _described(event: ActorEvent) -> tuple[str, str]:
     match event:
         case ActorFailed(ref=ref, error=error, message=message, directive=directive):
             during = "" if message is None else f" handling {type(message).__name__}"
-            trace = "".join(traceback.format_exception(error))
+            trace = "".join(traceback_entries(error, error.__traceback__))
             return ref.path, f"{directive.value}{during}: {trace.rstrip()}"
         case ActorRestarted(ref=ref, error=error, restarts=restarts):
             return ref.path, f"restart {restarts} after {type(error).__name__}"

@@ -13,7 +13,6 @@ and send: its class, and its plain arguments and attributes.
 from __future__ import annotations
 
 import builtins
-import traceback
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, TypeVar
@@ -28,6 +27,7 @@ from holon_actors.actors.remote.error_records import RECORD, Reader, Record, Wri
 from holon_actors.errors import ConfigError, HolonError, Rejected, builtin_base, rejection_class
 from holon_actors.util.secret_errors import without_secrets
 from holon_actors.util.tracebacks import application_frames
+from holon_actors.util.user_errors import traceback_entries
 from holon_actors.util.wire_names import former_names, other_spellings, stable_name
 
 __all__ = ["describe", "rebuild", "register_error", "remote_traceback"]
@@ -153,11 +153,7 @@ def _traceback_of(error: BaseException) -> str:
     """Return the traceback. A long one loses its middle: the first cause is at its start, and the
     line that raised at its end. A long message does not displace the frames.
     """
-    frames = application_frames(error)
-    try:
-        whole = traceback.format_exception(type(error), error, frames)
-    except Exception:  # noqa: BLE001  # a `__bool__` or `__getattr__` of the user's
-        whole = traceback.format_tb(frames)
+    whole = traceback_entries(error, application_frames(error))
     entries = (_abridged(entry, _ENTRY_CHARS) for entry in whole)
     return _clean(_abridged("".join(entries), _TRACEBACK_CHARS))
 
