@@ -8,12 +8,11 @@ from typing import Any
 
 import pytest
 
-from holon_actors.actors.kernel import _lifecycle, _termination
+from holon_actors.actors.kernel import _handling, _lifecycle, _termination
 from holon_actors.actors.kernel._asks import AskDeadlines
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._gate import BUSY
 from holon_actors.testing import SimulationFailure, explore
-from holon_actors.testing._kernel import turns
 from tests.promises.test_local import scenario
 
 
@@ -42,8 +41,8 @@ def test_two_messages_at_a_time_are_noticed(monkeypatch: pytest.MonkeyPatch) -> 
         concluded(cell, item, result)
         cell._gate &= ~BUSY
 
-    concluded = turns.conclude
-    monkeypatch.setattr(turns, "conclude", conclude)
+    concluded = _handling.conclude
+    monkeypatch.setattr(_handling, "conclude", conclude)
     assert_noticed("took note .* while at")
 
 
@@ -75,8 +74,8 @@ def test_a_failing_message_that_comes_again_is_noticed(monkeypatch: pytest.Monke
             cell._queue.extendleft([item])
             cell._processed += 1_000
 
-    known = turns.failed
-    monkeypatch.setattr(turns, "failed", failed)
+    known = _handling.failed
+    monkeypatch.setattr(_handling, "failed", failed)
     assert_noticed("has 2 fates|order: ")
 
 

@@ -41,6 +41,9 @@ TURN_S = 0.01
 # The number of asks that may be handled without a turn, between two callbacks of the event loop.
 RUN_NOW = 16
 
+# The numbers of the messages of a turn. To iterate over them is cheaper than to count and compare.
+_COUNTS = tuple(range(1, BATCH + 1))
+
 
 class Dispatcher:
     """Runs the ready actors of one system on its event loop."""
@@ -175,39 +178,32 @@ class Dispatcher:
         if cell._gate != 0:
             cell.gated_turn()
             return 0
-        if queue is None:
+        if not queue:
             return self._run_first(cell)
         receive = cell._handler or cell._actor.receive  # type: ignore[union-attr]
-        count = 0
-        uncommon = None  # an item of four parts, which ends the turn
-        while queue:
+        for count in _COUNTS:
             cell._current = item = queue.popleft()
-            count += 1
-            try:
-                if type(item) is not tuple:
+            if type(item) is not tuple:
+                try:
                     result = receive(item, None)
                     if result is not None:
                         conclude(cell, item, result)
-                elif len(item) == 3:
-                    message, sender, answer = item
+                except BaseException as error:  # noqa: BLE001  # the handler's, see `failed`
+                    return _end_with_failure(cell, item, error, count)
+            elif len(item) == 3:
+                message, sender, answer = item
+                try:
                     result = receive(message, sender)
                     if result is not None or answer is not None:
                         conclude(cell, item, result)
-                else:
-                    uncommon = item
-                    break
-            except BaseException as error:  # noqa: BLE001  # the handler's, see `failed`
-                cell._processed += count
-                cell._scheduled = False
-                failed(cell, item, error)
-                return count
-            if cell._gate or count == BATCH:
+                except BaseException as error:  # noqa: BLE001  # as above
+                    return _end_with_failure(cell, item, error, count)
+            else:
+                return _end_with(cell, item, count)
+            if not queue or cell._gate:
                 break
         cell._processed += count
-        if uncommon is not None:
-            if deliver(cell, uncommon):
-                cell.after_batch()
-        elif queue or cell._gate or cell._attended:
+        if queue or cell._gate or cell._attended:
             cell.after_batch()
         else:
             cell._scheduled = False
@@ -216,15 +212,12 @@ class Dispatcher:
         return count
 
     def _run_first(self, cell: Cell) -> int:
-        """Give a turn to an actor without a queue. It has at most its very first message."""
+        """Give a turn to an actor without queued messages. It has at most its very first one."""
         item = take_first(cell)
         if item is None:
             cell.after_batch()
             return 0
-        cell._processed += 1
-        if deliver(cell, item):
-            cell.after_batch()
-        return 1
+        return _end_with(cell, item, 1)
 
     # --- handlers that wait ---
 
@@ -325,6 +318,22 @@ class Dispatcher:
                 cell._current = None
         if cell._gate or cell._attended:
             cell.after_batch()
+
+
+def _end_with(cell: Cell, item: Any, count: int) -> int:
+    """Deliver an item as the last of a turn of `count` messages. Returns `count`."""
+    cell._processed += count
+    if deliver(cell, item):
+        cell.after_batch()
+    return count
+
+
+def _end_with_failure(cell: Cell, item: Any, error: BaseException, count: int) -> int:
+    """End a turn whose message number `count` has failed. Returns `count`."""
+    cell._processed += count
+    cell._scheduled = False
+    failed(cell, item, error)
+    return count
 
 
 def _raise(error: BaseException) -> None:
