@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 from holon_actors.actors._platform import Platform, platform_of
 from holon_actors.actors._shutdown import ShutdownReport, begin_shutdown
 from holon_actors.actors.cluster.cluster import Cluster
+from holon_actors.actors.component import ALWAYS_RESTART
 from holon_actors.actors.kernel import _spawn, _steps
 from holon_actors.actors.kernel._asks import AskDeadlines
 from holon_actors.actors.kernel._cell import Cell
@@ -79,7 +80,7 @@ class ActorSystem(SystemBase):
     - `heartbeat`: in seconds. A lost peer is noticed within two. `links` is for all link settings.
     - `attach`: whether `holon attach` and similar commands may inspect the system. By default they
       may if it listens, or if HOLON_ATTACH=1 is in the environment.
-    - `supervision`: the strategy for top-level actors.
+    - `supervision`: the strategy for your top-level actors. Holon's own have theirs.
     - `ask_timeout`: in seconds, for asks without a timeout of their own.
     - `slow_handler`: a handler that blocks the event loop for more seconds is logged in a warning.
     - `max_actors`: limits the number of user actors, to guard against runaway spawning.
@@ -371,7 +372,8 @@ class ActorSystem(SystemBase):
         return self.attach
 
     def _root(self, name: str) -> Cell:
-        root = Cell(self, None, name, _Guardian, (), None, Unbounded(), self._policy)
+        policy = self._policy if name == "user" else ALWAYS_RESTART
+        root = Cell(self, None, name, _Guardian, (), None, Unbounded(), policy)
         _steps.build(root)
         return root
 

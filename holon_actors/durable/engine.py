@@ -16,6 +16,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self
 
 from holon_actors import actors
+from holon_actors.actors.component import Component
 from holon_actors.durable.client import Driver, JobStore, open_driver
 from holon_actors.durable.connection import current_engine, shared_system
 from holon_actors.durable.entities import Entities, Entity, EntityRef, bound_ref, load_with_refs
@@ -313,11 +314,12 @@ class DurableEngine(ScheduleClient):
         await asyncio.wait([first_work], timeout=min(_FIRST_WORK_S, self._lease_s / 4))
         first_work.cancel()
         self._supervisor = context.run(
-            self.system.spawn,
+            Component,
+            self.system,
             DurableSupervisor,
             runner.periodic_tasks,
             runner.connection,
-            self._on_actors_stopped,
+            on_end=lambda _: self._on_actors_stopped(),
             name=None if self._given_system or self._given_engine else "durable",
         )
         self._parts.callback(self._supervisor.kill)

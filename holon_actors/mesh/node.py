@@ -11,7 +11,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
 
-from holon_actors.actors import ActorRef, ActorSystem
+from holon_actors.actors import ActorSystem
+from holon_actors.actors.component import Component
 from holon_actors.actors.kernel.address import check_name
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.errors import ConfigError
@@ -123,7 +124,7 @@ class MeshNode(FlowHost):
             heartbeat=heartbeat,
         )
         self._router: Router | None = None
-        self._actor: ActorRef[Any] | None = None
+        self._actor: Component | None = None
 
     @property
     def endpoint(self) -> str:
@@ -167,7 +168,7 @@ class MeshNode(FlowHost):
         )
         self._begin(server)
         _running[self] = None
-        self._actor = self.system.spawn(NodeActor, server, self, name=ACTOR_NAME)
+        self._actor = Component(self.system, NodeActor, server, self, name=ACTOR_NAME, replace=True)
         if self._discovery is not None:
             await self._join(self._discovery)
 
@@ -188,7 +189,8 @@ class MeshNode(FlowHost):
         try:
             await self.drain()
             if self._actor is not None:
-                await give_last_notice(self._actor, Offers(self.name, self.instance, False))
+                notice = Offers(self.name, self.instance, False)
+                await give_last_notice(self._actor.ref, notice)
         finally:  # also if the caller is cancelled meanwhile
             _running.pop(self, None)
             if self._router is not None:

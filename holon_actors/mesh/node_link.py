@@ -1,4 +1,7 @@
-"""The router's actors: one that listens to discovery, and one for each node."""
+"""The router's actors: one that listens to discovery, and one for each node.
+
+What is known of the nodes is kept outside of the actors, so calls continue while one restarts.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +15,13 @@ from holon_actors.actors import (
     Actor,
     ActorError,
     ActorRef,
+    ActorSystem,
     NodeUnreachable,
     PipeFailed,
     Terminated,
     Timer,
 )
+from holon_actors.actors.component import Component
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.reasons import NOT_FOUND
 from holon_actors.actors.remote.endpoints import endpoint_text
@@ -31,7 +36,7 @@ from holon_actors.mesh.service_table import BUSY, KnownNode, ServiceTable
 from holon_actors.serving import Code
 from holon_actors.util.backoff import jittered_backoff_s
 
-__all__ = ["Check", "DiscoveryActor", "NodeLink"]
+__all__ = ["Check", "DiscoveryActor", "NodeLink", "start_discovery"]
 
 CONNECT_S = 2.0
 RETRY_S = 0.25
@@ -77,6 +82,24 @@ class _Remove:
     url: str
 
 
+def start_discovery(
+    system: ActorSystem, discovery: Discovery, table: ServiceTable, known: asyncio.Future[None]
+) -> Component:
+    """Start the actors that keep `table` up to date. It loses its nodes when they stop."""
+    nodes: dict[str, KnownNode] = {}
+
+    def forget_all(_: object) -> None:
+        for node in nodes.values():
+            _forget(table, node, system.loop.time())
+
+    return Component(system, DiscoveryActor, discovery, table, nodes, known, on_end=forget_all)
+
+
+def _forget(table: ServiceTable, node: KnownNode, now: float) -> None:
+    table.out_of_reach.pop(node.url, None)
+    table.drop(node, now)
+
+
 class DiscoveryActor(Actor):
     """Has a `NodeLink` for each node that discovery tells of.
 
@@ -84,19 +107,25 @@ class DiscoveryActor(Actor):
     """
 
     def __init__(
-        self, discovery: Discovery, table: ServiceTable, known: asyncio.Future[None]
+        self,
+        discovery: Discovery,
+        table: ServiceTable,
+        nodes: dict[str, KnownNode],
+        known: asyncio.Future[None],
     ) -> None:
+        self._nodes = nodes  # by address
         self._discovery = discovery
         self._table = table
         self._known = known
         self._awaited: set[str] | None = None  # the first nodes that have not settled
-        self._links: dict[str, ActorRef[Any]] = {}
         self._removals = RemovalLimit()
         self._leaving: dict[str, Timer] = {}  # nodes that are removed later
         self._failures = 0
 
     def started(self) -> None:
-        """Listen to discovery."""
+        """Link to the nodes that an earlier instance knew, and listen to discovery."""
+        for node in self._nodes.values():
+            self._link(node)
         self._watch()
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
@@ -140,7 +169,7 @@ class DiscoveryActor(Actor):
     def _on_change(self, change: Change) -> None:
         removed: Iterable[str] = change.removed
         if self._is_first:  # it has all nodes
-            removed = self._links.keys() - {address.url for address in change.added}
+            removed = self._nodes.keys() - {address.url for address in change.added}
             self._is_first = False
         self._failures = 0
         self._table.is_awaited = False
@@ -149,28 +178,39 @@ class DiscoveryActor(Actor):
         for address in change.added:
             if address.url in self._leaving:
                 self._leaving.pop(address.url).cancel()
-            link = self._links.get(address.url)
-            if link is not None:
-                link.tell(address)
-            else:
-                self._links[address.url] = self.spawn(NodeLink, address, self._table, self.ref)
+            self._add(address)
         if self._awaited is None:
             self._awaited = {address.url for address in change.added}
             self._check_known()
 
+    def _add(self, address: NodeAddress) -> None:
+        """Link to a new node, or take in new settings for the balancer."""
+        node = self._nodes.get(address.url)
+        if node is None:
+            node = self._nodes[address.url] = KnownNode(address.url)
+            self._link(node)
+        node.weight, node.priority, node.zone = address.weight, address.priority, address.zone
+        if node.instance:
+            unchanged = Offers(node.service, node.instance, node.ready)
+            self._table.apply(node, unchanged, self.system.loop.time())
+
+    def _link(self, node: KnownNode) -> None:
+        node.link = self.spawn(NodeLink, node, self._table, self.ref)
+
     def _remove(self, url: str) -> None:
-        if url not in self._links or url in self._leaving:
+        if url not in self._nodes or url in self._leaving:
             return
-        if self._removals.may_remove(len(self._links), self.system.loop.time()):
+        if self._removals.may_remove(len(self._nodes), self.system.loop.time()):
             self._end(url)
         else:
             self._leaving[url] = self.schedule(WINDOW_S, _Remove(url))
 
     def _end(self, url: str) -> None:
         self._leaving.pop(url, None)
-        link = self._links.pop(url, None)
-        if link is not None:
-            self.stop_child(link)
+        node = self._nodes.pop(url, None)
+        if node is not None:
+            node.link.stop()
+            _forget(self._table, node, self.system.loop.time())
 
     def _check_known(self) -> None:
         if not self._awaited and not self._known.done():
@@ -180,12 +220,10 @@ class DiscoveryActor(Actor):
 class NodeLink(Actor):
     """Keeps up the link to one node, and the table up to date with what the node tells."""
 
-    def __init__(self, address: NodeAddress, table: ServiceTable, listener: ActorRef[Any]) -> None:
+    def __init__(self, node: KnownNode, table: ServiceTable, listener: ActorRef[Any]) -> None:
         self._table = table
         self._listener = listener
-        self.node = KnownNode(
-            address.url, weight=address.weight, priority=address.priority, zone=address.zone
-        )
+        self.node = node
         self._failures = 0
         self._refusal = ""
         self._asking: Timer | None = None  # a node that was refused
@@ -194,7 +232,6 @@ class NodeLink(Actor):
 
     def started(self) -> None:
         """Reach the node."""
-        self.node.link = self.ref
         self._connect()
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
@@ -204,8 +241,6 @@ class NodeLink(Actor):
                 self._subscribe(message)
             case Offers():
                 self._on_offers(message)
-            case NodeAddress():
-                self._change(message)
             case Terminated(ref=ref, reason=reason) if ref == self.node.ref:
                 self._on_lost(reason)
             case _Present():
@@ -221,10 +256,12 @@ class NodeLink(Actor):
             case _:
                 self.unhandled(message)
 
-    def stopped(self) -> None:
-        """Forget the node."""
-        self._table.out_of_reach.pop(self.node.url, None)
-        self._table.drop(self.node, self._now)
+    def restarting(self, error: BaseException, message: Any) -> None:
+        """Settle what the failed message would have. The next instance subscribes again."""
+        if isinstance(message, Check):
+            message.balancer.report(message.pick, Outcome.IGNORED, self._now)
+        elif isinstance(message, Terminated):
+            self._table.lost(self.node, self._now)
 
     @property
     def _now(self) -> float:
@@ -264,13 +301,6 @@ class NodeLink(Actor):
             self._subscribing = self.schedule(ABSENT_S, _Present())
         else:
             tell_always(self.node.ref, Subscribe(), self.ref)
-
-    def _change(self, address: NodeAddress) -> None:
-        """Take in new settings for the balancer. The link stays."""
-        node = self.node
-        node.weight, node.priority, node.zone = address.weight, address.priority, address.zone
-        if node.instance:
-            self._table.apply(node, Offers(node.service, node.instance, node.ready), self._now)
 
     def _on_offers(self, offers: Offers) -> None:
         self._table.out_of_reach.pop(self.node.url, None)

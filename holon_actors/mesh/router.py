@@ -9,6 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import ActorSystem
+from holon_actors.actors.component import Component
 from holon_actors.errors import ConfigError
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.inputs import NO_INPUT
@@ -18,7 +19,7 @@ from holon_actors.mesh.caller import Caller, Calling
 from holon_actors.mesh.discovery.base import check_discovery
 from holon_actors.mesh.errors import MeshError, NoHealthyEndpoint
 from holon_actors.mesh.metrics import read_router
-from holon_actors.mesh.node_link import CONNECT_S, DiscoveryActor
+from holon_actors.mesh.node_link import CONNECT_S, start_discovery
 from holon_actors.mesh.service_table import ServiceTable
 from holon_actors.mesh.streams import stream
 from holon_actors.mesh.views import described
@@ -77,6 +78,7 @@ class Router(SystemUser, Startable):
         self._use_system(system, name, security=security, insecure=insecure, heartbeat=heartbeat)
         self._table = ServiceTable(self._make_balancer, retry_budget)
         self._caller = Caller(self.system, self._table, to_seconds("Router(timeout)", timeout))
+        self._actor: Component | None = None
 
     def _make_balancer(self) -> Balancer:
         return Balancer(self._strategy, self._settings, rng=self.system.rng)
@@ -87,7 +89,8 @@ class Router(SystemUser, Startable):
         """Discover the nodes. Returns once the initial nodes have responded, or failed to."""
         known = self.system.loop.create_future()
         self.system.add_metrics(self._read_metrics)
-        self._caller.actor = self.system.spawn(DiscoveryActor, self._discovery, self._table, known)
+        self._actor = start_discovery(self.system, self._discovery, self._table, known)
+        self._caller.actor = self._actor.ref
         try:
             await asyncio.wait([known], timeout=2 * CONNECT_S)
         except BaseException:
@@ -96,9 +99,9 @@ class Router(SystemUser, Startable):
 
     async def stop(self) -> None:
         """Close the links to the nodes. Calls in flight raise `SystemNotRunning`."""
-        actor, self._caller.actor = self._caller.actor, None
+        self._caller.actor = None
         self.system.remove_metrics(self._read_metrics)
-        await self._release_system(actor)
+        await self._release_system(self._actor)
 
     def _read_metrics(self, readings: Readings) -> None:
         read_router(self._table, readings)

@@ -16,6 +16,7 @@ from typing import Any
 from holon_transports import CodecError
 
 from holon_actors.actors import Actor, ActorRef
+from holon_actors.actors.component import NEVER_RESTART, Component
 from holon_actors.actors.remote.flow_control import tell_always
 from holon_actors.mesh.attempts import End
 from holon_actors.mesh.balancing import Outcome, Pick
@@ -41,6 +42,12 @@ class _Inbox:
         self.to_confirm: deque[int] = (
             deque()
         )  # numbers of read items at which the node needs credit
+        self.error: BaseException | None = None  # of the reader
+
+    def close(self, error: BaseException | None) -> None:
+        """Note that the reader has terminated."""
+        self.error = error
+        self.changed.set()
 
 
 class _Reader(Actor):
@@ -91,7 +98,9 @@ class _Attempt:
         left_s = self._calling.deadline - loop.time()
         message = caller.message(self._calling, left_s, _AHEAD)
         message.ahead_bytes = _AHEAD_BYTES
-        reader = caller.system.spawn(_Reader, inbox)
+        reader = Component(
+            caller.system, _Reader, inbox, strategy=NEVER_RESTART, on_end=inbox.close
+        ).ref
         asking = loop.create_task(caller.ask(node, message, left_s, reader))
         asking.add_done_callback(lambda _: inbox.changed.set())
         try:
@@ -102,6 +111,9 @@ class _Attempt:
                 if inbox.items:
                     self.read += 1
                     yield inbox.items.popleft()
+                elif inbox.error is not None:
+                    self.end = End("lost", f"its reader failed: {inbox.error!r}", Outcome.IGNORED)
+                    return
                 elif inbox.has_gap:
                     text = f"service {self._calling.service!r}, at {node.url}: item {self.read}"
                     raise CodecError(

@@ -22,6 +22,7 @@ from typing import Any, Literal, Self, TypeVar
 from weakref import WeakSet
 
 from holon_actors.actors import ActorRef, ActorSystem, OneForOne, SystemNotRunning
+from holon_actors.actors.component import Component
 from holon_actors.actors.system import is_simulated
 from holon_actors.flows import Flow, Isolation, ResourceError
 from holon_actors.flows.durations import Duration
@@ -242,12 +243,15 @@ class Engine:
             if self._given_system is None:
                 await undo.enter_async_context(self.system)
             offer_for_tracing(self.system)
-            self._supervisor = self.system.spawn(
+            self._supervisor = Component(
+                self.system,
                 EngineSupervisor,
                 self,
                 self._engine_state,
                 name="engine" if self._given_system is None else None,
+                strategy=OneForOne(),
                 supervision=OneForOne(max_restarts=20, window=10.0),
+                on_end=lambda _: self._collapse(),
             )
             undo.callback(self._supervisor.kill)
             await self._engine_state.is_up.wait()

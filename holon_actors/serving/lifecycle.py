@@ -9,7 +9,8 @@ from contextlib import suppress
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, NoReturn, Self
 
-from holon_actors.actors import ActorRef, ActorSystem
+from holon_actors.actors import ActorSystem
+from holon_actors.actors.component import Component
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, ResourceError
 from holon_actors.flows.durations import Duration
@@ -144,7 +145,7 @@ class SystemUser:
             heartbeat=heartbeat,
         )
 
-    async def _release_system(self, actor: ActorRef[Any] | None = None) -> None:
+    async def _release_system(self, actor: Component | None = None) -> None:
         """Shut down an own system. On a given one, stop only `actor`."""
         if self._own_system:
             await self.system.shutdown()
@@ -339,14 +340,14 @@ class FlowHost(SystemUser, FlowServing):
     """A server on an actor system whose flows can change while it runs."""
 
     _catalog: Catalog
-    _engine_actor: ActorRef[Any] | None = None
+    _engine_actor: Component | None = None
 
     def _begin(self, server: FlowServer) -> None:
         super()._begin(server)
         engine, system = self._engine, self.system
         if engine.state == "running" and engine.system is not system and system.attach is not False:
             # For a dashboard, which sees only this system and not that of the engine.
-            self._engine_actor = system.spawn(EngineActor, engine)
+            self._engine_actor = Component(system, EngineActor, engine)
 
     async def _end_engine(self) -> None:
         if self._engine_actor is not None:

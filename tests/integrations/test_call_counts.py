@@ -117,7 +117,7 @@ async def test_grpc_counts_them_too():
 async def test_a_node_counts_them_too_and_has_the_series_of_a_flow_that_is_added():
     async with MeshNode(name="node", port=0, flows=[double]) as node:
         for name, version in (("no", None), ("double", "9")):
-            await node._actor.ask(CallFlow(flow=name, version=version, input=1, number=1))
+            await node._actor.ref.ask(CallFlow(flow=name, version=version, input=1, number=1))
         assert counted(node) == {"not-found": 1, "double not-found": 1}
         node._catalog.add("again", double)
         assert 'holon_flow_calls_total{flow="again",code="failed"} 0' in node.metrics()

@@ -200,7 +200,10 @@ def failed(cell: Cell, item: Any, error: BaseException) -> None:
     elif exits:
         error = exited(cell, message, error)
     cell._replied = False
-    reject(answer, error)
+    if _lifecycle.own_strategy(cell) is None:
+        reject(answer, error)
+    else:  # of a `Component`, whose callers expect only documented errors
+        reject(answer, ActorStopped(cell.address, "restarted", error))
     _unstash_failing(cell)
     _lifecycle.fail(cell, error, message)
     cell._after_messages()

@@ -49,7 +49,7 @@ from holon_actors.actors.kernel.envelopes import opened
 from holon_actors.actors.kernel.events import ActorFailed, ActorRestarted
 from holon_actors.actors.kernel.reasons import FAILED, KILLED, STOPPED
 from holon_actors.actors.kernel.signals import ChildFailed
-from holon_actors.actors.kernel.supervision import Directive, FailureDecision, judge
+from holon_actors.actors.kernel.supervision import Directive, FailureDecision, Strategy, judge
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
@@ -66,11 +66,13 @@ __all__ = [
     "kill",
     "limit_if_ending",
     "make_temporary",
+    "own_strategy",
     "request_stop",
     "restart",
     "restart_afresh",
     "restart_group",
     "resume",
+    "set_own_strategy",
     "share_failure",
     "start",
     "stop",
@@ -108,6 +110,16 @@ def defer(cell: Cell) -> None:
 def make_temporary(cell: Cell) -> None:
     """Have an actor stop whenever it would restart."""
     cell._lifecycle.temporary = True
+
+
+def set_own_strategy(cell: Cell, strategy: Strategy) -> None:
+    """Take a top-level actor out of its parent's strategy. `strategy` is a `OneForOne`."""
+    cell._lifecycle.own_strategy = strategy
+
+
+def own_strategy(cell: Cell) -> Strategy | None:
+    """Return the strategy that applies to an actor instead of its parent's, if there is one."""
+    return None if cell._rare is None else cell._rare.lifecycle.own_strategy
 
 
 def due(cell: Cell, step: Callable[[], None] | None = None) -> None:
@@ -192,7 +204,9 @@ def _restart_failed(cell: Cell, error: BaseException, message: Any, delay_s: flo
     parent = cell._parent
     assert parent is not None
     cell._lifecycle.cause = (error, message)
-    siblings = (cell,) if parent._policy.restarts_only_the_failed else parent._ordered_children()
+    siblings = [cell]
+    if not (own_strategy(cell) or parent._policy).restarts_only_the_failed:
+        siblings = [each for each in parent._ordered_children() if own_strategy(each) is None]
     restart_group(siblings, cell, error, delay_s)
 
 
@@ -201,7 +215,7 @@ def _decide(cell: Cell, parent: Cell, error: BaseException) -> FailureDecision:
     lifecycle = cell._lifecycle
     if lifecycle.temporary:
         return FailureDecision(Directive.STOP)
-    policy = parent._policy
+    policy = own_strategy(cell) or parent._policy
     system = cell.system
     past = lifecycle.past if policy.counts_per_child else parent._lifecycle.group_past
     decision = parent._review(cell, judge(policy, error, past, system.clock(), system.rng))
@@ -290,7 +304,7 @@ def restart_group(
 ) -> None:
     """Restart the siblings that the strategy restarts with `failed`. Temporary ones stop."""
     assert failed._parent is not None
-    affected = set(failed._parent._policy.affected(siblings, failed))
+    affected = set((own_strategy(failed) or failed._parent._policy).affected(siblings, failed))
     cells = [
         cell
         for cell in siblings

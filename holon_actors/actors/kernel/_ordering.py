@@ -37,6 +37,7 @@ __all__ = [
     "note_request",
     "set_position",
     "set_start_timeout",
+    "succeed",
     "waits_in_vain",
 ]
 
@@ -151,6 +152,20 @@ class OrderedRestart:
 def set_position(cell: Cell, position: int) -> None:
     """Give the child of a `Supervisor` its place in the list."""
     cell._order.position = position
+
+
+def succeed(new: Cell, old: Cell) -> None:
+    """Give a top-level actor the place of the one that it replaces, for the order of stops."""
+
+    def place(cell: Cell) -> float:
+        return cell._uid if cell._rare is None else min(cell._uid, cell._order.position)
+
+    assert new._parent is not None
+    siblings = new._parent._children
+    assert siblings is not None
+    new._order.position = place(old)
+    for key in [key for key, each in siblings.items() if place(each) > place(new)]:
+        siblings[key] = siblings.pop(key)
 
 
 def set_start_timeout(cell: Cell, seconds: float) -> None:

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel._ordering import OrderedRestart
     from holon_actors.actors.kernel.events import Subscription
     from holon_actors.actors.kernel.reply import DeferredReply
+    from holon_actors.actors.kernel.supervision import Strategy
     from holon_actors.actors.kernel.timers import Cancellable, ReceiveTimer
 
 __all__ = ["START_TIMEOUT_S", "LifecycleRecord", "LimitRecord", "OrderRecord", "Phase", "Rare"]
@@ -53,6 +54,7 @@ class LifecycleRecord:
         "generation",
         "group_past",
         "is_new",
+        "own_strategy",
         "past",
         "phase",
         "restarts",
@@ -73,6 +75,7 @@ class LifecycleRecord:
         self.past: tuple[float, ...] = ()  # times of this actor's restarts, within the window
         # Times of the children's restarts, for strategies that count the group.
         self.group_past: tuple[float, ...] = ()
+        self.own_strategy: Strategy | None = None  # applies instead of the parent's
         self.temporary = False  # never restarted, whatever the strategy decides
         self.escalated = False  # failed, and its parent fails for it
         self.escalated_children: tuple[Cell, ...] = ()

@@ -35,6 +35,7 @@ class Options:
     supervision: Strategy | None = None
     cell: type[Cell] | None = None  # overrides the kind of cell that the dispatcher stands for
     is_deferred: bool = False  # it gets its instance from an ordered start
+    own_strategy: Strategy | None = None  # of a `Component`
 
 
 _DEFAULT = Options()
@@ -79,6 +80,8 @@ def spawn(
     key = cell._uid if name is None else name
     children[key] = cell
     system._live += 1
+    if options.own_strategy is not None:
+        _lifecycle.set_own_strategy(cell, options.own_strategy)
     if options.is_deferred:
         _lifecycle.defer(cell)
         return cell

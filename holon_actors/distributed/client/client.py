@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
-from holon_actors.actors import ActorRef, ActorSystem
+from holon_actors.actors import ActorSystem
+from holon_actors.actors.component import Component
 from holon_actors.distributed.client.api import JobApi
 from holon_actors.distributed.client.client_actor import ClientActor, Contact
 from holon_actors.distributed.client.input_check import check_wait
@@ -42,12 +43,12 @@ class CoordinatorClient(SystemUser, Startable, JobApi):
         protected = is_protected(system, security, insecure)
         self._urls = checked_urls(coordinators, protected=protected)
         self._use_system(system, name, security=security, insecure=insecure, heartbeat=heartbeat)
-        self._actor: ActorRef[Any] | None = None
+        self._actor: Component | None = None
         self._contact = Contact(lambda: self.system.rng)
 
     async def start(self) -> None:
         """Start connecting to the coordinators."""
-        self._actor = self.system.spawn(ClientActor, self._contact, self._urls, None)
+        self._actor = Component(self.system, ClientActor, self._contact, self._urls, replace=True)
 
     async def stop(self) -> None:
         """Close the connections. Jobs that are not durable are cancelled."""

@@ -12,6 +12,7 @@ from weakref import WeakValueDictionary
 from holon_transports import CodecError
 
 from holon_actors.actors import Actor, ActorRef, ActorStopped, NodeUnreachable, Terminated
+from holon_actors.actors.component import Component
 from holon_actors.actors.remote.endpoints import endpoint_text
 from holon_actors.actors.remote.error_codec import describe
 from holon_actors.actors.remote.flow_control import has_room, tell_always, wait_room
@@ -39,7 +40,7 @@ from holon_actors.jobs import JobError, JobTimeout
 from holon_actors.serving import OutcomeUnknown
 from holon_actors.util.random_source import RandomSource
 
-__all__ = ["FIND_S", "ClientActor", "Contact"]
+__all__ = ["FIND_S", "ClientActor", "Contact", "LocalReplaced"]
 
 COORDINATOR = "coordinator"
 ANSWER_S = 10.0
@@ -264,11 +265,15 @@ def _stopped() -> CoordinatorUnreachable:
     return CoordinatorUnreachable("this coordinator or client has been stopped")
 
 
+class LocalReplaced:
+    """The local coordinator has a new actor. No message for the wire."""
+
+
 class ClientActor(Actor):
-    """Listens to coordinators."""
+    """Listens to coordinators. `local` is one in the same system."""
 
     def __init__(
-        self, contact: Contact, coordinators: Sequence[str], local: ActorRef[Any] | None
+        self, contact: Contact, coordinators: Sequence[str], local: Component | None = None
     ) -> None:
         self._contact = contact
         self._coordinators = coordinators
@@ -281,8 +286,12 @@ class ClientActor(Actor):
         """Greet the coordinators."""
         self._contact.actor = self.ref
         if self._local is not None:
-            self._greet(self._local)
+            self._greet(self._local.ref)
         self._dial(self._coordinators)
+
+    def stopped(self) -> None:
+        """Lose the leader: it drops this actor's jobs, and the next actor opens them again."""
+        self._on_gone(self._contact.leader)
 
     def _dial(self, urls: Sequence[str]) -> None:
         """Keep up links to coordinators, once for each address."""
@@ -306,6 +315,8 @@ class ClientActor(Actor):
                     self._on_job(job, message)
             case JobWarning(text=text):
                 self._warn(text)
+            case LocalReplaced() if self._local is not None:
+                self._greet(self._local.ref)
             case Linked(url=url, ref=ref):
                 contact.unreachable.pop(url, None)
                 contact.busy.discard(url)

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn, Self
 
 from holon_actors.actors import ActorRef, ActorSystem
+from holon_actors.actors.component import LIMITED_RESTARTS, Component
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.remote.endpoints import absolute_url
 from holon_actors.distributed.consensus.apply.outcomes import Refusal
@@ -295,7 +296,14 @@ class RaftGroup:
         check_address(member_state, self._members[self.node_id])
         member_state.listed = self._members
         self._member_state = member_state
-        self._ref = system.spawn(RaftMember, member_state, name=self._name)
+        self._ref = Component(
+            system,
+            RaftMember,
+            member_state,
+            name=self._name,
+            strategy=LIMITED_RESTARTS,
+            on_end=member_state.end,
+        ).ref
         targets = Targets(member_state.configuration.voter_addresses or self._members, self.node_id)
         sender = RequestSender(
             system,

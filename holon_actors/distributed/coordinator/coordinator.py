@@ -9,12 +9,13 @@ from itertools import count
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from holon_actors.actors import ActorRef, ActorSystem
+from holon_actors.actors.component import LIMITED_RESTARTS, NEVER_RESTART, Component
 from holon_actors.actors.metrics import read_system
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.actors.remote.flow_control import has_room
 from holon_actors.distributed.backends import BackendActor, FlowCode, cluster_at, connect
 from holon_actors.distributed.client.api import JobApi
-from holon_actors.distributed.client.client_actor import ClientActor, Contact
+from holon_actors.distributed.client.client_actor import ClientActor, Contact, LocalReplaced
 from holon_actors.distributed.client.input_check import check_wait
 from holon_actors.distributed.consensus import MemberStopped
 from holon_actors.distributed.coordinator.coordinator_actor import (
@@ -105,13 +106,14 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
         self._replicated: ReplicatedStore | None = None
         self._store: JobStore = MemoryJobStore()
         self._following: asyncio.Task[None] | None = None
-        self._actor: ActorRef[Any] | None = None
-        self._client: ActorRef[Any] | None = None
-        self._backend: ActorRef[Any] | None = None
+        self._actor: Component | None = None
+        self._client: Component | None = None
+        self._backend: Component | None = None
         self._contact = Contact(lambda: self.system.rng)
         self._runner: JobRunner | None = None  # while this coordinator leads
         self._lease_numbers = count(1)  # of all epochs
         self._draining = False
+        self._drained = asyncio.Event()
         self._failure: BaseException | None = None
         self._has_failed = asyncio.Event()
 
@@ -214,29 +216,66 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
             await connect(self._cluster)
         self.system.add_metrics(self._read_metrics)
         members = () if self._consensus is None else tuple(self._consensus.members)
-        self._actor = self.system.spawn(
+        self._actor = Component(
+            self.system,
             CoordinatorActor,
             self._make_runner,
-            self._fail,
             self._workers,
             members,
             name=ACTOR_NAME if self._cluster is None else None,  # other nodes use no backend
+            strategy=LIMITED_RESTARTS,
+            replace=True,
+            on_replace=self._on_replace,
+            on_end=self._on_end,
         )
-        if self._cluster is not None:
-            self._backend = self.system.spawn(
-                BackendActor, self._cluster, self._actor, self._demand
-            )
         others: tuple[str, ...] = ()
-        if self._consensus is None:
-            self._actor.tell(Lead(1))
-        else:
+        if self._consensus is not None:
             store = self._store = self._replicated = ReplicatedStore(
                 self._consensus, self._own_url, self.system
             )
             others = store.others
             await store.start()
-            self._following = self.system.loop.create_task(self._follow(store))
-        self._client = self.system.spawn(ClientActor, self._contact, others, self._actor)
+        self._begin_work()
+        self._client = Component(
+            self.system, ClientActor, self._contact, others, self._actor, replace=True
+        )
+
+    def _begin_work(self) -> None:
+        """Give a new actor its backend, and let it lead as soon as it may."""
+        assert self._actor is not None
+        if self._cluster is not None:
+            self._backend = Component(
+                self.system,
+                BackendActor,
+                self._cluster,
+                self._actor.ref,
+                self._demand,
+                supervision=NEVER_RESTART,  # it replaces them, and the coordinator retries
+            )
+        if self._replicated is None:
+            self._lead(1)
+        else:
+            self._following = self.system.loop.create_task(self._follow(self._replicated))
+
+    def _on_replace(self) -> None:
+        """Continue as after a failover: with the jobs of the store, and those that clients open
+        again.
+        """
+        self._runner = None
+        if self._client is None or self._failure is not None or self._contact.is_stopped:
+            return  # the coordinator has not started yet, or is stopping
+        if self._backend is not None:
+            self._backend.stop()
+        if self._following is not None:
+            self._following.cancel()  # the next one first waits for the changes in flight
+        self._begin_work()
+        self._client.tell(LocalReplaced())
+        if self._draining and self._actor is not None:
+            self._actor.tell(Drain(self._drained))
+
+    def _on_end(self, error: BaseException | None) -> None:
+        if error is not None:
+            self._fail(error)
 
     async def _follow(self, store: ReplicatedStore) -> None:
         try:
@@ -258,11 +297,11 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
         self._draining = True
         if self._consensus is not None or self._actor is None:
             return 0
-        done = asyncio.Event()
-        self._actor.tell(Drain(done))
+        self._drained.clear()
+        self._actor.tell(Drain(self._drained))
         try:
             async with asyncio.timeout(timeout):
-                await done.wait()
+                await self._drained.wait()
         except TimeoutError:
             return 0 if self._runner is None else len(self._runner.jobs)
         return 0

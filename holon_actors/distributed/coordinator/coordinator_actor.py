@@ -99,12 +99,10 @@ class CoordinatorActor(Actor):
     def __init__(
         self,
         make_runner: MakeRunner,
-        failed: Callable[[BaseException], None],
         workers: Sequence[str],
         members: Sequence[str] = (),
     ) -> None:
         self._make_runner = make_runner
-        self._failed = failed
         self._urls = workers
         self._members = list(members)  # all coordinators, if there are several
         self._epoch = 0
@@ -120,11 +118,6 @@ class CoordinatorActor(Actor):
         for url in self._urls:
             self.spawn(PeerLink, url, WORKER)
         self.schedule(TICK_S, _Tick(), every=TICK_S)
-
-    def restarted(self, error: BaseException) -> None:
-        """End instead: leases and jobs are lost, and peers learn of that by `Terminated`."""
-        self._failed(error)
-        self.stop()
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
         """Take in what workers and clients say."""

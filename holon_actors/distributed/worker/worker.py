@@ -10,7 +10,8 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors import ActorRef, ActorSystem
+from holon_actors.actors import ActorSystem
+from holon_actors.actors.component import Component
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.actors.system import is_simulated
 from holon_actors.distributed.kept import KeptResults
@@ -119,7 +120,7 @@ class Worker(FlowHost):
             insecure=insecure,
             heartbeat=heartbeat,
         )
-        self._actor: ActorRef[Any] | None = None
+        self._actor: Component | None = None
 
     @property
     def endpoint(self) -> str | None:
@@ -142,9 +143,21 @@ class Worker(FlowHost):
         await self._start_engine(runnable)
         server = self._new_server(runnable)
         facts = self.name, self._slots, self._join, self.labels, self._kept, self._admission
-        self._actor = self.system.spawn(WorkerActor, server, *facts, name=ACTOR_NAME)
+        self._actor = Component(
+            self.system,
+            WorkerActor,
+            server,
+            *facts,
+            name=ACTOR_NAME,
+            replace=True,
+            on_replace=self._on_replace,
+        )
         self._gil_watch.start()
         self._begin(server)
+
+    def _on_replace(self) -> None:
+        if self._is_leaving:
+            self._tell(Leave())
 
     def _new_server(self, runnable: list[ServedFlow]) -> FlowServer:
         catalog, engine, system = self._catalog, self._engine, self.system
@@ -196,7 +209,7 @@ class Worker(FlowHost):
         try:
             await self.drain()
             if self._actor is not None:
-                await give_last_notice(self._actor, WorkerLeaving())
+                await give_last_notice(self._actor.ref, WorkerLeaving())
         finally:
             self._gil_watch.stop()
             try:

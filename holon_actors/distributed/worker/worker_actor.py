@@ -13,7 +13,6 @@ from holon_actors.actors.remote.flow_control import tell_always
 from holon_actors.actors.remote.remote_ref import sends_copies
 from holon_actors.distributed.kept import DropKept, KeptResults, KeptSent, SendKept
 from holon_actors.distributed.messages import (
-    BatchCrashed,
     BatchDone,
     BatchRefused,
     CancelBatch,
@@ -154,12 +153,6 @@ class WorkerActor(Actor):
         self._admission.note_link(message.url, None)
         self._offer(message.ref)
         self._send(message.ref, _ANY_QUESTION)
-
-    def restarting(self, error: BaseException, message: Any) -> None:
-        """Give up the batches, of which the next instance knows nothing."""
-        for coordinator, lease in self._running:
-            self._send(coordinator, BatchCrashed(lease, repr(error)))
-        self.stopped()
 
     def stopped(self) -> None:
         """Cancel what is left."""

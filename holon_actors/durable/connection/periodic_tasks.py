@@ -99,21 +99,11 @@ class PeriodicTaskActor(Actor):
 
 
 class DurableSupervisor(Supervisor):
-    """Supervises the periodic tasks of an engine. `on_stop` is called when it has stopped."""
+    """Supervises the periodic tasks of an engine."""
 
-    def __init__(
-        self,
-        periodic_tasks: Sequence[PeriodicTask],
-        connection: StoreConnection,
-        on_stop: Callable[[], None],
-    ) -> None:
+    def __init__(self, periodic_tasks: Sequence[PeriodicTask], connection: StoreConnection) -> None:
         children = [
             Child(PeriodicTaskActor, task, connection, name=task.name, shutdown=0.0)
             for task in periodic_tasks
         ]
         super().__init__(children, OneForOne(max_restarts=1_000, window=1.0))
-        self._on_stop = on_stop
-
-    def stopped(self) -> None:
-        """Notify the engine."""
-        self._on_stop()

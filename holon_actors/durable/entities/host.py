@@ -13,6 +13,7 @@ from functools import partial
 from typing import Any
 
 from holon_actors.actors import Actor, ActorRef, ActorSystem, OneForOne
+from holon_actors.actors.component import Component
 from holon_actors.actors.kernel.reply import DeferredReply
 from holon_actors.durable.claiming import CrashedCode, Leases
 from holon_actors.durable.connection import (
@@ -174,7 +175,9 @@ class EntityHost:
                 await self.resources_of(kind, hook)
         strategy = OneForOne(max_restarts=1_000, window=1.0)
         name = f"entities-{self.id}"
-        ref = self.context.run(system.spawn, EntityGateway, self, name=name, supervision=strategy)
+        ref = self.context.run(
+            Component, system, EntityGateway, self, name=name, supervision=strategy
+        ).ref
         self._ref = ref
         if system.endpoint is not None:
             self._address = str(ref.address).partition("#")[0]

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import Actor, ActorRef, Backoff, Child, OneForOne, Supervisor
+from holon_actors.actors.component import Component
 from holon_actors.errors import HolonError
 from holon_actors.flows.durations import Duration
 from holon_actors.integrations.consuming import liveness
@@ -90,7 +91,7 @@ class Consumer(FlowServing):
         self._silent_since = loop.time()
         opened = self._opened = loop.create_future()
         child = Child(SessionActor, self, opened, shutdown=CLOSE_S)
-        self._keeper = self._engine.system.spawn(Supervisor, [child], _RESTARTS)
+        self._keeper = Component(self._engine.system, Supervisor, [child], _RESTARTS).ref
         self._engine.system.add_metrics(self._read_metrics)
         try:
             await opened

@@ -726,13 +726,11 @@ def test_a_member_without_memory_stops_rather_than_to_differ() -> None:
 
 
 @with_group
-async def test_an_instance_is_not_continued_by_another_one(sim, group) -> None:
+async def test_a_member_stops_if_a_step_of_its_core_fails(sim, group) -> None:
     member = group.groups["a"]
-    cell = member._ref
-    cell._actor.receive = None  # the next message fails outside of the actor's own care
-    cell.tell("anything")
+    member._ref._actor._core = None
     await eventually(lambda: member.status().stopped)
-    with pytest.raises(MemberStopped):
+    with pytest.raises(MemberStopped, match="AttributeError"):
         await member.propose(["append", "k", 1])
 
 

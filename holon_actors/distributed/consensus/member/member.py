@@ -4,16 +4,18 @@ The actor passes each message to the core and carries out the returned effects a
 and whole snapshots run outside of the event loop; their results come back as messages. Commands and
 reads that arrive in the same turn of the loop go to the core together.
 
-After a failed write or an internal error the member acknowledges nothing more. It fails its open
-calls with `MemberStopped` and stops. To start again, a new instance recovers from the disk; it
-never continues with the memory of the old one.
+After an error of the disk, the state machine or a step of the core, the memory cannot be trusted,
+and the member acknowledges nothing more. It fails its open calls with `MemberStopped` and stops; a
+new `RaftGroup` recovers from the disk. Any other error restarts the actor. The core and its
+`LastingParts` continue, and clients retry their open calls.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from enum import Enum
-from typing import Any
+from functools import partial
+from typing import Any, TypeVar
 from zlib import crc32
 
 from holon_actors.actors import Actor, ActorRef, LinkBusy, LinkDown, PipeFailed
@@ -27,11 +29,9 @@ from holon_actors.distributed.consensus.core.messages import AppendReply, Snapsh
 from holon_actors.distributed.consensus.events import (
     Applied,
     LeaderChanged,
-    MemberFailed,
     MembersChanged,
     SnapshotFailed,
 )
-from holon_actors.distributed.consensus.member.apply_queue import ApplyQueue
 from holon_actors.distributed.consensus.member.calls import MemberCall
 from holon_actors.distributed.consensus.member.commit_idle import CommitIdleTimer
 from holon_actors.distributed.consensus.member.core_answers import (
@@ -39,23 +39,23 @@ from holon_actors.distributed.consensus.member.core_answers import (
     refuse_passed,
 )
 from holon_actors.distributed.consensus.member.disk_watch import DiskWatch
-from holon_actors.distributed.consensus.member.log_writer import LogWriter, NotSynced, Synced
+from holon_actors.distributed.consensus.member.lasting_parts import LastingParts
+from holon_actors.distributed.consensus.member.log_writer import NotSynced, Synced
 from holon_actors.distributed.consensus.member.member_state import MemberState
-from holon_actors.distributed.consensus.member.peer_transport import PeerTransport
-from holon_actors.distributed.consensus.member.pending_calls import PendingCalls
 from holon_actors.distributed.consensus.member.pending_reads import PendingReads
 from holon_actors.distributed.consensus.member.request_handler import RequestHandler
 from holon_actors.distributed.consensus.member.snapshotting import (
     NotTaken,
     Restored,
-    Snapshotting,
     Taken,
 )
 from holon_actors.distributed.consensus.wire import requests
-from holon_actors.distributed.consensus.wire.peer_messages import Blobs, Packed, SnapshotPart
+from holon_actors.distributed.consensus.wire.peer_messages import Packed, SnapshotPart
 from holon_actors.errors import HolonError
 
 __all__ = ["RaftMember"]
+
+T = TypeVar("T")
 
 
 class _Mark(Enum):
@@ -68,6 +68,21 @@ class _Mark(Enum):
     ASK_AGAIN = "ask again"
 
 
+# The results of the core's effects. The core waits for each, so none may be lost.
+_RESULTS = (
+    Synced,
+    NotSynced,
+    Taken,
+    NotTaken,
+    Restored,
+    SnapshotChunk,
+    PipeFailed,
+    inputs.ChunkStored,
+    inputs.SnapshotReceived,
+    inputs.SnapshotRejected,
+)
+
+
 class RaftMember(Actor):
     """The actor of one member."""
 
@@ -75,8 +90,11 @@ class RaftMember(Actor):
         self._member_state = member_state
         self._core = member_state.core
         self._applier = member_state.applier
-        self._calls: PendingCalls[MemberCall] = PendingCalls()
-        self._apply_queue = ApplyQueue(member_state.applier, self._calls, member_state.answers)
+        member_state.parts = member_state.parts or LastingParts(member_state, self._cell, self.log)
+        parts = self._parts = member_state.parts
+        self._calls, self._apply_queue = parts.calls, parts.apply_queue
+        self._peer_transport = parts.peer_transport
+        self._writer, self._snapshots = parts.writer, parts.snapshots
         self._reads = PendingReads(member_state, self._calls, lambda: self._later(_Mark.ASK_AGAIN))
         self._applying = False  # a slice of the queue is being applied or scheduled
         self._snapshot_calls: list[MemberCall] = []  # callers that wait for a snapshot
@@ -106,19 +124,7 @@ class RaftMember(Actor):
 
     def started(self) -> None:
         system, member_state = self.system, self._member_state
-        if member_state.begun:
-            self._fail(
-                RuntimeError("its actor was restarted; the member must recover from its disk")
-            )
-            return
-        member_state.begun = self._running = True
-        blobs = Blobs()
-        self._peer_transport = PeerTransport(member_state, system, self.ref, self.log, blobs)
         self._handlers |= self._peer_transport.handlers
-        self._writer = LogWriter(member_state.log, blobs, self._cell._hand)
-        self._snapshots = Snapshotting(
-            member_state.applier, member_state.log.snapshots, self.pipe_to_self, self.ref.tell
-        )
         # The random start keeps request numbers apart from those of an earlier instance.
         self._request_handler = RequestHandler(
             member_state,
@@ -131,7 +137,8 @@ class RaftMember(Actor):
         self._handlers |= dict.fromkeys(self._request_handler.kinds, self._on_request)
         self._disk_watch = DiskWatch(member_state, self._calls, self._reads, self.log)
         self._commit_idle = CommitIdleTimer(system.loop, lambda: self.ref.tell(_Mark.COMMIT_IDLE))
-        self._subscription = system.events.subscribe((LinkBusy, LinkDown), self.ref)
+        system.events.subscribe((LinkBusy, LinkDown), self.ref)
+        self._running = True
         tick_s = member_state.settings.tick_s
         # The members on one node tick together, so that their messages travel together. Different
         # nodes tick at different moments, or they would all start an election at the same one.
@@ -144,23 +151,31 @@ class RaftMember(Actor):
         ):
             self.log.warning("this member was removed from the group and no longer participates")
 
+    def restarting(self, error: BaseException, message: Any) -> None:
+        if isinstance(message, _RESULTS):  # its handler has not run, or the member would stop
+            self._parts.unhandled = self._parts.unhandled or message
+        self._calls.take_all()  # their asks raise `ActorStopped`
+        if self._running:
+            self._commit_idle.close()
+
+    def restarted(self, error: BaseException) -> None:
+        self.started()
+        self._later(_Mark.GO_ON)
+        result, self._parts.unhandled = self._parts.unhandled, None
+        if result is not None:
+            self.receive(result, None)
+
     def stopped(self) -> None:
         member_state = self._member_state
         if not self._running:
             return
-        self._subscription.cancel()
-        self._writer.close()
-        self._snapshots.close()
         self._commit_idle.close()
-        if not member_state.stopped:
-            member_state.stopped = "it was stopped"
+        member_state.end(self._cell._failure)
         error = member_state.stopped_error()
         for call in (*self._calls.take_all(), *self._snapshot_calls):
             call.fail(error)
         self._request_handler.close(error)
         self._reads.fail(error)
-        member_state.feed.close()
-        member_state.ended.set()
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
         handler = self._handlers.get(type(message))
@@ -169,23 +184,32 @@ class RaftMember(Actor):
             return
         try:
             handler(message, sender)
-        except Exception as error:  # noqa: BLE001  # after any error the member stops
+        except Exception as error:
+            is_fatal = isinstance(error, HolonError | OSError) or isinstance(message, _RESULTS)
+            if not (is_fatal or self._member_state.stopped):
+                raise
             self._fail(error)
             self._end_current()
 
     def _fail(self, error: BaseException) -> None:
         member_state = self._member_state
         if not member_state.stopped:
-            member_state.stopped = f"{type(error).__name__}: {error}"
-            member_state.failure = error
+            member_state.fail(error)
             expected = isinstance(error, HolonError)  # other errors need their traceback
             self.log.error(
                 "the member is stopping: %s",
                 member_state.stopped,
                 exc_info=None if expected else error,
             )
-            member_state.feed.push(MemberFailed(member_state.stopped))
         self.stop()
+
+    def _or_stop(self, work: Callable[..., T], *args: Any) -> T:
+        """Call the core or the state machine. An error leaves its work half done, and is fatal."""
+        try:
+            return work(*args)
+        except BaseException as error:
+            self._fail(error)
+            raise
 
     def _end_current(self) -> None:
         """Fail the message during which the member has stopped, if it was an ask."""
@@ -197,6 +221,9 @@ class RaftMember(Actor):
     # --- the core ---
 
     def _step(self, event: inputs.Event) -> None:
+        self._or_stop(self._run_step, event)
+
+    def _run_step(self, event: inputs.Event) -> None:
         effects = self._core.step(event)
         if effects.configuration is not None:
             self._peer_transport.prepare(effects, effects.configuration)
@@ -342,7 +369,7 @@ class RaftMember(Actor):
             call.answer([index], self._member_state.answers)
             return
         self._snapshot_calls.append(call)
-        self._take_snapshot()
+        self._or_stop(self._take_snapshot)
 
     # --- requests ---
 
@@ -355,15 +382,15 @@ class RaftMember(Actor):
             self._disk_watch.tick()
             self._reads.expire(self.system.clock())
             if self._snapshots.restoring is None:
-                self._request_handler.tell_time(self._applier.deadline)
+                self._request_handler.tell_time(partial(self._or_stop, self._applier.deadline))
         elif mark is _Mark.ASK_AGAIN:
-            self._reads.ask_again()
+            self._or_stop(self._reads.ask_again)
         elif mark is _Mark.COMMIT_IDLE:
             self._step(inputs.Lull())
         else:
             self._applying = False
             if self._apply_queue and self._snapshots.restoring is None:
-                self._apply()
+                self._or_stop(self._apply)
 
     def _on_peer(self, message: Packed, sender: ActorRef[Any] | None) -> None:
         received = self._peer_transport.read(message, sender)

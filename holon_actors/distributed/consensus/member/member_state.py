@@ -17,12 +17,13 @@ from holon_actors.distributed.consensus.core.roles import Role
 from holon_actors.distributed.consensus.core.status import CoreStatus
 from holon_actors.distributed.consensus.core.status import PeerStatus as Sending
 from holon_actors.distributed.consensus.errors import MemberStopped
-from holon_actors.distributed.consensus.events import Feed
+from holon_actors.distributed.consensus.events import Feed, MemberFailed
 from holon_actors.distributed.consensus.settings import RaftSettings
 from holon_actors.distributed.consensus.status import MemberStatus, RaftStatus
 from holon_actors.distributed.consensus.wire.requests import Answers, LogLine
 
 if TYPE_CHECKING:
+    from holon_actors.distributed.consensus.member.lasting_parts import LastingParts
     from holon_actors.distributed.consensus.storage import GroupLog
 
 __all__ = ["MemberState"]
@@ -46,7 +47,7 @@ class MemberState:
     stopped: str = ""  # the reason why the member is out of service
     failure: BaseException | None = None  # the error that has stopped it
     refused: int = 0  # rejected messages
-    begun: bool = False
+    parts: LastingParts | None = None  # made by the first instance of the actor
     ended: asyncio.Event = field(default_factory=asyncio.Event)
     role: Role = Role.FOLLOWER
 
@@ -54,6 +55,23 @@ class MemberState:
     def leads(self) -> bool:
         """True if this member is the leader, as far as it knows."""
         return self.role is Role.LEADER and not self.stopped
+
+    def fail(self, error: BaseException) -> None:
+        """Go out of service for an error, unless the member has done so before."""
+        if not self.stopped:
+            self.stopped = f"{type(error).__name__}: {error}"
+            self.failure = error
+            self.feed.push(MemberFailed(self.stopped))
+
+    def end(self, error: BaseException | None) -> None:
+        """Note that the actor has terminated. With `error`, it has failed too often."""
+        if error is not None:
+            self.fail(error)
+        self.stopped = self.stopped or "it was stopped"
+        if self.parts is not None:
+            self.parts.close()
+        self.feed.close()
+        self.ended.set()
 
     def stopped_error(self) -> MemberStopped:
         """Return the error for callers of a member that is out of service."""

@@ -1,0 +1,70 @@
+"""The parts of a member that outlive a restart of its actor.
+
+They hold effects of the core that are not finished yet, such as a sync or committed entries. The
+core does not return an effect twice, so they last as long as it does.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable
+from typing import TYPE_CHECKING
+
+from holon_actors.actors import PipeFailed
+from holon_actors.actors.kernel._tasks import cancelled_from_outside
+from holon_actors.distributed.consensus.member.apply_queue import ApplyQueue
+from holon_actors.distributed.consensus.member.calls import MemberCall
+from holon_actors.distributed.consensus.member.log_writer import LogWriter
+from holon_actors.distributed.consensus.member.peer_transport import PeerTransport
+from holon_actors.distributed.consensus.member.pending_calls import PendingCalls
+from holon_actors.distributed.consensus.member.snapshotting import Snapshotting
+from holon_actors.distributed.consensus.wire.peer_messages import Blobs
+
+if TYPE_CHECKING:
+    from holon_actors.actors.kernel._cell import Cell
+    from holon_actors.distributed.consensus.member.member_state import MemberState
+
+__all__ = ["LastingParts"]
+
+
+class LastingParts:
+    """Carries out the core's effects, and sends the results to `actor`."""
+
+    def __init__(
+        self, member_state: MemberState, actor: Cell, log: logging.LoggerAdapter[logging.Logger]
+    ) -> None:
+        applier, blobs = member_state.applier, Blobs()
+        self._actor = actor
+        self._tasks: dict[asyncio.Task[None], None] = {}
+        self.calls: PendingCalls[MemberCall] = PendingCalls()
+        self.apply_queue = ApplyQueue(applier, self.calls, member_state.answers)
+        self.peer_transport = PeerTransport(member_state, actor.system, actor, log, blobs)
+        self.writer = LogWriter(member_state.log, blobs, actor._hand)
+        self.snapshots = Snapshotting(applier, member_state.log.snapshots, self._pipe, actor.tell)
+        self.unhandled: object = None  # a result at which the last instance has failed
+
+    def close(self) -> None:
+        """Cancel the work, and send no more results."""
+        self.writer.close()
+        self.snapshots.close()
+        for task in tuple(self._tasks):
+            task.cancel()
+
+    def _pipe(self, work: Awaitable[object]) -> None:
+        """Do what `pipe_to_self` does, whose work would end with the instance."""
+        task = self._actor.system._start_task(self._report(work))
+        self._tasks[task] = None
+        task.add_done_callback(self._tasks.pop)
+
+    async def _report(self, work: Awaitable[object]) -> None:
+        try:
+            result = await work
+        except asyncio.CancelledError as error:
+            if cancelled_from_outside():
+                raise
+            result = PipeFailed(error)
+        except Exception as error:  # noqa: BLE001  # sent to the actor
+            result = PipeFailed(error)
+        if self._actor.is_alive:
+            self._actor.tell(result)
