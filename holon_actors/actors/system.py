@@ -223,8 +223,8 @@ class ActorSystem(SystemBase):
         where = Address.parse(address) if isinstance(address, str) else address
         if where.endpoint is not None and where.endpoint != self.endpoint:
             return self._remote.ref(where)
-        found = self.lookup(where.path) if where.system == self.name else None
-        if isinstance(found, Cell) and where.uid in (None, found.uid):
+        found = self._cell_at(where.path) if where.system == self.name else None
+        if found is not None and where.uid in (None, found.uid):
             return found
         if where.uid is None and where.system == self.name:
             return PathRef(self, where)
@@ -233,6 +233,13 @@ class ActorSystem(SystemBase):
 
     def lookup(self, path: str) -> ActorRef[Any] | None:
         """Return the live actor at a path such as `/user/ada`, or None."""
+        found = self._cell_at(path)
+        if found is None and self._process_table is not None:
+            return self._process_table.lookup("/" + path.strip("/"))
+        return found
+
+    def _cell_at(self, path: str) -> Cell | None:
+        """Return the live actor at a path, if it is in this process."""
         self._bind()
         root, *names = path.strip("/").split("/")
         cell = {"user": self._user, "system": self._own}.get(root)

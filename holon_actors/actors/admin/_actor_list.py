@@ -70,10 +70,10 @@ class Picker:
         elif self._best and entry > self._best[0]:
             heapq.heapreplace(self._best, entry)
 
-    def chosen(self) -> list[Cell]:
-        """Return the picked actors in order, without the first `offset`."""
+    def chosen(self, *, from_first: bool = False) -> list[Cell]:
+        """Return the picked actors in order, without the first `offset` unless `from_first`."""
         best = sorted(self._best, key=lambda entry: entry[:2], reverse=True)
-        return [cell for _, _, cell in best[self._offset :]]
+        return [cell for _, _, cell in best[0 if from_first else self._offset :]]
 
     def page(self) -> ActorPage:
         """Return the rows of the picked actors in order."""

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from itertools import islice
+from itertools import chain, islice
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.admin._plain import in_words, plain
+from holon_actors.actors.admin._plain import TooLarge, in_words, plain
 from holon_actors.actors.admin._queries import QueryHandler, not_found
 from holon_actors.actors.admin.messages import Done, Refused
 from holon_actors.actors.admin.pause_messages import (
@@ -19,7 +19,14 @@ from holon_actors.actors.admin.pause_messages import (
     UnreadMessage,
 )
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._holding import can_step, handle_next, hold, is_held, let_go
+from holon_actors.actors.kernel._holding import (
+    can_step,
+    handle_next,
+    hold,
+    is_held,
+    let_go,
+    mailboxes_of,
+)
 from holon_actors.actors.kernel._inspect import current_message, doing, unread_items
 from holon_actors.actors.kernel.envelopes import is_marker, opened
 from holon_actors.actors.kernel.events import ActorFailed
@@ -101,6 +108,8 @@ class Pausing:
     async def _step(self, cell: Cell, timeout_s: float) -> Any:
         if not is_held(cell):
             return Refused("rejected", "ConfigError", f"{cell.path} is not paused")
+        mailboxes = mailboxes_of(cell)
+        cell = max(mailboxes, key=lambda each: each.depth, default=cell)
         until = self._system.clock() + timeout_s
         if not await self._is_free(cell, until):
             return Refused("timeout", "TimeoutError", f"{cell.path} is {doing(cell)}")
@@ -115,7 +124,8 @@ class Pausing:
             return Stepped(None, "handled", 0)
         mine = [failure.error for failure in failures if failure.ref is cell]
         outcome = f"failed {type(mine[0]).__name__}: {mine[0]}" if mine else "handled"
-        return Stepped(in_words(taken), outcome if mine or ended else "running", cell.depth)
+        left = sum(each.depth for each in mailboxes)
+        return Stepped(in_words(taken), outcome if mine or ended else "running", left)
 
     async def _is_free(self, cell: Cell, until: float) -> bool:
         """Wait until the actor is at no message. Returns False if that lasts beyond `until`."""
@@ -127,13 +137,14 @@ class Pausing:
 
 
 def _mailbox(cell: Cell, limit: int, with_content: bool) -> MailboxPage:
-    current = current_message(cell)
+    current, mailboxes = current_message(cell), mailboxes_of(cell)
+    unread = chain.from_iterable(map(unread_items, mailboxes))
     return MailboxPage(
         path=cell.path,
         paused=is_held(cell),
-        total=cell.depth,
+        total=sum(each.depth for each in mailboxes),
         current=None if current is None else type(current).__name__,
-        messages=[_unread(item, with_content) for item in islice(unread_items(cell), limit)],
+        messages=[_unread(item, with_content) for item in islice(unread, limit)],
     )
 
 
@@ -147,5 +158,12 @@ def _unread(item: Any, with_content: bool) -> UnreadMessage:
         verb=verb,
         sender="-" if sender is None else sender.path,
         text=in_words(found),
-        content=plain(found) if with_content else None,
+        content=_content(found) if with_content else None,
     )
+
+
+def _content(message: Any) -> Any:
+    try:
+        return plain(message)
+    except TooLarge as error:  # the other messages can still be shown
+        return f"<{error}>"

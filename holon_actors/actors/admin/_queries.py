@@ -19,6 +19,7 @@ from holon_actors.actors.admin import _diagnostics, _stacks
 from holon_actors.actors.admin._actor_list import SORTS, Picker, row_of, walk
 from holon_actors.actors.admin._detail import detail_of
 from holon_actors.actors.admin._history import EventHistory
+from holon_actors.actors.admin._processes import with_processes
 from holon_actors.actors.admin._stacks import is_call_of_user_code
 from holon_actors.actors.admin.messages import (
     ActorPage,
@@ -88,16 +89,27 @@ class QueryHandler:
         if isinstance(listing, Refused):
             return listing
         picker, cells = listing
+        processes = []
         for count, cell in enumerate(cells, start=1):
             picker.offer(cell)
+            if cell.has_children_elsewhere:
+                processes.append(cell)
             if count % _SLICE == 0:
                 await asyncio.sleep(0)
         rows: list[ActorRow] = []
-        for cell in picker.chosen():
+        for cell in picker.chosen(from_first=bool(processes)):
             rows.append(row_of(cell, self._system.clock()))
             if len(rows) % _ROWS_SLICE == 0:
                 await asyncio.sleep(0)
-        return ActorPage(rows, picker.total)
+        page = ActorPage(rows, picker.total)
+        return await with_processes(request, page, processes) if processes else page
+
+    def process_above(self, path: str) -> Any:
+        """Return the cell of the process actor in whose process a path leads, or None."""
+        while path := path.rstrip("/").rpartition("/")[0]:
+            if not self.is_root(path) and (tops := self.tops(path)):
+                return tops[0] if tops[0].has_children_elsewhere else None
+        return None
 
     async def inspect(self, path: str) -> Any:
         """Return the details of an actor, with the stack of its process if it has its own."""
@@ -128,8 +140,8 @@ class QueryHandler:
         if len(names) <= 1:
             wanted = [root for root in roots if not names or root.name == names[0]]
             return [cell for root in wanted for cell in tuple(root.child_cells)]
-        found = self._system.lookup("/" + "/".join(names))
-        return [found] if isinstance(found, Cell) else []
+        found = self._system._cell_at("/" + "/".join(names))
+        return [] if found is None else [found]
 
     def is_root(self, path: str) -> bool:
         """Return True if a path is a root of the tree: "/", "/user" or "/system"."""

@@ -16,6 +16,7 @@ from holon_actors.actors.admin._history import EventHistory
 from holon_actors.actors.admin._live_view import LIVE, LiveView
 from holon_actors.actors.admin._local_server import LocalServer
 from holon_actors.actors.admin._pausing import PAUSING, Pausing
+from holon_actors.actors.admin._processes import pass_on
 from holon_actors.actors.admin._queries import QueryHandler, not_found
 from holon_actors.actors.admin._trace_buffer import TraceBuffer
 from holon_actors.actors.admin._tracing import Tracer
@@ -43,6 +44,7 @@ __all__ = ["Admin"]
 _RUNNING_MAX = 256
 _TRACES_MAX = 16
 _SWEEP_S = 2.0
+_BY_PATH = (ListActors, Inspect, Deliver, StopActor, StartTrace, *PAUSING)
 
 _logger = logging.getLogger("holon_actors")
 
@@ -88,6 +90,10 @@ class Admin(Actor):
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> Any:
         try:
+            if isinstance(message, _BY_PATH) and (
+                above := self._queries.process_above(message.path)
+            ):
+                return self._run(pass_on(above, message))
             return self._handle_request(message, sender)
         except Exception as error:  # noqa: BLE001  # a bug here ends this request only
             return _control.refusal(error)

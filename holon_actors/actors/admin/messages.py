@@ -121,10 +121,14 @@ class ActorRow:
 
 @message(name="holon.admin.ActorPage")
 class ActorPage:
-    """A part of the list of actors. `total` is the number of actors in the whole list."""
+    """A part of the list of actors. `total` is the number of actors in the whole list.
+
+    `unlisted` has the paths of process actors whose children are missing, as they do not respond.
+    """
 
     rows: list[ActorRow]
     total: int
+    unlisted: list[str] = field(default_factory=list)
 
 
 @message(name="holon.admin.StackFrame")

@@ -289,6 +289,11 @@ class CellBase(ActorRef[Any]):
         return self._children.values() if self._children else ()
 
     @property
+    def has_children_elsewhere(self) -> bool:
+        """True if its instance has children in another process, which are no `child_cells`."""
+        return False
+
+    @property
     def dispatcher(self) -> Dispatcher:
         """The dispatcher that gives the actor its turns."""
         return self._dispatcher

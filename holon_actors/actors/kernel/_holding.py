@@ -1,7 +1,8 @@
 """Holds an actor, and lets it handle one message at a time, for `/system/admin`.
 
 A held actor keeps its mailbox and its place in the tree. It can be stopped and restarted, and stays
-held after a restart. All functions run on the event loop's thread.
+held after a restart. Messages to a pool go to its workers, so those are held with it. All
+functions run on the event loop's thread.
 """
 
 from __future__ import annotations
@@ -14,8 +15,9 @@ from holon_actors.actors.kernel._enqueue import spill
 from holon_actors.actors.kernel._gate import BUSY, CONTROL, HELD, PAUSED, SIGNALS, WAITING
 from holon_actors.actors.kernel._threads import ThreadCell
 from holon_actors.actors.kernel.envelopes import is_marker, is_own_message, opened
+from holon_actors.actors.kernel.pools import PoolRef
 
-__all__ = ["can_step", "handle_next", "hold", "is_held", "let_go"]
+__all__ = ["can_step", "handle_next", "hold", "is_held", "let_go", "mailboxes_of"]
 
 
 def is_held(cell: Cell) -> bool:
@@ -25,13 +27,20 @@ def is_held(cell: Cell) -> bool:
 
 def hold(cell: Cell) -> None:
     """Let the actor begin no further message. The one that it is at goes on."""
-    cell._gate |= HELD
+    for each in {cell, *mailboxes_of(cell)}:
+        each._gate |= HELD
 
 
 def let_go(cell: Cell) -> None:
     """Let the actor handle its messages again."""
-    cell._gate &= ~HELD
-    cell._reschedule()
+    for each in dict.fromkeys((cell, *mailboxes_of(cell))):
+        each._gate &= ~HELD
+        each._reschedule()
+
+
+def mailboxes_of(cell: Cell) -> list[Cell]:
+    """Return the cells that get the messages for an actor: itself, or the workers of a pool."""
+    return [*cell.child_cells] if isinstance(cell, PoolRef) else [cell]
 
 
 def can_step(cell: Cell) -> bool:

@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel import _lifecycle, _spawn
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._gate import BUSY, USER_ERRORS
+from holon_actors.actors.kernel._gate import BUSY, HELD, USER_ERRORS
 from holon_actors.actors.kernel._shutdown_limit import DEFAULT_S
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._thread_asks import AskFuture, gathered
@@ -381,7 +381,9 @@ class _Pool(Actor):
 
         def spawn_worker(name: str | None) -> Cell:
             named = replace(options, name=name)
-            return _spawn.constructed(_spawn.spawn(pool, cls, args, kwargs or None, named))
+            worker = _spawn.spawn(pool, cls, args, kwargs or None, named)
+            worker._gate |= pool._gate & HELD
+            return _spawn.constructed(worker)
 
         pool._route = route
         pool._spawn_worker = spawn_worker

@@ -52,3 +52,7 @@ SUBSCRIBE: Final = 52  # the event classes to send, pickled
 LOGGED: Final = 50  # log records were sent, over their own socket, before the next item
 PIPES: Final = 56  # whether work of `pipe_to_self` is running
 OWN: Final = 54  # the number of a periodic timer, or 0; the message of a timer or pipe of the actor
+BELOW: Final = 57  # the path of an actor in the process; its uid, or None once it has stopped
+
+# The name of the process's own `Admin`, below its actor. No child can have it.
+ADMIN_OF_PROCESS: Final = "admin~0"

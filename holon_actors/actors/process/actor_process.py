@@ -65,6 +65,7 @@ class ActorProcess:
         self._has_started = False  # the `started` or `restarted` hook has succeeded
         self.starts_children = False  # it is a `Supervisor` whose children are not ready
         self.has_pipes = False
+        self.actors: dict[str, int] = {}  # the uids of those below its own, by path
         self.ended = False
         self._killed = False
         self._is_cancelled = False  # CANCEL was sent
@@ -98,6 +99,7 @@ class ActorProcess:
                 _protocol.DONE: self._on_done,
                 _protocol.OWN: self._on_own,
                 _protocol.PIPES: self._on_pipes,
+                _protocol.BELOW: self._on_below,
                 _protocol.STASH: self._on_stash,
                 _protocol.UNSTASH: self._on_unstash,
                 _protocol.FAILED: self._on_failed,
@@ -287,6 +289,8 @@ class ActorProcess:
 
     def _over(self, error: BaseException) -> None:
         self.ended = True
+        for path in tuple(self.actors):
+            self._note_actor(path, None)
         self._log_levels.close()
         if self._timer is not None:
             self._timer.cancel()
@@ -385,6 +389,16 @@ class ActorProcess:
 
     def _on_pipes(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         self.has_pipes = item[1]
+
+    def _on_below(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        self._note_actor(item[1], self.rpc.value(item, buffers))
+
+    def _note_actor(self, path: str, uid: int | None) -> None:
+        if uid is None:
+            self.actors.pop(path, None)
+        else:
+            self.actors[path] = uid
+        self._cell.system._processes.report_actor(path, uid)
 
     def _on_unstash(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         self._cell._unstash()

@@ -17,6 +17,7 @@ from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.mailbox import Mailbox
 from holon_actors.actors.kernel.supervision import Strategy
+from holon_actors.actors.process import _protocol
 from holon_actors.actors.process.process_ref import ProcessRef
 from holon_actors.actors.process.proxy import ProcessProxy
 from holon_actors.actors.process.spawn_spec import SpawnSpec, packed_spec
@@ -95,6 +96,16 @@ class ProcessCell(ProxyCell):
     def ref_inside(self, address: Address) -> ActorRef[Any]:
         """Return a reference to an actor that lives, or has lived, in this actor's process."""
         return ProcessRef(self.system, address, self._find_rpc)
+
+    def admin_inside(self) -> ActorRef[Any]:
+        """Return the actor that takes requests about the actors in the process."""
+        own = self.address
+        path = f"{own.path}/{_protocol.ADMIN_OF_PROCESS}"
+        return self.ref_inside(Address(own.system, path, None, own.endpoint))
+
+    @property
+    def has_children_elsewhere(self) -> bool:
+        return self.child is not None and bool(self.child.actors)
 
     def _find_rpc(self) -> RpcConnection | None:
         child = self.child

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pickle
-from collections.abc import Callable
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
 
@@ -66,19 +65,30 @@ class ProcessTable:
         if self._forkserver is forkserver:
             self._forkserver = None
 
-    def find(
-        self, address: Address, lookup: Callable[[str], ActorRef[Any] | None] | None = None
-    ) -> ActorRef[Any] | None:
+    def find(self, address: Address) -> ActorRef[Any] | None:
         """Return the reference to an actor that lives in the process of a process actor, or None if
-        no process actor is above the address. `lookup` is by default that of the system.
+        no process actor is above the address.
         """
-        lookup = lookup or self._system.lookup
-        path = address.path
+        cell = self._above(address.path)
+        return None if cell is None else cell.ref_inside(address)
+
+    def lookup(self, path: str) -> ActorRef[Any] | None:
+        """Return the live actor at a path in the process of a process actor, or None."""
+        cell = self._above(path)
+        uid = None if cell is None or cell.child is None else cell.child.actors.get(path)
+        if cell is None or uid is None:
+            return None
+        return cell.ref_inside(Address(cell.address.system, path, uid, cell.address.endpoint))
+
+    def _above(self, path: str) -> ProcessCell | None:
         while path := path.rpartition("/")[0]:
-            cell = lookup(path)
+            cell = self._system._cell_at(path)
             if isinstance(cell, ProcessCell):
-                return cell.ref_inside(address)
+                return cell
         return None
+
+    def report_actor(self, path: str, uid: int | None) -> None:
+        """Note that an actor in one of the processes has started or, without `uid`, stopped."""
 
     async def call(self, name: str, arguments: bytes) -> bytes:
         """Make a call of the system for an actor in a process, and return the pickled result.

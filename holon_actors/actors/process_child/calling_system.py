@@ -32,6 +32,9 @@ class _CallingTable(ProcessTable):
     async def call(self, name: str, arguments: bytes) -> bytes:
         return await self._calling._calls().call_async(name, arguments)
 
+    def report_actor(self, path: str, uid: int | None) -> None:
+        self._calling.report_actor(path, uid)
+
 
 class CallingSystem(ActorSystem):
     """A system whose users call the one that has spawned the actor of this process."""
@@ -43,6 +46,10 @@ class CallingSystem(ActorSystem):
         self.cluster = ChildCluster(self)
 
     def _calls(self) -> ParentCalls:
+        raise NotImplementedError
+
+    def report_actor(self, path: str, uid: int | None) -> None:
+        """Notify the parent process that an actor has started or, without `uid`, stopped."""
         raise NotImplementedError
 
     @property

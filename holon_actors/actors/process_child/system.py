@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Callable, Generator, Sequence
 from concurrent.futures import Future
 from contextvars import Context
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Any, Protocol, TypeVar
 
 from holon_transports import CodecError
@@ -36,6 +37,7 @@ from holon_actors.actors.kernel.ref import ActorRef, DeadRef
 from holon_actors.actors.kernel.signals import Signal, Terminated
 from holon_actors.actors.kernel.supervision import Strategy
 from holon_actors.actors.process import _protocol
+from holon_actors.actors.process._protocol import ADMIN_OF_PROCESS
 from holon_actors.actors.process.process_ref import ProcessRef
 from holon_actors.actors.process.rpc import RpcConnection
 from holon_actors.actors.process_child.calling_system import CallingSystem
@@ -138,6 +140,18 @@ class ChildSystem(CallingSystem):
         self._parent_address = parent
         self._below = f"{address.path}/"
         self._uid = self._uid_base = uid_base
+        self._instruments += (self._report_start,)
+
+    def report_actor(self, path: str, uid: int | None) -> None:
+        if path.startswith(self._below):
+            self.connection.rpc.send_item((_protocol.BELOW, path), uid)
+
+    def _report_start(self, cell: Cell) -> None:
+        self._on_loop(self.report_actor, cell.path, cell.uid)
+
+    def _forget(self, cell: Cell) -> None:
+        super()._forget(cell)
+        self.report_actor(cell.path, None)
 
     def _as_pool(self, ref: ActorRef[Any]) -> PoolRef[Any]:
         assert isinstance(ref, ParentRef)
@@ -155,13 +169,21 @@ class ChildSystem(CallingSystem):
         if where.system == self.name and where.endpoint == self.endpoint:
             if where == self._actor_address and self.actor_cell is not None:
                 return self.actor_cell
+            if where.path == f"{self._below}{ADMIN_OF_PROCESS}":
+                return self._admin
             if where.path.startswith(self._below):
-                found = self._lookup_here(where.path)
-                if isinstance(found, Cell) and where.uid in (None, found.uid):
+                found = self._cell_at(where.path)
+                if found is not None and where.uid in (None, found.uid):
                     return found
                 table = self._process_table
-                return (table and table.find(where, self._lookup_here)) or DeadRef(self, where)
+                return (table and table.find(where)) or DeadRef(self, where)
         return ParentRef(self, where, self.parent_rpc)
+
+    @cached_property
+    def _admin(self) -> ActorRef[Any]:
+        from holon_actors.actors.admin.actor import Admin  # noqa: PLC0415  # few processes need it
+
+        return self._spawn_own(Admin, False, name="admin")
 
     def _ask_on_loop(
         self, ref: ActorRef[Any], message: Any, timeout: float | None, sender: Cell
@@ -177,9 +199,9 @@ class ChildSystem(CallingSystem):
         return target.ask_future(message, timeout, sender=sender).result()
 
     def lookup(self, path: str) -> ActorRef[Any] | None:
-        return self._lookup_here(path) or super().lookup(path)
+        return self._cell_at(path) or super().lookup(path)
 
-    def _lookup_here(self, path: str) -> ActorRef[Any] | None:
+    def _cell_at(self, path: str) -> Cell | None:
         """Return the living actor at a path, if it is in this process."""
         if self.actor_cell is None or not f"{path}/".startswith(self._below):
             return None

@@ -36,7 +36,7 @@ class PathRef(ActorRef[Any]):
         """Return the actor that lives at the path now, or a `DeadRef`."""
         latest = self._latest
         if latest is None or not latest.is_alive:
-            latest = self._latest = self.system.lookup(self._address.path)
+            latest = self._latest = self.system._cell_at(self._address.path)
         return latest or _inside_process(self.system, self._address)
 
     def tell(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
@@ -103,8 +103,8 @@ def own_ref(system: ActorSystem, address: Address) -> ActorRef[Any]:
     """Return the reference for an address of this system."""
     if address.uid is None:
         return PathRef(system, address)
-    found = system.lookup(address.path)
-    if isinstance(found, Cell) and found.uid == address.uid:
+    found = system._cell_at(address.path)
+    if found is not None and found.uid == address.uid:
         return found
     return _inside_process(system, address)
 

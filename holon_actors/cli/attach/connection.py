@@ -12,7 +12,7 @@ from typing import Any, Protocol
 from holon_transports import CodecError, Curve, EndpointRefused
 
 from holon_actors.actors import Actor, ActorSystem, AskTimeout, NodeUnreachable
-from holon_actors.actors.admin import LocalSystem, LoopBlocked, Refused, local_systems
+from holon_actors.actors.admin import ActorPage, LocalSystem, LoopBlocked, Refused, local_systems
 from holon_actors.actors.admin.framing import read_value, write_value
 from holon_actors.actors.admin.runtime_folder import systems_elsewhere
 from holon_actors.actors.errors import ActorStopped
@@ -25,7 +25,15 @@ from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.output.reporting import note
 from holon_actors.errors import ConfigError, HolonError
 
-__all__ = ["Access", "Attached", "attached", "client_name", "linked", "security_of"]
+__all__ = [
+    "Access",
+    "Attached",
+    "attached",
+    "check_complete",
+    "client_name",
+    "linked",
+    "security_of",
+]
 
 _ADMIN = "/system/admin"
 _CLIENT = "holon-cli"
@@ -59,6 +67,7 @@ class Attached:
         self._target = target
         self._timeout_s = timeout_s
         self._warned = False
+        self._unlisted: set[str] = set()  # about which it has warned
         self.label = target.label
         # Set if its event loop was blocked during the last answer.
         self.blocked: LoopBlocked | None = None
@@ -84,6 +93,10 @@ class Attached:
             answer = answer.answer
         if isinstance(answer, Refused):
             raise Declined(answer.kind, answer.error, answer.text)
+        if isinstance(answer, ActorPage):
+            for path in set(answer.unlisted) - self._unlisted:
+                self._unlisted.add(path)
+                note(f"warning: the children of {path} are missing: its process does not respond")
         return answer
 
     async def _ask_locally(self, request: Any, limit: float) -> Any:
@@ -105,6 +118,17 @@ class Attached:
         if not self._warned:
             self._warned = True
             note(f"warning: {self.label}: {_blocker_text(blocked)}; inspected from another thread")
+
+
+def check_complete(page: ActorPage, advice: str, *, is_limit_chosen: bool = False) -> None:
+    """Raise `Declined` if a list of actors, which has been printed, lacks some."""
+    if page.unlisted:
+        raise Declined("timeout", "TimeoutError", "the list of actors is incomplete")
+    if page.total > len(page.rows):
+        text = f"{len(page.rows)} of {page.total} actors; {advice}"
+        if not is_limit_chosen:
+            raise Declined("failed", "", text)
+        note(text)
 
 
 def _request_name(request: Any) -> str:

@@ -17,14 +17,14 @@ from holon_actors.actors.admin import (
     local_systems,
 )
 from holon_actors.actors.admin.runtime_folder import systems_elsewhere
-from holon_actors.cli.attach.connection import Access, Attached, attached
+from holon_actors.cli.attach.connection import Access, Attached, attached, check_complete
 from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import AttachTarget, no_more, split_words
 from holon_actors.cli.attach.views import as_data
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options.command_group import DetailedCommand
-from holon_actors.cli.output.reporting import note, visible
+from holon_actors.cli.output.reporting import visible
 from holon_actors.cli.output.table import table_text
 from holon_actors.errors import HolonError
 from holon_actors.typed_values.to_json import dump_json
@@ -77,6 +77,7 @@ def command(
         levels = 0 if path.strip("/") in ("", "user", "system") else 1
         page: ActorPage = await system.ask(ListActors(path, "path", 0, LIMIT, levels))
         _show(page, path, as_json)
+        check_complete(page, "holon tree --limit shows more")
 
     run_attached(given, access, look)
 
@@ -88,8 +89,6 @@ def _show(page: ActorPage, path: str, as_json: bool) -> None:
         return
     for row in rows:
         click.echo(visible(f"{row.path}/" if row.children else row.path))
-    if page.total > len(page.rows):
-        note(f"{len(page.rows)} of {page.total} actors")
 
 
 async def _systems(access: Access) -> list[dict[str, Any]]:

@@ -5,13 +5,12 @@ from __future__ import annotations
 import click
 
 from holon_actors.actors.admin import ActorPage, ListActors
-from holon_actors.cli.attach.connection import Access, Attached
+from holon_actors.cli.attach.connection import Access, Attached, check_complete
 from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
 from holon_actors.cli.attach.views import as_data, tree_text
 from holon_actors.cli.options.command_group import DetailedCommand
-from holon_actors.cli.output.reporting import note
 from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
@@ -43,14 +42,13 @@ def command(
     """
     given = split_words(words)
     no_more(given)
+    source = click.get_current_context().get_parameter_source("limit")
+    is_limit_chosen = source is not click.core.ParameterSource.DEFAULT
 
     async def look(system: Attached) -> None:
         page: ActorPage = await system.ask(ListActors(given.path or "/", "path", 0, limit, levels))
-        if as_json:
-            click.echo(dump_json([as_data(row) for row in page.rows]))
-            return
-        click.echo(tree_text(page.rows))
-        if page.total > len(page.rows):
-            note(f"{len(page.rows)} of {page.total} actors; --limit shows more")
+        rows = page.rows
+        click.echo(dump_json([as_data(row) for row in rows]) if as_json else tree_text(rows))
+        check_complete(page, "--limit shows more", is_limit_chosen=is_limit_chosen)
 
     run_attached(given, access, look)

@@ -179,3 +179,16 @@ async def test_what_cannot_be_done_is_refused(
     answer = await asked(admin, request_)
     assert isinstance(answer, Refused)
     assert answer.kind == kind
+
+
+async def test_a_paused_pool_handles_nothing_even_in_new_workers(bank, admin) -> None:
+    pool = bank.spawn_pool(Echo, size=2, name="pool")
+    await asked(admin, PauseActor("/user/pool"))
+    pool.resize(3)
+    asks = [asyncio.create_task(pool.ask(number, 50)) for number in range(6)]
+    await turns()
+
+    assert (await asked(admin, ReadMailbox("/user/pool"))).total == 6
+    assert (await asked(admin, StepActor("/user/pool"))).left == 5
+    await asked(admin, ResumeActor("/user/pool"))
+    assert await asyncio.gather(*asks) == [*range(6)]
