@@ -363,6 +363,47 @@ def test_only_attributes_that_the_constructor_would_get_wrong_are_stored():
     assert copied(Order([[1, 2]], fee=5)).total == 8
 
 
+def test_an_enum_that_the_constructor_would_get_wrong_is_stored():
+    class Tier(enum.Enum):
+        BASIC, GOLD = "basic", "gold"
+
+    @dataclass
+    class Member:
+        name: str
+        spent: InitVar[int] = 0
+
+        def __post_init__(self, spent):
+            self.tier = Tier.GOLD if spent else Tier.BASIC
+            self.lock, self.dice = threading.Lock(), np.random.random(2)
+
+    allow_type(Member)
+    assert b"tier" not in dump(Member("ada"))
+    with pytest.raises(CodecError, match=r"tier.*make it a field"):
+        dump(Member("ada", spent=5))
+    allow_type(Tier)
+    assert copied(Member("ada", spent=5)).tier is Tier.GOLD
+
+
+def test_an_object_that_the_constructor_would_get_wrong_is_an_error():
+    class Rounding:
+        def __init__(self, digits):
+            self.digits = digits
+
+    @dataclass
+    class Price:
+        amount: float
+        digits: InitVar[int] = 2
+        rounding: Any = field(init=False, compare=False)
+
+        def __post_init__(self, digits):
+            self.rounding = Rounding(digits)
+
+    allow_type(Price)
+    assert copied(Price(1.5)).rounding.digits == 2
+    with pytest.raises(CodecError, match=r"rounding.*make it a field"):
+        dump(Price(1.5, digits=0))
+
+
 def test_storing_a_dataclass_changes_nothing_in_its_fields():
     @dataclass
     class Route:

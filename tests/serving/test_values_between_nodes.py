@@ -392,3 +392,25 @@ def test_message_leaves_a_class_with_fields_of_its_own_as_it_is() -> None:
     values = [Order(count="-2"), Line("3"), Colour.RED]
     assert (values[0].count, values[1].count, Order().count) == (2, 3, 1)
     assert loads(dumps(values)) == values
+
+
+@dataclass
+class Parcel:
+    size: Size | None = None
+    is_light: InitVar[bool] = False
+    label: InitVar[str] = "a"
+
+    def __post_init__(self, is_light: bool, label: str) -> None:
+        self.billed_as = Size.SMALL if is_light else None
+        self.pattern = re.compile(label)
+
+
+def test_an_attribute_from_an_init_var_is_sent_or_is_an_error() -> None:
+    @flow
+    def ship(parcel: Parcel) -> None: ...
+
+    allow_hinted_classes(ship)
+    arrived = hopped(Parcel(is_light=True))
+    assert (arrived.billed_as, arrived.pattern.pattern) == (Size.SMALL, "a")
+    with pytest.raises(CodecError, match=r"pattern.*make it a field"):
+        hopped(Parcel(label="b"))

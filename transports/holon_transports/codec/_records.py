@@ -16,6 +16,7 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from copy import deepcopy
 from functools import lru_cache
+from itertools import repeat
 from operator import is_
 from types import MemberDescriptorType
 from typing import Any
@@ -27,6 +28,7 @@ from holon_transports.codec._hints import resolved_hints
 from holon_transports.codec._lowering import LOWERERS
 from holon_transports.codec._models import is_model
 from holon_transports.codec._shapes import is_plain
+from holon_transports.codec.registry import REGISTRY
 from holon_transports.errors import CodecError, UnknownEnumMember
 
 __all__ = [
@@ -55,6 +57,11 @@ _DERIVED = "d1"
 _CONTAINERS = (list, dict, set)
 _DATA_DEPTH_MAX = 8
 _FITTING_MAX = 64
+_ABSENT = object()
+_NOT_DERIVABLE = (
+    "the constructor would not derive this attribute again from the fields, and its class {} is not"
+    " allowed: make it a field, or call register_message() with an enum, a dataclass or a model"
+)
 
 
 class Record:
@@ -126,6 +133,12 @@ class Record:
         """Return a value with these fields, which are all, without running code of its class."""
         return self.with_fields(values)
 
+    def underivable(self, value: Any, attributes: dict[str, Any]) -> dict[str, Any]:
+        """Return the attributes that are not data, and that the constructor would get wrong.
+        Raises `CodecError` if the class of one is not allowed.
+        """
+        return {}
+
     def for_validation(self, values: dict[str, Any]) -> dict[str, Any]:
         """Return fields under the names by which pydantic validates them."""
         return values
@@ -174,6 +187,7 @@ class _Dataclass(Record):
         required = [each.name for each in self._all if each.init and _default_of(each) is None]
         super().__init__(cls, fields, required, resolved_hints(cls)[0])
         self._takes_fields = _takes(cls, self._arguments)
+        self._takes_more = _takes_more(cls, self._arguments)
         self._is_plain = is_plain(cls)
         may_be_simple = all(check.leaves for check in self._checks.values())
         self.is_flat = self._is_plain and self._takes_fields and may_be_simple
@@ -182,10 +196,46 @@ class _Dataclass(Record):
         if self._is_plain:
             return {}
         present = {name: getattr(value, name) for name in self._hidden if hasattr(value, name)}
-        derived = _only_data(attributes_of(value, (*self.fields, *self._hidden)))
+        others = attributes_of(value, (*self.fields, *self._hidden))
+        derived, objects = _only_data(others), self.underivable(value, present | others)
         # In a list, as an empty note is left out.
-        noted = [] if self._is_restored(value, derived) else [derived]
+        noted = [derived | objects] if objects or not self._is_restored(value, derived) else []
         return {_HIDDEN: _only_data(present), _DERIVED: noted}
+
+    def underivable(self, value: Any, attributes: dict[str, Any]) -> dict[str, Any]:
+        # Without an `InitVar`, an object that differs is taken for a cache, which may start anew.
+        objects = {
+            name: item
+            for name, item in attributes.items()
+            if (self._takes_more or isinstance(item, enum.Enum)) and not is_data(item)
+        }
+        if objects := self._differing(value, objects):
+            # What differs each time that it is derived, such as a random generator, is not wrong.
+            again = self._derived_again(value)
+            each_time = {name: getattr(again, name) for name in objects if hasattr(again, name)}
+            for name in self._differing(value, each_time):
+                del objects[name]
+        for name, item in objects.items():
+            if REGISTRY.name_of(type(item)) is None:
+                reason = _NOT_DERIVABLE.format(type(item).__qualname__)
+                raise CodecError(reason, message=self.cls.__qualname__, field=name)
+        return objects
+
+    def _differing(self, value: Any, attributes: dict[str, Any]) -> dict[str, Any]:
+        """Return the attributes that the constructor derives differently from a value's fields."""
+        made = self._derived_again(value) if attributes else None
+        return {
+            name: item
+            for name, item in attributes.items()
+            if not _is_alike(item, getattr(made, name, _ABSENT if self._takes_more else item))
+        }
+
+    def _derived_again(self, value: Any) -> Any:
+        try:
+            values = deepcopy({name: getattr(value, name) for name in self.fields})
+        except Exception:  # noqa: BLE001  # of the user's fields; the constructor might change them
+            return value
+        return self._made(values, {}, False)
 
     def _is_restored(self, value: Any, derived: dict[str, Any]) -> bool:
         """Return whether the constructor derives these attributes again from the fields, and leaves
@@ -279,6 +329,32 @@ def _is_shallow(item: Any) -> bool:
     return isinstance(item, enum.Enum) or is_data(item, 1)
 
 
+def _is_alike(one: Any, other: Any, left: int = _DATA_DEPTH_MAX) -> bool:
+    """Return False if two values are known to differ. Objects without an equality of their own are
+    compared by their attributes, so two locks are alike.
+    """
+    cls = type(one)
+    if one is other or not left:
+        return True
+    if cls is not type(other):
+        return False
+    if isinstance(one, list | tuple):
+        return len(one) == len(other) and all(map(_is_alike, one, other, repeat(left - 1)))
+    if isinstance(one, dict):
+        return len(one) == len(other) and _is_alike([*one.items()], [*other.items()], left)
+    if isinstance(one, type | enum.Enum):
+        return False
+    if inspect.isroutine(one):  # a closure or a bound method is a new object each time
+        return getattr(one, "__qualname__", None) == getattr(other, "__qualname__", None)
+    if inspect.getattr_static(cls, "__eq__") is object.__eq__:
+        return _is_alike(attributes_of(one, ()), attributes_of(other, ()), left)
+    try:
+        equal = one == other
+        return bool(equal.all() if hasattr(equal, "all") else equal)  # an array compares by item
+    except Exception:  # noqa: BLE001  # of the user's class
+        return True
+
+
 def _has_same_items(before: Any, after: Any) -> bool:
     if type(before) is set:
         return bool(before == after)
@@ -299,6 +375,14 @@ def _takes(cls: type, names: Collection[str]) -> bool:
     except (TypeError, ValueError):
         return False
     return True
+
+
+def _takes_more(cls: type, names: Collection[str]) -> bool:
+    """Return whether a constructor has a parameter that is no field, such as an `InitVar`."""
+    try:
+        return any(name not in names for name in signature_of(cls).parameters)
+    except (TypeError, ValueError):
+        return False
 
 
 class _Model(Record):

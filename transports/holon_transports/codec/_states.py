@@ -100,9 +100,13 @@ class _State:
         self.derives = _derives(shape.cls)
 
     def read(self, value: Any) -> list[Any]:
-        """Return the values of the fields, and the other attributes that are data."""
+        """Return the values of the fields, and the other attributes that are data or that the
+        constructor would get wrong.
+        """
         found = self._attributes_of(value)
         data = {name: item for name, item in found.items() if is_data(item)}
+        if len(data) < len(found):
+            data |= record_of(self._cls).underivable(value, found)
         absent = [name for name in self._declared if name not in found]
         return [*self._shape.read(value), [data, len(data) == len(found), absent]]
 
