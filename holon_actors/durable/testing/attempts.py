@@ -190,13 +190,15 @@ class Attempt:
     # --- its input ---
 
     def input(self) -> Any:
-        """Return a copy of its argument, or of a dict by parameter if it has several."""
+        """Return a copy of its argument, or of a dict by parameter if it has several, or if the
+        input of its job has only a setting.
+        """
         value = self.call.value
         if type(value) is Submission:
             value = None if value.data is NO_INPUT else value.data
         else:
             with suppress(Exception):  # the step itself reports an input that does not fit
-                value = _input_of(self.step, _arguments(self.step, value))
+                value = _input_of(self.step, _arguments(self.step, value), self.head.flow)
         with suppress(Exception):
             return deepcopy(value)
         return value
@@ -214,13 +216,14 @@ def _arguments(step: Step, value: Any) -> CallArguments:
     return bind_input(step.name, _parameters(step), value)
 
 
-def _input_of(step: Step, arguments: CallArguments) -> Any:
+def _input_of(step: Step, arguments: CallArguments, job_flow: str) -> Any:
     args, kwargs = arguments.args, arguments.kwargs
     if step.is_message:  # the entity, the name of the message's class, and the message
         return args[-1]
-    if len(args) + len(kwargs) <= 1:
-        return next(iter((*args, *kwargs.values())), None)
     parameters = _parameters(step)
+    has_setting = parameters.shape != "many" and not parameters.settings.isdisjoint(kwargs)
+    if len(args) + len(kwargs) <= 1 and not (has_setting and step.name == job_flow):
+        return next(iter((*args, *kwargs.values())), None)
     names = () if parameters is AS_IT_IS else parameters.positional
     by_name: dict[str, Any] = dict(zip(names, args, strict=False))
     if len(args) > len(names):

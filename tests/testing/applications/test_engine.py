@@ -413,3 +413,16 @@ async def test_it_is_not_idle_whenever_a_step_has_just_finished():
             job = await engine.submit(twice, iterations)
             await engine.run_until_idle()
             assert (await engine.describe(job.id)).info.status == "done"
+
+
+@pytest.mark.parametrize("options", [{}, {"retries": 1, "timeout": "1min"}])
+def test_a_job_with_only_a_setting_shows_its_name(options):
+    @flow(**options)
+    def purge(days: int = 30, *, force: bool = False) -> int:
+        return days
+
+    with TestEngine([purge]) as engine:
+        engine.execute(purge, purge.args(force=True))
+        engine.execute(purge, purge.args(days=7))
+        assert [each.input for each in engine.steps] == [{"force": True}, 7]
+        assert "purge({'force': True})" in engine.timeline
