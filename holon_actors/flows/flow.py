@@ -114,7 +114,7 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
         """True for a function, also with `retries` or `timeout`, and False for a composition."""
         return attempt_of(self)._direct is not None
 
-    def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
         """Call the flow like a function, with the parameters of its first stage.
 
         If a composition is called with exactly one positional argument, the argument is its input.

@@ -109,7 +109,7 @@ def test_args_are_values_that_can_be_pickled_and_may_name_self():
 
     assert pickle.loads(pickle.dumps(given)) == given != Args(1, 2)
     assert repr(given) == "Args(1, self=2)"
-    assert flow(lambda a, self: self)(1, self=2) == 2
+    assert flow(lambda a, self: self).apply(given) == 2
 
 
 def test_secrets_in_args_are_masked():
