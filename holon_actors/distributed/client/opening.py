@@ -49,8 +49,10 @@ def _by_name(data: Any, partition: str, check: InputCheck | None) -> Any:
     if type(data) is not Args:
         return None if data is NO_INPUT else data
     named = data.kwargs if check is None else check.by_name(data)
-    if partition not in named or (check is None and data.args):
+    if check is None and data.args:
         raise ConfigError(f"partition={partition!r}: pass the arguments of Args(...) by name")
+    if partition not in named:
+        raise ConfigError(f"partition={partition!r}: Args(...) has no argument of that name")
     return named
 
 
