@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 from holon_actors.actors._platform import Platform, platform_of
 from holon_actors.actors._shutdown import ShutdownReport, begin_shutdown
 from holon_actors.actors.cluster.cluster import Cluster
-from holon_actors.actors.component import ALWAYS_RESTART
 from holon_actors.actors.kernel import _spawn, _steps
 from holon_actors.actors.kernel._asks import AskDeadlines
 from holon_actors.actors.kernel._cell import Cell
@@ -27,6 +26,7 @@ from holon_actors.actors.kernel._system_base import SystemBase
 from holon_actors.actors.kernel._threads import Threads
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.address import Address, check_name
+from holon_actors.actors.kernel.component import ALWAYS_RESTART
 from holon_actors.actors.kernel.events import Events
 from holon_actors.actors.kernel.groups import Groups
 from holon_actors.actors.kernel.mailbox import Mailbox, Unbounded

@@ -16,7 +16,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self
 
 from holon_actors import actors
-from holon_actors.actors.component import Component
+from holon_actors.actors.kernel.component import Component
 from holon_actors.durable.client import Driver, JobStore, open_driver
 from holon_actors.durable.connection import current_engine, shared_system
 from holon_actors.durable.entities import Entities, Entity, EntityRef, bound_ref, load_with_refs

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
 
 from holon_actors.actors import ActorSystem
-from holon_actors.actors.component import Component
 from holon_actors.actors.kernel.address import check_name
+from holon_actors.actors.kernel.component import Component
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Context, current_context

@@ -21,8 +21,8 @@ from holon_actors.actors import (
     Terminated,
     Timer,
 )
-from holon_actors.actors.component import Component
 from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.component import Component
 from holon_actors.actors.kernel.reasons import NOT_FOUND
 from holon_actors.actors.remote.endpoints import endpoint_text
 from holon_actors.actors.remote.flow_control import tell_always

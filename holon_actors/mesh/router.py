@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import ActorSystem
-from holon_actors.actors.component import Component
+from holon_actors.actors.kernel.component import Component
 from holon_actors.errors import ConfigError
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.inputs import NO_INPUT

@@ -16,7 +16,7 @@ from typing import Any
 from holon_transports import CodecError
 
 from holon_actors.actors import Actor, ActorRef
-from holon_actors.actors.component import NEVER_RESTART, Component
+from holon_actors.actors.kernel.component import NEVER_RESTART, Component
 from holon_actors.actors.remote.flow_control import tell_always
 from holon_actors.mesh.attempts import End
 from holon_actors.mesh.balancing import Outcome, Pick

@@ -22,7 +22,7 @@ from typing import Any, Literal, Self, TypeVar
 from weakref import WeakSet
 
 from holon_actors.actors import ActorRef, ActorSystem, OneForOne, SystemNotRunning
-from holon_actors.actors.component import Component
+from holon_actors.actors.kernel.component import Component
 from holon_actors.actors.system import is_simulated
 from holon_actors.flows import Flow, Isolation, ResourceError
 from holon_actors.flows.durations import Duration

@@ -10,7 +10,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, NoReturn, Self
 
 from holon_actors.actors import ActorSystem
-from holon_actors.actors.component import Component
+from holon_actors.actors.kernel.component import Component
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, ResourceError
 from holon_actors.flows.durations import Duration

@@ -12,7 +12,7 @@ import pytest
 
 from holon_actors import Actor, ActorSystem, Engine, OneForAll, OutcomeUnknown, flow
 from holon_actors.actors import ActorFailed, ActorStopped
-from holon_actors.actors.component import LIMITED_RESTARTS, Component
+from holon_actors.actors.kernel.component import LIMITED_RESTARTS, Component
 from holon_actors.distributed import Consensus, Coordinator, CoordinatorClient, Worker
 from holon_actors.distributed.consensus import MemberStopped, RaftGroup, RaftSettings
 from holon_actors.distributed.consensus.member.member import RaftMember

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from holon_actors.actors import ActorSystem
-from holon_actors.actors.component import Component
+from holon_actors.actors.kernel.component import Component
 from holon_actors.distributed.client.api import JobApi
 from holon_actors.distributed.client.client_actor import ClientActor, Contact
 from holon_actors.distributed.client.input_check import check_wait

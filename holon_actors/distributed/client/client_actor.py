@@ -12,7 +12,7 @@ from weakref import WeakValueDictionary
 from holon_transports import CodecError
 
 from holon_actors.actors import Actor, ActorRef, ActorStopped, NodeUnreachable, Terminated
-from holon_actors.actors.component import Component
+from holon_actors.actors.kernel.component import Component
 from holon_actors.actors.remote.endpoints import endpoint_text
 from holon_actors.actors.remote.error_codec import describe
 from holon_actors.actors.remote.flow_control import has_room, tell_always, wait_room

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn, Self
 
 from holon_actors.actors import ActorRef, ActorSystem
-from holon_actors.actors.component import LIMITED_RESTARTS, Component
 from holon_actors.actors.errors import ActorStopped
+from holon_actors.actors.kernel.component import LIMITED_RESTARTS, Component
 from holon_actors.actors.remote.endpoints import absolute_url
 from holon_actors.distributed.consensus.apply.outcomes import Refusal
 from holon_actors.distributed.consensus.client.base_client import BaseClient

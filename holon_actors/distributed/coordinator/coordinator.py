@@ -9,7 +9,7 @@ from itertools import count
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from holon_actors.actors import ActorRef, ActorSystem
-from holon_actors.actors.component import LIMITED_RESTARTS, NEVER_RESTART, Component
+from holon_actors.actors.kernel.component import LIMITED_RESTARTS, NEVER_RESTART, Component
 from holon_actors.actors.metrics import read_system
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.actors.remote.flow_control import has_room

@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import ActorSystem
-from holon_actors.actors.component import Component
+from holon_actors.actors.kernel.component import Component
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.actors.system import is_simulated
 from holon_actors.distributed.kept import KeptResults

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any
 
 from holon_actors.actors import Actor, ActorRef, ActorSystem, OneForOne
-from holon_actors.actors.component import Component
+from holon_actors.actors.kernel.component import Component
 from holon_actors.actors.kernel.reply import DeferredReply
 from holon_actors.durable.claiming import CrashedCode, Leases
 from holon_actors.durable.connection import (

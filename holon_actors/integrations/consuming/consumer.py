@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import Actor, ActorRef, Backoff, Child, OneForOne, Supervisor
-from holon_actors.actors.component import Component
+from holon_actors.actors.kernel.component import Component
 from holon_actors.errors import HolonError
 from holon_actors.flows.durations import Duration
 from holon_actors.integrations.consuming import liveness
