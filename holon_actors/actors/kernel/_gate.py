@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from asyncio import CancelledError
-
 __all__ = [
     "BATCH",
     "BUSY",
@@ -14,7 +12,6 @@ __all__ = [
     "HELD",
     "PAUSED",
     "SIGNALS",
-    "USER_ERRORS",
     "WAITING",
 ]
 
@@ -30,10 +27,6 @@ CLOSED = PAUSED | HELD | WAITING
 
 # Exceptions that end the program when a handler raises them, after its actor has been dealt with.
 EXITS = (SystemExit, KeyboardInterrupt)
-
-# What a key or a listener may raise without harm to the kernel. It is not awaited, so a
-# CancelledError is its own, as from the result of a cancelled future.
-USER_ERRORS = (Exception, CancelledError)
 
 # The number of messages that one actor may handle before the others get a turn.
 BATCH = 64

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from itertools import count
 from typing import TYPE_CHECKING, Any, Self, TypeAlias, cast
 
-from holon_actors.actors.kernel._gate import USER_ERRORS
+from holon_actors.actors.kernel._gate import EXITS
 from holon_actors.actors.kernel._running import is_of_holon, running_cell
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.ref import ActorRef, may_be_alive
@@ -363,7 +363,9 @@ class Events:
         for subscription in listeners:
             try:
                 subscription._deliver(event)
-            except USER_ERRORS as error:  # a listener must not stop the kernel
+            except EXITS:
+                raise
+            except BaseException as error:  # noqa: BLE001  # must not stop the kernel
                 self._system.loop.call_exception_handler(
                     {"message": f"listener for {kind.__name__} failed", "exception": error}
                 )

@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, Literal, NamedTuple, Protocol, TypeAlias
 
-from holon_actors.actors.kernel._gate import USER_ERRORS
+from holon_actors.actors.kernel._gate import EXITS
 from holon_actors.actors.kernel.envelopes import is_marker, is_own_message, opened
 from holon_actors.errors import ConfigError
 from holon_actors.util.wire_names import wire_named
@@ -302,7 +302,7 @@ def _in_order(entries: Iterable[_Ranked], failures: _Failures) -> list[_Ranked]:
     for ranked in sorted(entries, key=lambda ranked: ranked.arrival):
         try:
             insort(ordered, ranked)
-        except USER_ERRORS as error:
+        except Exception as error:  # noqa: BLE001  # of the comparison
             failures.append((error, ranked.item))
             insort(ordered, ranked._replace(rank=(ranked.rank[0] + 1, 0)))
     return ordered
@@ -372,7 +372,7 @@ class PriorityQueue(QueueBase):
     def _push(self, ranked: _Ranked, failures: _Failures) -> None:
         try:
             heapq.heappush(self._heap, ranked)
-        except USER_ERRORS:  # the entry is in the list, but not in its place
+        except Exception:  # noqa: BLE001  # the entry is in the list, but not in its place
             self._heap = _in_order(self._heap, failures)
 
     def mark(self, marker: Any, *, last: bool) -> None:
@@ -391,14 +391,16 @@ class PriorityQueue(QueueBase):
         """Return the rank of the present item that leaves last."""
         try:
             return max(self._heap).rank if self._heap else (-1, 0)
-        except USER_ERRORS:  # not all keys compare with each other
+        except Exception:  # noqa: BLE001  # not all keys compare with each other
             return (1, 0)
 
     def _rank(self, item: Any, stage: int, failures: _Failures) -> tuple[int, Any]:
         # `tell` never raises, so an exception of the key function may not reach it.
         try:
             return (stage, self._key(opened(item)[0]))
-        except USER_ERRORS as error:
+        except EXITS:
+            raise
+        except BaseException as error:  # noqa: BLE001  # also a CancelledError of its own
             failures.append((error, item))
             return (stage + 1, 0)
 
@@ -412,7 +414,7 @@ class PriorityQueue(QueueBase):
             first = self._heap[0]
             try:
                 return heapq.heappop(self._heap).item
-            except USER_ERRORS:  # the first entry has left, and all others are still in the list
+            except Exception:  # noqa: BLE001  # the first entry has left, all others are in the list
                 failures: _Failures = []
                 self._heap = _in_order(self._heap, failures)
         self._report_all(failures)

@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel import _lifecycle, _spawn
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._gate import BUSY, HELD, USER_ERRORS
+from holon_actors.actors.kernel._gate import BUSY, EXITS, HELD
 from holon_actors.actors.kernel._shutdown_limit import DEFAULT_S
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._thread_asks import AskFuture, gathered
@@ -211,7 +211,9 @@ class _PoolCell(Cell, PoolRef[Any]):
     def _pick(self, workers: tuple[_Worker, ...], message: Any) -> tuple[_Worker, ...]:
         try:
             return self._route(workers, message)
-        except USER_ERRORS as error:  # the user's key function; `tell` never raises
+        except EXITS:
+            raise
+        except BaseException as error:  # noqa: BLE001  # the key function's; `tell` never raises
             # Report the error, and send the message to the first worker.
             self._key_failed(error, message)
             return (workers[0],)
