@@ -49,7 +49,13 @@ from holon_actors.actors.kernel.envelopes import opened
 from holon_actors.actors.kernel.events import ActorFailed, ActorRestarted
 from holon_actors.actors.kernel.reasons import FAILED, KILLED, STOPPED
 from holon_actors.actors.kernel.signals import ChildFailed
-from holon_actors.actors.kernel.supervision import Directive, FailureDecision, Strategy, judge
+from holon_actors.actors.kernel.supervision import (
+    Directive,
+    FailureDecision,
+    Strategy,
+    judge,
+    judge_restart,
+)
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
@@ -58,11 +64,13 @@ if TYPE_CHECKING:
 __all__ = [
     "abandon",
     "advance",
+    "count_restart",
     "defer",
     "discard",
     "due",
     "end_instance",
     "fail",
+    "inherit_restarts",
     "kill",
     "limit_if_ending",
     "make_temporary",
@@ -212,15 +220,34 @@ def _restart_failed(cell: Cell, error: BaseException, message: Any, delay_s: flo
 
 def _decide(cell: Cell, parent: Cell, error: BaseException) -> FailureDecision:
     """Ask the parent's strategy, and count the restart."""
-    lifecycle = cell._lifecycle
-    if lifecycle.temporary:
+    if cell._lifecycle.temporary:
         return FailureDecision(Directive.STOP)
+    policy, system = own_strategy(cell) or parent._policy, cell.system
+    decision = judge(policy, error, _past(cell, parent), system.clock(), system.rng)
+    return _count(cell, parent, parent._review(cell, decision))
+
+
+def count_restart(ended: Cell) -> FailureDecision:
+    """Count the replacement of an actor that has ended without a failure, like any restart."""
+    parent, system = ended._parent, ended.system
+    assert parent is not None
+    decision = judge_restart(parent._policy, _past(ended, parent), system.clock(), system.rng)
+    return _count(ended, parent, decision)
+
+
+def inherit_restarts(new: Cell, ended: Cell) -> None:
+    """Let the restarts of an actor count against the limit of the one that replaces it."""
+    new._lifecycle.past = ended._lifecycle.past
+
+
+def _past(cell: Cell, parent: Cell) -> tuple[float, ...]:
     policy = own_strategy(cell) or parent._policy
-    system = cell.system
-    past = lifecycle.past if policy.counts_per_child else parent._lifecycle.group_past
-    decision = parent._review(cell, judge(policy, error, past, system.clock(), system.rng))
-    if policy.counts_per_child:
-        lifecycle.past = decision.past
+    return cell._lifecycle.past if policy.counts_per_child else parent._lifecycle.group_past
+
+
+def _count(cell: Cell, parent: Cell, decision: FailureDecision) -> FailureDecision:
+    if (own_strategy(cell) or parent._policy).counts_per_child:
+        cell._lifecycle.past = decision.past
     else:
         parent._lifecycle.group_past = decision.past
     return decision
@@ -404,6 +431,7 @@ def _retired(cell: Cell) -> None:
     lifecycle.phase = Phase.RETIRED
     lifecycle.escalated = False
     lifecycle.escalated_children = ()
+    lifecycle.group_past = ()  # the children of the new instance have a new limit
     lifecycle.error = None
     cell._context = None
     cell._become(State.FAILED)

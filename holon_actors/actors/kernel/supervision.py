@@ -31,6 +31,7 @@ __all__ = [
     "allow_restart",
     "check_shutdown",
     "judge",
+    "judge_restart",
 ]
 
 C = TypeVar("C")
@@ -194,12 +195,21 @@ def judge(
         return FailureDecision(Directive.ESCALATE, past=past)
     if directive is not Directive.RESTART:
         return FailureDecision(directive, past=past)
-    allowed, recent = allow_restart(past, now, strategy.max_restarts, strategy.window)
-    if not allowed:
+    decision = judge_restart(strategy, past, now, rng)
+    if decision.is_over_limit:
         add_note(
             error,
             f"supervision: more than {strategy.max_restarts} restarts within {strategy.window:g} s",
         )
+    return decision
+
+
+def judge_restart(
+    strategy: Strategy, past: tuple[float, ...], now: float, rng: UniformSource
+) -> FailureDecision:
+    """Return the backoff of a restart at `now`, or that it exceeds the limit."""
+    allowed, recent = allow_restart(past, now, strategy.max_restarts, strategy.window)
+    if not allowed:
         return FailureDecision(Directive.ESCALATE, past=recent, is_over_limit=True)
     delay_s = strategy.backoff.delay_s(len(recent), rng) if strategy.backoff else 0.0
     return FailureDecision(Directive.RESTART, delay_s, recent)

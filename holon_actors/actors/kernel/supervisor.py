@@ -1,38 +1,35 @@
 """A ready-made supervisor: a fixed list of children, started in order and stopped in reverse order.
 
-The restart types are those of Erlang/OTP. The strategy decides about failures. A "permanent" child
-that ends without a failure is started as a new actor of the same name, within the same restart
-budget.
+The restart types are those of Erlang/OTP. Every child gets its instance from an ordered start, so
+an error of its constructor is its own failure, about which the strategy decides. A "permanent"
+child that ends without a failure is started as a new actor of the same name, with the same backoff
+and restart budget.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from functools import partial
 from typing import Any, Literal, TypeAlias
 
 from holon_actors.actors.errors import ActorStopped, RestartsExhausted
 from holon_actors.actors.kernel import _lifecycle, _spawn
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._ordering import is_ready, set_position, set_start_timeout
+from holon_actors.actors.kernel._ordering import set_position, set_start_timeout
 from holon_actors.actors.kernel._rare import START_TIMEOUT_S
 from holon_actors.actors.kernel._shutdown_limit import set_shutdown
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.reasons import FAILED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Terminated
-from holon_actors.actors.kernel.supervision import (
-    OneForOne,
-    Strategy,
-    allow_restart,
-    check_shutdown,
-)
+from holon_actors.actors.kernel.supervision import OneForOne, Strategy, check_shutdown
 from holon_actors.errors import ConfigError
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Child", "RestartType", "Supervisor"]
 
 RestartType: TypeAlias = Literal["permanent", "transient", "temporary"]
+
+_SHUTDOWN_S = 5.0
 
 
 @wire_named("holon_actors.actors.supervisor.Child")
@@ -42,8 +39,9 @@ class Child:
 
     `restart` sets when the child is restarted: "permanent" whenever it terminates, "transient" only
     after a failure, "temporary" never. `shutdown` is the time in seconds that the child has to
-    stop, also for a restart, before its code is cancelled. The other arguments are those of
-    `ActorSystem.spawn`.
+    stop, also for a restart, before its code is cancelled. Without it, the child keeps the
+    `shutdown` of its class, and a `Supervisor` in the same process waits for its own children. Any
+    other child has 5 seconds. The other arguments are those of `ActorSystem.spawn`.
     """
 
     cls: type[Actor]
@@ -51,7 +49,7 @@ class Child:
     kwargs: dict[str, Any] = field(hash=False)
     name: str | None
     restart: RestartType
-    shutdown: float
+    shutdown: float | None
     dispatcher: str
     mailbox: Any
     supervision: Strategy | None
@@ -62,7 +60,7 @@ class Child:
         *args: Any,
         name: str | None = None,
         restart: RestartType = "permanent",
-        shutdown: float = 5.0,
+        shutdown: float | None = None,
         dispatcher: str = "loop",
         mailbox: Any = None,
         supervision: Strategy | None = None,
@@ -72,7 +70,10 @@ class Child:
             raise ConfigError(
                 f'Child(restart={restart!r}): must be "permanent", "transient" or "temporary"'
             )
-        check_shutdown("Child", shutdown)
+        if shutdown is not None:
+            check_shutdown("Child", shutdown)
+        elif not _has_own_limit(cls, dispatcher):
+            shutdown = _SHUTDOWN_S
         values = {
             "cls": cls,
             "args": args,
@@ -88,6 +89,15 @@ class Child:
             object.__setattr__(self, key, value)
 
 
+def _has_own_limit(cls: type[Actor], dispatcher: str) -> bool:
+    """Return whether the class, or the `Child` of each of its children, limits the time of a stop.
+    A process may hang as a whole, so the limits inside it are not enough.
+    """
+    if getattr(cls, "_shutdown_s", None) is not None:
+        return True
+    return getattr(cls, "_orders_children", False) and dispatcher != "process"
+
+
 class Supervisor(Actor):
     """An actor that keeps its children running.
 
@@ -97,6 +107,9 @@ class Supervisor(Actor):
     for a `Supervisor` when its children are ready. Messages to a child wait in its mailbox until
     then. If a child is not ready after `start_timeout` seconds, a warning is logged, and the next
     one starts.
+
+    An error of a child's constructor is a failure of that child. A "permanent" child that stops or
+    is killed restarts with the backoff and the limit of the strategy, without a call of `decide`.
     """
 
     _orders_children = True
@@ -115,77 +128,63 @@ class Supervisor(Actor):
         self._cell._policy = self._strategy
         set_start_timeout(self._cell, start_timeout)
         self._specs = tuple(children)
-        self._running: dict[ActorRef[Any], int] = {}  # with the index in `_specs`
-        self._past: dict[int | None, tuple[float, ...]] = {}
+        self._running: dict[Cell, int] = {}  # with the index in `_specs`
+        self._successors: set[Cell] = set()  # those that start apart from their siblings
 
     def started(self) -> None:
-        last_started: Cell | None = None
-        deferred: list[Cell] = []
-        for index in range(len(self._specs)):
-            if deferred or (last_started is not None and not is_ready(last_started)):
-                deferred.append(self._start(index, is_deferred=True))
-            else:
-                last_started = self._start(index, is_deferred=False)
-        if deferred:
-            self.system._on_loop(partial(_lifecycle.restart, deferred, after=last_started))
+        self.system._from_loop(self._start_children)
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
         if not isinstance(message, Terminated):
             self.unhandled(message)
-        elif (index := self._running.pop(message.ref, None)) is not None:
-            self._ended(index, message.ref, message.reason)
+        elif isinstance(message.ref, Cell) and message.ref in self._running:
+            self.system._from_loop(self._ended, message.ref, message.reason)
 
-    def _start(self, index: int, *, is_deferred: bool) -> Cell:
+    def _start_children(self) -> None:
+        try:
+            for index in range(len(self._specs)):
+                self._add_child(index)
+        finally:  # the supervisor may be resumed after an invalid `Child`
+            _lifecycle.restart(list(self._running))
+
+    def _add_child(self, index: int) -> Cell:
+        """Make a child that has no instance yet."""
         spec = self._specs[index]
-        if is_deferred:
-            options = _spawn.Options(
-                spec.name, spec.mailbox, spec.dispatcher, spec.supervision, is_deferred=True
-            )
-            arguments = (self._cell, spec.cls, spec.args, spec.kwargs or None, options)
-            ref: ActorRef[Any] = self.system._from_loop(_spawn.spawn, *arguments)
-        else:
-            ref = self.spawn(
-                spec.cls,
-                *spec.args,
-                name=spec.name,
-                dispatcher=spec.dispatcher,
-                mailbox=spec.mailbox,
-                supervision=spec.supervision,
-                **spec.kwargs,
-            )
-        assert isinstance(ref, Cell)
-        set_shutdown(ref, spec.shutdown)
-        set_position(ref, index)
+        options = _spawn.Options(
+            spec.name, spec.mailbox, spec.dispatcher, spec.supervision, is_deferred=True
+        )
+        child = _spawn.spawn(self._cell, spec.cls, spec.args, spec.kwargs or None, options)
+        if spec.shutdown is not None:
+            set_shutdown(child, spec.shutdown)
+        set_position(child, index)
         if spec.restart == "temporary":
-            _lifecycle.make_temporary(ref)
-        self._running[ref] = index
-        self.watch(ref)
-        return ref
+            _lifecycle.make_temporary(child)
+        self._running[child] = index
+        self.watch(child)
+        return child
 
-    def _ended(self, index: int, ref: ActorRef[Any], reason: str) -> None:
+    def _ended(self, old: Cell, reason: str) -> None:
         """Start a permanent child again that has ended, unless the strategy has ended it for a
         failure.
         """
+        index = self._running.pop(old)
+        was_in_first_start = old._lifecycle.is_new and old not in self._successors
+        self._successors.discard(old)
         if self._specs[index].restart != "permanent" or reason == FAILED:
             return
         strategy = self._strategy
-        counted = index if strategy.counts_per_child else None
-        allowed, self._past[counted] = allow_restart(
-            self._past.get(counted, ()),
-            self.system.clock(),
-            strategy.max_restarts,
-            strategy.window,
-        )
-        if not allowed:
-            raise RestartsExhausted(ref.path, strategy.max_restarts, strategy.window, None)
-        was_waiting = isinstance(ref, Cell) and ref._lifecycle.is_new  # for its first start
-        if strategy.restarts_only_the_failed and not was_waiting:
-            self._start(index, is_deferred=False)
+        decision = _lifecycle.count_restart(old)
+        if decision.is_over_limit:
+            raise RestartsExhausted(old.path, strategy.max_restarts, strategy.window, None)
+        new = self._add_child(index)
+        _lifecycle.inherit_restarts(new, old)
+        if strategy.restarts_only_the_failed and not was_in_first_start:
+            self._successors.add(new)
+            _lifecycle.restart([new], decision.delay_s)
             return
-        new = self._start(index, is_deferred=True)
-        self.system._on_loop(self._restart_group, new, ActorStopped(ref.address, reason))
-
-    def _restart_group(self, new: Cell, error: ActorStopped) -> None:
-        listed = [child for child in self._cell._ordered_children() if child in self._running]
-        if new.is_alive:
-            _lifecycle.restart_group(listed, new, error)
+        siblings = [
+            child
+            for child in self._cell._ordered_children()
+            if child in self._running and child not in self._successors
+        ]
+        _lifecycle.restart_group(siblings, new, ActorStopped(old.address, reason), decision.delay_s)

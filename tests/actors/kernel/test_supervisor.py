@@ -12,6 +12,7 @@ from holon_actors import (
     ActorFailed,
     ActorSystem,
     ActorTerminated,
+    Backoff,
     Child,
     ConfigError,
     Directive,
@@ -22,6 +23,7 @@ from holon_actors import (
     Supervisor,
 )
 from tests.actors.kit import Boom, Heard, Recorder, ended, turns, turns_until, virtual
+from tests.support.waiting import until
 
 
 class Worker(Recorder):
@@ -295,3 +297,125 @@ async def test_a_child_that_is_stopping_is_still_waited_for(system: ActorSystem)
     assert system.lookup("/user/s") is not None
     let_go.set()
     await ended(system, supervisor)
+
+
+STRATEGIES = [OneForOne, OneForAll, RestForOne]
+DOUBLING = Backoff(initial=1.0, jitter=0.0)
+
+
+class Unlucky(Actor):
+    """Its first instances end at once, each in the next of `ways`."""
+
+    def __init__(self, times: list[float], ways: list[str]) -> None:
+        times.append(self.system.clock())
+        self.way = ways.pop(0) if ways else None
+        if self.way == "constructor":
+            raise Boom
+
+    def started(self) -> None:
+        match self.way:
+            case "started":
+                raise Boom
+            case "stop":
+                self.stop()
+            case "kill":
+                self.ref.kill()
+
+    def receive(self, message: Any, sender: Any) -> Any:
+        return message
+
+
+@pytest.mark.parametrize("strategy", STRATEGIES)
+@virtual
+async def test_all_ways_to_end_share_one_backoff(strategy: Any) -> None:
+    times: list[float] = []
+    children = [Child(Unlucky, times, ["constructor", "stop", "started", "kill"], name="a")]
+    async with ActorSystem("test") as system:
+        system.spawn(Supervisor, children, strategy(4, 60.0, DOUBLING), name="super")
+        await asyncio.sleep(10)
+        assert await child(system, "a").ask("during the backoff", 30) == "during the backoff"
+        assert times == pytest.approx([0, 1, 3, 7, 15])
+
+
+@pytest.mark.parametrize("strategy", STRATEGIES)
+@pytest.mark.parametrize("ways", [("constructor", "stop"), ("kill", "started")])
+@virtual
+async def test_all_ways_to_end_share_one_limit(strategy: Any, ways: tuple[str, ...]) -> None:
+    times: list[float] = []
+    async with ActorSystem("test", supervision=OneForOne(max_restarts=0)) as system:
+        ref = system.spawn(Supervisor, [Child(Unlucky, times, list(ways * 5))], strategy(3))
+        await ended(system, ref)
+    assert len(times) == 4
+
+
+@pytest.mark.parametrize("strategy", STRATEGIES)
+@virtual
+async def test_a_restarted_supervisor_has_a_new_limit(strategy: Any) -> None:
+    times: list[float] = []
+    children = [Child(Unlucky, times, ["constructor"] * 5, name="a")]
+    async with ActorSystem("test", supervision=OneForOne(max_restarts=1)) as system:
+        system.spawn(Supervisor, children, strategy(max_restarts=2), name="super")
+        await asyncio.sleep(1)
+        assert await child(system, "a").ask("up") == "up"
+
+
+@virtual
+async def test_the_backoff_of_a_stopped_child_does_not_delay_its_sibling() -> None:
+    slow: list[float] = []
+    quick: list[float] = []
+    children = [Child(Unlucky, slow, ["stop"] * 5), Child(Unlucky, quick, [], name="b")]
+    async with ActorSystem("test") as system:
+        system.spawn(Supervisor, children, OneForOne(9, 60.0, DOUBLING), name="super")
+        await asyncio.sleep(16)
+        child(system, "b").kill()
+        await asyncio.sleep(20)
+    assert (slow[-1], quick[-1]) == pytest.approx((31, 17))
+
+
+@virtual
+async def test_a_temporary_child_that_cannot_be_built_leaves_its_siblings_running() -> None:
+    children = [Child(Unlucky, [], ["constructor"], restart="temporary"), *specs([], "b")]
+    async with ActorSystem("test") as system:
+        system.spawn(Supervisor, children, OneForAll(max_restarts=0), name="super")
+        await asyncio.sleep(1)
+        assert paths(system) == ["/user/super", "/user/super/b"]
+        assert system.snapshot()[0].restarts == 0
+
+
+async def test_a_child_on_a_thread_is_retried_by_a_supervisor_on_a_thread() -> None:
+    times: list[float] = []
+    ways = ["constructor", "stop", "constructor", "started"]
+    children = [Child(Unlucky, times, ways, name="a", dispatcher="thread")]
+    async with ActorSystem("test", supervision=OneForOne(max_restarts=0)) as system:
+        system.spawn(Supervisor, children, OneForOne(4), name="super", dispatcher="thread")
+        await until(lambda: len(times) == 5)
+        assert await child(system, "a").ask("up") == "up"
+
+
+class Flushing(Actor):
+    async def stopped(self) -> None:
+        await asyncio.sleep(30)
+
+
+class PatientlyFlushing(Flushing, shutdown=20.0):
+    pass
+
+
+@pytest.mark.parametrize(
+    ("spec", "seconds"),
+    [
+        (Child(Flushing), 5),
+        (Child(PatientlyFlushing), 20),
+        (Child(PatientlyFlushing, shutdown=2.0), 2),
+        (Child(Supervisor, [Child(PatientlyFlushing)]), 20),
+        (Child(Supervisor, [Child(Flushing)]), 5),
+    ],
+)
+@virtual
+async def test_a_child_without_a_shutdown_time_keeps_its_own(spec: Child, seconds: int) -> None:
+    async with ActorSystem("test") as system:
+        ref = system.spawn(Supervisor, [spec])
+        await asyncio.sleep(1)
+        ref.stop()
+        await ref.wait_stopped()
+        assert system.clock() == pytest.approx(1 + seconds)

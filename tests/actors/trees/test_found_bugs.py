@@ -95,7 +95,8 @@ async def test_an_outer_supervisor_waits_for_the_successor_of_a_stopped_grandchi
 async def test_a_child_that_is_stopped_during_a_backoff_starts_after_the_earlier_ones(sim):
     system, log = sim.node("n"), []
     children = [Child(Starter, log, name=name) for name in "ab"]
-    system.spawn(Supervisor, children, RestForOne(backoff=Backoff(4.0, jitter=0.0)), name="top")
+    strategy = RestForOne(backoff=Backoff(4.0, factor=1.0, jitter=0.0))
+    system.spawn(Supervisor, children, strategy, name="top")
     await asyncio.sleep(1)
     log.clear()
     system.lookup("/user/top/a").tell(fail)
@@ -103,7 +104,7 @@ async def test_a_child_that_is_stopped_during_a_backoff_starts_after_the_earlier
     system.lookup("/user/top/b").stop()
     await asyncio.sleep(2)
     assert log == []
-    await asyncio.sleep(2)
+    await asyncio.sleep(3)
     assert log == ["a built", "a ready", "b built", "b ready"]
 
 
