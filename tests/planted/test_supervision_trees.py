@@ -1,13 +1,15 @@
 """Each check of the random supervision trees finds a bug in the kernel."""
 
-from holon_actors.actors.kernel import _lifecycle, _ordering, _termination, pools
+from dataclasses import replace
+
+from holon_actors.actors.kernel import _lifecycle, _ordering, _termination, pools, supervisor
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._shutdown_limit import abandon_task
 from holon_actors.actors.kernel.reply import DeferredReply
-from holon_actors.actors.kernel.supervision import Directive, FailureDecision
+from holon_actors.actors.kernel.supervision import Directive, FailureDecision, judge
 from holon_actors.testing import UnhandledErrors
 from tests.actors.trees.members import ACTIONS
-from tests.actors.trees.plans import only_a_pool
+from tests.actors.trees.plans import nested_supervisors, only_a_pool
 from tests.actors.trees.scenario import OPTIONS, random_trees
 from tests.planted.kit import assert_found, mutant
 
@@ -115,3 +117,60 @@ def test_a_timer_that_is_left_after_the_shutdown_is_found(monkeypatch):
 def test_an_error_of_the_kernel_is_found(monkeypatch):
     monkeypatch.setattr(Cell, "_child_restarted", lambda parent, child: 1 / 0)
     assert_found(mutant(random_trees, actions=["fail"]), UnhandledErrors, **OPTIONS)
+
+
+def test_a_constructor_that_fails_the_supervisor_is_found(monkeypatch):
+    def blame_the_parent(cell, error, message=None):
+        if cell._actor is None and cell._parent._cls._orders_children:
+            fail(cell._parent, error)
+        fail(cell, error, message)
+
+    fail = _lifecycle.fail
+    monkeypatch.setattr(_lifecycle, "fail", blame_the_parent)
+    assert_reported("fails for the constructor", tree=nested_supervisors)
+
+
+def test_a_stopped_child_that_restarts_without_its_backoff_is_found(monkeypatch):
+    def without_delay(*args):
+        return replace(count(*args), delay_s=0.0)
+
+    count = _lifecycle.count_restart
+    monkeypatch.setattr(_lifecycle, "count_restart", without_delay)
+    assert_reported("without its backoff", tree=nested_supervisors)
+
+
+def test_a_stopped_child_that_gets_a_new_restart_limit_is_found(monkeypatch):
+    monkeypatch.setattr(_lifecycle, "inherit_restarts", do_nothing)
+    assert_reported("beyond the limit", tree=nested_supervisors)
+
+
+def test_a_restart_limit_that_outlives_its_supervisor_is_found(monkeypatch):
+    def keep_the_restarts(cell):
+        past = cell._lifecycle.group_past
+        retired(cell)
+        cell._lifecycle.group_past = past
+
+    retired = _lifecycle._retired
+    monkeypatch.setattr(_lifecycle, "_retired", keep_the_restarts)
+    assert_reported("escalates below the limit", tree=nested_supervisors)
+
+
+def test_a_permanent_child_that_is_not_replaced_is_found(monkeypatch):
+    monkeypatch.setattr(supervisor.Supervisor, "_ended", do_nothing)
+    assert_reported("is missing", tree=nested_supervisors)
+
+
+def test_a_child_that_loses_the_shutdown_time_of_its_class_is_found(monkeypatch):
+    monkeypatch.setattr(supervisor, "_has_own_limit", lambda cls, dispatcher: False)
+    assert_reported("too late", tree=nested_supervisors, actions=["hang"])
+
+
+def test_an_error_of_decide_that_reaches_the_kernel_is_found(monkeypatch):
+    def judge_unguarded(strategy, error, *args):
+        strategy.decide(error)
+        return judge(strategy, error, *args)
+
+    monkeypatch.setattr(_lifecycle, "judge", judge_unguarded)
+    assert_found(
+        mutant(random_trees, actions=["fail"]), (AssertionError, UnhandledErrors), **OPTIONS
+    )

@@ -24,7 +24,13 @@ from holon_actors import (
     Supervisor,
     Terminated,
 )
-from tests.actors.trees.plans import DEFAULT_SHUTDOWN_S, Failure, Plan
+from tests.actors.trees.plans import (
+    CLASS_SHUTDOWN_S,
+    DEFAULT_SHUTDOWN_S,
+    BrokenFailure,
+    Failure,
+    Plan,
+)
 from tests.actors.trees.referee import Code, Instance, Job, Referee
 
 # Code that "never" returns does so at this time, long after every time limit.
@@ -69,6 +75,7 @@ class World:
         self.directives = [rng.choice([Directive.RESTART, *Directive]) for _ in range(4)]
         self.waits = ["yield", *(each for each in self.actions if each in WAITS)]
         self.hook_fault_rate = rng.choice([0.0, 0.1, 0.3, 0.6])
+        self.broken_rate = rng.choice([0.0, 0.0, 0.2, 0.6])  # of errors and messages
         self.faults_left = 25  # of hooks and signals, whose failures cause further ones
         self.pool: ActorRef[Any] | None = None
 
@@ -83,7 +90,27 @@ class World:
         return True
 
     def failure(self, owner: Instance | None = None) -> Failure:
-        return Failure(self.rng.choice(self.directives), owner)
+        cls = BrokenFailure if self.rng.random() < self.broken_rate else Failure
+        return cls(self.rng.choice(self.directives), owner)
+
+    def begin(self, instance: Instance) -> str | None:
+        """Raise the error of a constructor, or return how the instance ends when it starts."""
+        false_starts = instance.plan.false_starts
+        way = false_starts.pop() if false_starts and not self.is_calm else None
+        if way == "constructor" or self.has_fault(self.hook_fault_rate / 4):
+            instance.has_ended = True
+            failure = self.failure()
+            if instance.plan.parent.kind == "supervisor":  # elsewhere `spawn` may raise it
+                failure.raised_by = instance.ref
+            raise failure
+        return way
+
+    def end_at_start(self, actor: Actor, way: str | None) -> None:
+        if way == "started":
+            raise self.failure()
+        if way == "stop":
+            self.referee.stops(actor.ref, "stop")
+            actor.stop()
 
     def any_actor(self) -> ActorRef[Any] | None:
         """Return a living actor, which may have no instance yet."""
@@ -97,7 +124,8 @@ class World:
             return None
         if target.path.startswith("/user/pool"):
             target = self.pool or target
-        return self.referee.job(self.rng.choice(self.actions), target, verb)
+        is_broken = self.rng.random() < self.broken_rate
+        return self.referee.job(self.rng.choice(self.actions), target, verb, is_broken=is_broken)
 
     async def call(self, job: Job, sender: ActorRef[Any] | None = None) -> None:
         """Deliver a job with `ask` or `send`, without a timeout."""
@@ -137,19 +165,22 @@ class ObservedSupervisor(Supervisor):
                 child,
                 name=child.name,
                 restart=child.restart,
-                shutdown=child.shutdown_s,
+                shutdown=None if child.has_class_shutdown else child.shutdown_s,
                 mailbox=child.mailbox,
                 supervision=child.strategy,
             )
             for child in plan.children
         ]
         super().__init__(children, plan.strategy, plan.start_timeout_s)
+        self.world = world
         self.referee = world.referee
         self.instance = self.referee.built(self.ref, self.parent, plan)
+        self.false_start = world.begin(self.instance)
 
     def started(self) -> None:
         self.instance.is_starting = False
         super().started()
+        self.world.end_at_start(self, self.false_start)
 
     def receive(self, message: Any, sender: Any) -> Any:
         if not isinstance(message, Job):
@@ -180,9 +211,7 @@ class Member(Actor):
         VARIABLE.set("set by a constructor")
         if plan.spawns_in_constructor:
             self.spawn_children()
-        if world.has_fault(world.hook_fault_rate / 4):
-            self.instance.has_ended = True
-            raise world.failure()
+        self.false_start = world.begin(self.instance)
 
     def spawn_children(self) -> None:
         for plan in self.instance.plan.children:
@@ -209,6 +238,7 @@ class Member(Actor):
             self.system.events.subscribe(Notice, self.rng.choice([self.ref, self.on_notice]))
             if not self.instance.plan.spawns_in_constructor:
                 self.spawn_children()
+            self.world.end_at_start(self, self.false_start)
             await self.hook("started")
         finally:
             self.instance.is_starting = False
@@ -325,7 +355,7 @@ class Member(Actor):
             case "tell" if (job := self.world.any_job("tell")) is not None:
                 self.tell(job.target, job)
             case "stop":
-                self.referee.stops(self.ref, is_bounded=True)
+                self.referee.stops(self.ref, "stop")
                 self.stop()
 
     def own_message(self) -> Own:
@@ -373,7 +403,7 @@ class Member(Actor):
         self.act(self.rng.choice(["timer", "pipe", "become", "receive timeout", "fail"]))
 
 
-class HastyMember(Member, shutdown=2.0):
+class HastyMember(Member, shutdown=CLASS_SHUTDOWN_S):
     pass
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from random import Random
+from typing import NoReturn
 
 from holon_actors import (
     Backoff,
@@ -18,8 +19,11 @@ from holon_actors.actors.kernel.mailbox import Mailbox
 from holon_actors.actors.kernel.supervision import Strategy
 
 DEFAULT_SHUTDOWN_S = 10.0
+CLASS_SHUTDOWN_S = 2.0
 GRACE_S = 1.0  # between the cancellation of code and its abandonment
+BACKOFF_MIN_S = 0.5
 BACKOFF_MAX_S = 4.0
+ROUNDING_S = 1e-6
 
 
 class Failure(Exception):
@@ -29,6 +33,22 @@ class Failure(Exception):
         super().__init__(directive.value)
         self.directive = directive
         self.owner = owner
+        self.raised_by: object = None  # the actor of a constructor, until its failure is reported
+
+
+class BrokenUserCode(Exception):
+    """Raised by user code that the kernel calls outside of handlers and hooks."""
+
+
+def raise_always(*args: object) -> NoReturn:
+    raise BrokenUserCode
+
+
+class BrokenFailure(Failure):
+    """A failure that cannot be printed or compared, and for which `decide` may raise."""
+
+    __str__ = __repr__ = __eq__ = __bool__ = raise_always
+    __hash__ = object.__hash__
 
 
 @dataclass(eq=False)
@@ -43,6 +63,9 @@ class Plan:
     mailbox: Mailbox | None = None
     restart: str = "transient"
     shutdown_s: float = DEFAULT_SHUTDOWN_S
+    has_class_shutdown: bool = False  # its `Child` has no `shutdown`
+    # The ways in which its first instances end at once: "constructor", "started" or "stop".
+    false_starts: list[str] = field(default_factory=list)
     start_timeout_s: float = 10.0
     spawns_in_constructor: bool = False
 
@@ -53,6 +76,11 @@ class Plan:
     @property
     def restarts_groups(self) -> bool:
         return not isinstance(self.strategy, OneForOne)
+
+    @property
+    def has_own_shutdown(self) -> bool:
+        """False if a stop that the program has requested waits for its code without a limit."""
+        return self.parent.kind == "supervisor" or self.shutdown_s != DEFAULT_SHUTDOWN_S
 
     @property
     def stop_bound_s(self) -> float:
@@ -84,21 +112,43 @@ def only_a_pool(rng: Random) -> Plan:
     return root
 
 
+def nested_supervisors(rng: Random) -> Plan:
+    """Return a narrow tree of supervisors, in which failures escalate over several levels."""
+    root = parent = Plan("/user", "root", OneForOne(max_restarts=100))
+    for _ in range(rng.randint(1, 4)):
+        inner = _node(rng, parent, "s", "supervisor")
+        parent.children.insert(rng.randint(0, len(parent.children)), inner)
+        inner.children = [_node(rng, inner, name, "plain") for name in "ab"[: rng.randint(1, 2)]]
+        parent = inner
+    return root
+
+
 def _actor(rng: Random, parent: Plan, name: str, depth: int) -> Plan:
     kind = rng.choice(["plain", "supervisor", "supervisor"]) if depth else "plain"
+    plan = _node(rng, parent, name, kind)
+    for index in range(rng.randint(1, 4 if depth == 1 else 3) if depth else 0):
+        plan.children.append(_actor(rng, plan, "abcd"[index], rng.randrange(depth)))
+    return plan
+
+
+def _node(rng: Random, parent: Plan, name: str, kind: str) -> Plan:
     strategy = _strategy(rng, rng.choice([OneForOne, OneForAll, RestForOne]))
     plan = Plan(f"{parent.path}/{name}", kind, strategy, parent)
     if kind == "plain":
         plan.mailbox = _mailbox(rng)
-        plan.shutdown_s = rng.choice([DEFAULT_SHUTDOWN_S, 2.0])
+        plan.shutdown_s = rng.choice([DEFAULT_SHUTDOWN_S, CLASS_SHUTDOWN_S])
         plan.spawns_in_constructor = rng.randrange(4) == 0
     else:
         plan.start_timeout_s = rng.choice([10.0, 10.0, 1.0])
     if parent.kind == "supervisor":
         plan.restart = rng.choice(["permanent", "permanent", "transient", "temporary"])
-        plan.shutdown_s = rng.choice([5.0, 5.0, 0.5, 0.0])
-    for index in range(rng.randint(1, 4 if depth == 1 else 3) if depth else 0):
-        plan.children.append(_actor(rng, plan, "abcd"[index], rng.randrange(depth)))
+        plan.has_class_shutdown = rng.randrange(3) == 0
+        if not plan.has_class_shutdown:
+            plan.shutdown_s = rng.choice([5.0, 5.0, 0.5, 0.0])
+        elif kind == "plain":
+            plan.shutdown_s = CLASS_SHUTDOWN_S
+        ways = ["constructor", "started", "stop"]
+        plan.false_starts = rng.choices(ways, k=rng.choice([0, 0, 0, 0, 1, 2, 5]))
     return plan
 
 
@@ -113,7 +163,7 @@ def _pool(rng: Random, root: Plan) -> Plan:
 def _strategy(rng: Random, cls: type[Strategy]) -> Strategy:
     options = {
         "max_restarts": rng.choice([100, 100, 3, 1, 0]),
-        "backoff": rng.choice([None, None, Backoff(0.5, max=BACKOFF_MAX_S, jitter=0.0)]),
+        "backoff": rng.choice([None, None, Backoff(BACKOFF_MIN_S, max=BACKOFF_MAX_S, jitter=0.0)]),
     }
     if rng.randrange(2):
         options["decide"] = decide
@@ -121,13 +171,18 @@ def _strategy(rng: Random, cls: type[Strategy]) -> Strategy:
 
 
 def decide(error: BaseException) -> Directive:
+    if isinstance(error, BrokenFailure) and error.directive is Directive.ESCALATE:
+        raise BrokenUserCode  # which escalates too
     return error.directive if isinstance(error, Failure) else Directive.RESTART
 
 
 def _mailbox(rng: Random) -> Mailbox | None:
     bounded = [Bounded(1), Bounded(2), Bounded(2, "drop-old"), Bounded(1, "drop-new")]
-    return rng.choice([None] * 5 + bounded + [Priority(_priority), Priority(_priority, 2)])
+    return rng.choice([None] * 5 + bounded + [Priority(key), Priority(key, 2)])
 
 
-def _priority(message: object) -> int:
+def key(message: object) -> int:
+    """Return the priority of a message, or its key in a pool."""
+    if getattr(message, "is_broken", False):
+        raise BrokenUserCode
     return getattr(message, "number", 0) % 3

@@ -19,9 +19,17 @@ from holon_actors import (
     Directive,
     MailboxFull,
 )
-from tests.actors.trees.plans import BACKOFF_MAX_S, GRACE_S, Failure, Plan
-
-ROUNDING_S = 1e-6
+from holon_actors.util.user_errors import safe_repr
+from tests.actors.trees.plans import (
+    BACKOFF_MAX_S,
+    GRACE_S,
+    ROUNDING_S,
+    BrokenUserCode,
+    Failure,
+    Plan,
+    raise_always,
+)
+from tests.actors.trees.strategy_rules import StrategyRules
 
 
 @dataclass(eq=False)
@@ -36,6 +44,16 @@ class Job:
     is_awaited: bool = field(default=False, repr=False)
     is_given_up: bool = field(default=False, repr=False)  # its caller no longer waits
     was_stashed: bool = field(default=False, repr=False)
+
+
+class BrokenJob(Job):
+    """A message that has no key, and that only the referee can print."""
+
+    is_broken = True
+    __str__ = __repr__ = __eq__ = __bool__ = __hash__ = raise_always
+
+    def __format__(self, spec: str) -> str:
+        return Job.__repr__(self)
 
 
 @dataclass(eq=False)
@@ -87,10 +105,12 @@ class Referee:
         self.top_level: list[Instance] = []
         self.running: dict[ActorRef[Any], list[Code]] = {}
         self.stop_requested: set[ActorRef[Any]] = set()
+        self.may_stop_slowly: set[ActorRef[Any]] = set()  # as they have no `shutdown`
         self.stop_deadlines: dict[ActorRef[Any], float] = {}
         self.failed_at: dict[ActorRef[Any], float] = {}
         self.safe_pool: ActorRef[Any] | None = None  # a pool that has no reason to lose a message
         self.is_shutting_down = False
+        self.strategy_rules = StrategyRules(self)
         system.events.subscribe(DeadLetter, self._dead_letter)
         system.events.subscribe(ActorFailed, self._failed)
         system.events.subscribe(ActorTerminated, self._terminated)
@@ -116,6 +136,7 @@ class Referee:
         if parent is not None:
             self._check_start_order(instance, parent)
         siblings.append(instance)
+        self.strategy_rules.built(instance, siblings)
         self.current[ref] = instance
         return instance
 
@@ -201,6 +222,8 @@ class Referee:
         return self.now() - code.cancelled_at >= GRACE_S - ROUNDING_S
 
     def _check_hook_time(self, code: Code) -> None:
+        if code.name == "stopped" and self._may_stop_slowly(code.instance.ref):
+            return
         if code.name in ("restarting", "stopped") and not self.is_shutting_down:
             seconds = min(self.now(), code.cancelled_at) - code.began_at
             limit_s = max(code.instance.plan.shutdown_s, GRACE_S) + ROUNDING_S
@@ -210,19 +233,30 @@ class Referee:
 
     # --- stops and failures ---
 
-    def stops(self, ref: ActorRef[Any], *, is_bounded: bool) -> None:
-        """Note that an actor is about to be stopped, drained or killed."""
+    def stops(self, ref: ActorRef[Any], how: str) -> None:
+        """Note that an actor is about to get a "stop", "drain" or "kill"."""
         self.stop_requested.add(ref)
         if ref.path.startswith("/user/pool"):
             self.safe_pool = None
-        if is_bounded and ref.is_alive and ref in self.current:
-            self.stop_deadlines.setdefault(ref, self.now() + self.current[ref].plan.stop_bound_s)
+        plan = self.current[ref].plan if ref in self.current else None
+        if how != "kill" and (plan is None or (plan.kind == "plain" and not plan.has_own_shutdown)):
+            self.may_stop_slowly.add(ref)
+        elif how != "drain" and ref.is_alive and plan is not None:
+            self.stop_deadlines.setdefault(ref, self.now() + plan.stop_bound_s)
+
+    def _may_stop_slowly(self, ref: ActorRef[Any]) -> bool:
+        """The stop of a pool stands for the stops of its workers."""
+        pools = [each for each in self.may_stop_slowly if each.path == "/user/pool"]
+        return ref in self.may_stop_slowly or (bool(pools) and ref.path.startswith("/user/pool/"))
 
     def _failed(self, event: ActorFailed) -> None:
+        if isinstance(event.error, BrokenUserCode) and isinstance(event.message, BrokenJob):
+            return  # of a key, which is only reported
+        self.strategy_rules.failed(event)
         is_intended = isinstance(event.error, Failure) or (
             type(event.error).__name__ in ("RestartsExhausted", "HandlerCancelled")
         )
-        self.require(is_intended, f"internal error in {event.ref.path}: {event.error!r}")
+        self.require(is_intended, f"internal error in {event.ref.path}: {safe_repr(event.error)}")
         if event.directive is Directive.RESTART:
             self.failed_at[event.ref] = self.now()
         elif event.directive is Directive.STOP:
@@ -231,6 +265,7 @@ class Referee:
             self.safe_pool = None  # a worker whose constructor has failed cannot resume, and stops
 
     def _terminated(self, event: ActorTerminated) -> None:
+        self.strategy_rules.terminated(event)
         deadline = self.stop_deadlines.pop(event.ref, math.inf) + ROUNDING_S
         is_in_time = self.now() <= deadline or self.is_shutting_down
         self.require(is_in_time, f"{event.ref.path} stops too late")
@@ -244,8 +279,9 @@ class Referee:
 
     # --- messages ---
 
-    def job(self, action: str, target: ActorRef[Any], verb: str) -> Job:
-        self.jobs.append(Job(len(self.jobs), action, target, verb))
+    def job(self, action: str, target: ActorRef[Any], verb: str, *, is_broken: bool) -> Job:
+        cls = BrokenJob if is_broken else Job
+        self.jobs.append(cls(len(self.jobs), action, target, verb))
         return self.jobs[-1]
 
     def _dead_letter(self, event: DeadLetter) -> None:
@@ -271,7 +307,10 @@ class Referee:
         for ref, deadline in self.stop_deadlines.items():
             self.require(self.now() <= deadline, f"{ref.path} stops too late")
         for actor in self.system.snapshot():
-            instance = self.current.get(self.system.lookup(actor.path))
+            ref = self.system.lookup(actor.path)
+            if self._may_stop_slowly(ref):
+                continue
+            instance = self.current.get(ref)
             is_starting = instance is not None and instance.is_starting and not instance.has_ended
             is_allowed = actor.state in ("starting", "restarting") and is_starting
             self.require(actor.state == "running" or is_allowed, f"stuck: {actor}")

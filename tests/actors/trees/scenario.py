@@ -16,7 +16,7 @@ from typing import Any
 from holon_actors import ActorRef, ActorStopped, ActorSystem
 from holon_actors.testing import Simulation
 from tests.actors.trees.members import DELAYS_S, RELEASE_AT_S, Member, Notice, World, spawn
-from tests.actors.trees.plans import Failure, Plan, decide, random_tree
+from tests.actors.trees.plans import Failure, Plan, decide, key, random_tree
 from tests.actors.trees.referee import Referee
 
 OPTIONS = {"ask_cycles": "ignore", "check_determinism": False}  # of `explore`
@@ -68,12 +68,14 @@ async def run_tree(
 
 def _spawn_pool(world: World, plan: Plan) -> None:
     (worker,) = plan.children
+    routing = world.rng.choice(["round-robin", "least-loaded", "random", "consistent-hash"])
     world.pool = world.referee.system.spawn_pool(
         Member,
         world,
         worker,
         size=world.rng.randint(1, 3),
-        routing=world.rng.choice(["round-robin", "least-loaded", "random"]),
+        routing=routing,
+        key=key if routing == "consistent-hash" else None,
         name=plan.name,
         mailbox=worker.mailbox,
         supervision=plan.strategy,
@@ -111,7 +113,7 @@ def _stop(world: World, ref: ActorRef[Any], kind: str) -> None:
     is_top_level = ref.path.count("/") == 2
     if is_top_level and world.rng.randrange(4):  # little can happen after its stop
         return
-    world.referee.stops(ref, is_bounded=kind != "drain")
+    world.referee.stops(ref, kind)
     if kind == "kill":
         ref.kill()
     else:
@@ -128,6 +130,7 @@ async def _settle(world: World) -> None:
             referee.system.lookup(actor.path).tell("release")
     await asyncio.sleep(SETTLE_S)
     referee.check_all_are_idle()
+    referee.strategy_rules.check_permanent_children_run()
     referee.check_calls_have_returned()
     referee.verdict()
 

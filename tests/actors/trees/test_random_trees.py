@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from holon_actors.testing import Simulation, explore
-from tests.actors.trees.plans import only_a_pool
+from tests.actors.trees.plans import nested_supervisors, only_a_pool
 from tests.actors.trees.scenario import OPTIONS, random_trees, run_tree
 from tests.support.soak import SOAK, runs
 from tests.support.virtual_time import run_virtual
@@ -17,6 +17,13 @@ SHRINK_S = 30.0 if SOAK else 0.0
 @pytest.mark.parametrize("strategy", ["random", "pct"])
 def test_random_trees_follow_the_rules(strategy):
     explore(random_trees, runs(2_000, quick=6), strategy=strategy, shrink_s=SHRINK_S, **OPTIONS)
+
+
+def test_nested_supervisors_follow_the_rules():
+    async def random_supervisors(sim):
+        await random_trees(sim, tree=nested_supervisors)
+
+    explore(random_supervisors, runs(1_000, quick=4), shrink_s=SHRINK_S, **OPTIONS)
 
 
 def test_random_pools_lose_no_message():
