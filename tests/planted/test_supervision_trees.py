@@ -2,7 +2,14 @@
 
 from dataclasses import replace
 
-from holon_actors.actors.kernel import _lifecycle, _ordering, _termination, pools, supervisor
+from holon_actors.actors.kernel import (
+    _lifecycle,
+    _ordering,
+    _overdue,
+    _termination,
+    pools,
+    supervisor,
+)
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._shutdown_limit import abandon_task
 from holon_actors.actors.kernel.reply import DeferredReply
@@ -44,12 +51,12 @@ def test_a_start_before_the_previous_child_is_ready_is_found(monkeypatch):
 
 
 def test_a_stop_of_the_oldest_child_first_is_found(monkeypatch):
-    monkeypatch.setattr(_lifecycle, "_children", Cell._ordered_children)
+    monkeypatch.setattr(_lifecycle, "youngest_first", Cell._ordered_children)
     assert_reported("stops out of order")
 
 
 def test_a_stop_without_a_time_limit_is_found(monkeypatch):
-    monkeypatch.setattr(_lifecycle, "set_timer", do_nothing)
+    monkeypatch.setattr(_overdue, "set_timer", do_nothing)
     assert_reported("too late", actions=["hang"], disturbances=["tell", "stop"])
 
 
@@ -57,6 +64,8 @@ def test_a_hook_that_runs_during_a_handler_is_found(monkeypatch):
     def do_not_wait(cell):
         if cell._task is not None and cell._current is not None:
             abandon_task(cell)
+        else:
+            _overdue.limit_if_ending(cell)
 
     monkeypatch.setattr(_lifecycle, "limit_if_ending", do_not_wait)
     assert_reported("two at once", actions=["hang"], disturbances=["tell", "stop"])

@@ -1,7 +1,7 @@
 """The lifecycle of an actor: start, failure, restart, stop, kill.
 
-`supervision` makes the decisions, `_ordering` has the order among siblings, and `_shutdown_limit`
-the time limits.
+`supervision` makes the decisions, `_ordering` has the order among siblings, and `_overdue` the
+time limits.
 
 A step that runs a hook, or waits for children, is a coroutine in a task, and keeps the cell BUSY. A
 stop that needs neither is done at once. Steps do not interrupt each other. What becomes due during
@@ -13,39 +13,33 @@ time limit cancels the step that is running.
 from __future__ import annotations
 
 import asyncio
-import math
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel._gate import BUSY, CONTROL, WAITING
 from holon_actors.actors.kernel._ordering import (
     OrderedRestart,
-    continue_awaited,
     leave_order,
-    waits_in_vain,
+)
+from holon_actors.actors.kernel._overdue import (
+    abandon,
+    enforce_limit,
+    limit_if_ending,
+    limit_next_phase,
+    start_limit,
+    youngest_first,
 )
 from holon_actors.actors.kernel._rare import Phase
-from holon_actors.actors.kernel._reject import reject
 from holon_actors.actors.kernel._shutdown_limit import (
-    GRACE_S,
-    abandon_task,
-    cancel_task,
     clear_limit,
     detach,
     lift_limit,
-    mark_cancelled,
-    mark_overdue,
     reset_limit,
-    restore_limit,
-    set_timer,
-    shutdown_s,
 )
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._steps import build, run_hook, run_step
 from holon_actors.actors.kernel._termination import finish, leave_instance, release_callers
-from holon_actors.actors.kernel.envelopes import opened
 from holon_actors.actors.kernel.events import ActorFailed, ActorRestarted
 from holon_actors.actors.kernel.reasons import FAILED, KILLED, STOPPED
 from holon_actors.actors.kernel.signals import ChildFailed
@@ -305,8 +299,8 @@ def _escalate(cell: Cell, parent: Cell, error: BaseException) -> None:
     parent._lifecycle.escalated_children += (cell,)
     if parent._gate & BUSY:
         due(parent, partial(_fail_for, parent, cell, error))
-        _enforce_limit(parent)
-        _limit(parent)  # its handler may wait for this child
+        enforce_limit(parent)
+        start_limit(parent)  # its handler may wait for this child
     else:
         fail(parent, error)  # if it has failed already, the decision about it applies
 
@@ -396,7 +390,7 @@ def _call_restarting(cell: Cell) -> None:
     due(cell, partial(_leave, cell, old))
     if old is not None:  # None after a constructor that raised
         run_step(cell, _restarting(cell, old))
-        _limit_next_phase(cell)
+        limit_next_phase(cell)
 
 
 async def _restarting(cell: Cell, old: Actor) -> None:
@@ -422,7 +416,7 @@ def _leave(cell: Cell, old: Actor | None) -> None:
     if cell._children and not cell._keeps_children():
         lifecycle.stops_children = True
         run_step(cell, stop_children(cell))
-        _limit_next_phase(cell)
+        limit_next_phase(cell)
 
 
 def _retired(cell: Cell) -> None:
@@ -480,7 +474,7 @@ def stop(cell: Cell, reason: str) -> None:
         cell._reason = reason
         _note_stop(cell)
     else:
-        _enforce_limit(cell)
+        enforce_limit(cell)
 
 
 def request_stop(cell: Cell) -> None:
@@ -515,10 +509,10 @@ def kill(cell: Cell) -> None:
     """
     if cell._state is State.STOPPED:
         return
-    _enforce_limit(cell)
+    enforce_limit(cell)
     if cell.is_alive:
         cell._reason = KILLED
-    for child in _children(cell):
+    for child in youngest_first(cell):
         kill(child)
     # An actor that waits for its children has nothing else to cancel.
     if cell._task is not None and not (cell._state is State.STOPPING and cell._children):
@@ -527,52 +521,25 @@ def kill(cell: Cell) -> None:
         _note_stop(cell)
 
 
-def abandon(root: Cell) -> None:
-    """End all actors below `root` that not even a kill has ended. Pending asks are rejected, and
-    later results of handlers are ignored.
-    """
-    for child in _children(root):
-        abandon(child)
-    if root._task is None or (root._state is State.STOPPING and root._children):
-        return  # ends by itself, now that its children are gone
-    if root._current is not None:
-        reject(opened(root._current)[2], ActorStopped(root.address, KILLED))
-    if isinstance(root._task, asyncio.Task):
-        root.system._abandon_task(root._task)
-    if root.is_alive:
-        root._become(State.STOPPING)
-    _finish(root)
-
-
-def _children(cell: Cell) -> tuple[Cell, ...]:
-    """Return the children, youngest first."""
-    return cell._ordered_children()[::-1] if cell._children else ()
-
-
 def _begin_stop(cell: Cell) -> None:
     cell._become(State.STOPPING)
+    if cell._rare is not None:
+        cell._rare.lifecycle.steps = ()
     if cell._children or (cell._actor is not None and cell._cls._has_stopped_hook):
         if cell._children:
             cell._lifecycle.stops_children = True
             release_callers(cell)
         run_step(cell, _stop(cell))
-        _limit_next_phase(cell)
+        limit_next_phase(cell)
     else:
-        _finish(cell)
-
-
-def _finish(cell: Cell) -> None:
-    finish(cell)
-    if cell._rare is not None:
-        cell._rare.lifecycle.steps = ()
-        leave_order(cell)
+        finish(cell)
 
 
 async def _stop(cell: Cell) -> None:
     try:
         if cell._lifecycle.stops_children:
             await stop_children(cell)
-            _limit_next_phase(cell)
+            limit_next_phase(cell)
         actor = cell._actor
         error = None if actor is None else await run_hook(cell, actor.stopped)
         if error is not None:  # the actor ends all the same, so the error is only reported
@@ -587,7 +554,7 @@ async def _stop(cell: Cell) -> None:
         if task is not None:
             task.uncancel()
     finally:
-        _finish(cell)
+        finish(cell)
 
 
 async def stop_children(cell: Cell) -> None:
@@ -599,7 +566,7 @@ async def stop_children(cell: Cell) -> None:
     is_ordered = cell._cls._orders_children or not cell._policy.restarts_only_the_failed
     try:
         while cell._children:  # the old instance may spawn another meanwhile
-            for child in _children(cell):
+            for child in youngest_first(cell):
                 if cell._limit.is_lifted and cell._keeps_children():
                     request_stop(child)  # the reference of a pool stands for its workers
                 else:
@@ -608,7 +575,7 @@ async def stop_children(cell: Cell) -> None:
                     await until_gone(child)
             if cell._children and not is_ordered:
                 await until_gone(next(iter(cell._children.values())))
-                for child in _children(cell):
+                for child in youngest_first(cell):
                     if child._reason is not None:
                         await until_gone(child)
     finally:
@@ -620,108 +587,3 @@ async def until_gone(cell: Cell) -> None:
         gone = cell.system.loop.create_future()
         cell._lifecycle.ended += (gone,)
         await gone
-
-
-# --- time limits ---
-
-
-def limit_if_ending(cell: Cell) -> None:
-    """Limit the time of the current handler or hook, if a stop or a restart waits for it."""
-    if cell.is_ending and cell._gate & BUSY:
-        _limit(cell)
-        continue_awaited(cell)
-        cell._reject_vain_requests()
-        if waits_in_vain(cell):
-            cancel_task(cell)
-
-
-def _enforce_limit(cell: Cell) -> None:
-    """Limit a requested stop from now on, as more than the request waits for it."""
-    if not restore_limit(cell):
-        return
-    if cell._gate & BUSY:
-        set_timer(cell, shutdown_s(cell), _overdue)
-    if cell._keeps_children():
-        for child in _children(cell):
-            _enforce_limit(child)
-
-
-def _limit(cell: Cell) -> None:
-    if cell._limit.shutdown_timer is None:
-        set_timer(cell, shutdown_s(cell), _overdue)
-
-
-def _limit_next_phase(cell: Cell) -> None:
-    limit = cell._limit
-    if cell._state is State.STOPPED:
-        return
-    if limit.is_overdue:
-        set_timer(cell, max(shutdown_s(cell), GRACE_S), _overdue)
-    elif limit.shutdown_s is None:
-        set_timer(cell, shutdown_s(cell), _overdue)
-    else:
-        _limit(cell)
-
-
-def _overdue(cell: Cell) -> None:
-    """Cancel the code that an actor waits for, or abandon it if that was done before."""
-    lifecycle = cell._lifecycle
-    seconds = shutdown_s(cell)
-    was_cancelled = _is_cancelled_by_limit(cell)
-    if lifecycle.stops_children and cell._limit.shutdown_s is None:
-        return  # its children have their own limits
-    if seconds == math.inf and not was_cancelled:
-        return
-    log = cell.system._log
-    if cell._limit.is_lifted:
-        what = f"has not stopped within {seconds:g} s: its handler or hook is still running"
-        log.stop_overdue(cell, f"{what}; `shutdown=` sets a limit, and `kill()` ends it now")
-        return
-    mark_overdue(cell)
-    if lifecycle.stops_children:
-        if seconds:
-            log.stop_overdue(cell, f"has not stopped within {seconds:g} s: its children are killed")
-        for child in _children(cell):
-            kill(child)
-            _limit_killed(child)
-    elif was_cancelled:
-        log.stop_overdue(cell, "has ignored a cancellation: its handler or hook is abandoned")
-        abandon_task(cell)
-        if cell._state is State.STOPPING:
-            cell._reason = FAILED if cell._reason == FAILED else KILLED
-            _finish(cell)
-    elif cell._task is not None:
-        if seconds:
-            what = f"has not stopped within {seconds:g} s: its handler or hook is cancelled"
-            log.stop_overdue(cell, f"{what}; `shutdown=` sets this time")
-        set_timer(cell, GRACE_S, _overdue)
-        _cancel_overdue(cell)
-
-
-def _cancel_overdue(cell: Cell) -> None:
-    if cell._reason is None:
-        cancel_task(cell)
-    else:
-        mark_cancelled(cell)
-        kill(cell)
-        for child in _children(cell):
-            _limit_killed(child)
-
-
-def _is_cancelled_by_limit(cell: Cell) -> bool:
-    """Return whether a time limit has cancelled the current code, which then has `GRACE_S` left."""
-    limit = cell._limit
-    return limit.is_overdue and cell._task is not None and cell._task is limit.cancelled
-
-
-def _limit_killed(cell: Cell) -> None:
-    """Abandon the code of a subtree that an ancestor's time limit has killed, if it still runs a
-    moment later. Its own limits may be much longer.
-    """
-    for child in _children(cell):
-        _limit_killed(child)
-    lifecycle = cell._lifecycle
-    if cell._task is not None and not _is_cancelled_by_limit(cell) and not lifecycle.stops_children:
-        mark_cancelled(cell)
-        mark_overdue(cell)
-        set_timer(cell, GRACE_S, _overdue)

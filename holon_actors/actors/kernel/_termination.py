@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel._enqueue import take_unread
 from holon_actors.actors.kernel._gate import ELSEWHERE, SIGNALS
+from holon_actors.actors.kernel._ordering import leave_order
 from holon_actors.actors.kernel._shutdown_limit import clear_limit
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._thread_asks import reject_anywhere
@@ -62,6 +63,7 @@ def _leave_parent(cell: Cell) -> None:
 
 def _notify_end(cell: Cell, rare: Rare, reason: str) -> None:
     clear_limit(cell)
+    leave_order(cell)
     for name in tuple(rare.groups):
         cell.system.groups._forget(name, cell)
     for watched in tuple(rare.watching):
