@@ -128,7 +128,8 @@ class Supervisor(Actor):
         self._cell._policy = self._strategy
         set_start_timeout(self._cell, start_timeout)
         self._specs = tuple(children)
-        self._running: dict[Cell, int] = {}  # with the index in `_specs`
+        # The cell, which in a process is only equal to the reference, and the index in `_specs`.
+        self._running: dict[ActorRef[Any], tuple[Cell, int]] = {}
         self._successors: set[Cell] = set()  # those that start apart from their siblings
 
     def started(self) -> None:
@@ -137,7 +138,7 @@ class Supervisor(Actor):
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
         if not isinstance(message, Terminated):
             self.unhandled(message)
-        elif isinstance(message.ref, Cell) and message.ref in self._running:
+        elif message.ref in self._running:
             self.system._from_loop(self._ended, message.ref, message.reason)
 
     def _start_children(self) -> None:
@@ -145,7 +146,7 @@ class Supervisor(Actor):
             for index in range(len(self._specs)):
                 self._add_child(index)
         finally:  # the supervisor may be resumed after an invalid `Child`
-            _lifecycle.restart(list(self._running))
+            _lifecycle.restart([child for child, _ in self._running.values()])
 
     def _add_child(self, index: int) -> Cell:
         """Make a child that has no instance yet."""
@@ -159,15 +160,15 @@ class Supervisor(Actor):
         set_position(child, index)
         if spec.restart == "temporary":
             _lifecycle.make_temporary(child)
-        self._running[child] = index
+        self._running[child] = (child, index)
         self.watch(child)
         return child
 
-    def _ended(self, old: Cell, reason: str) -> None:
+    def _ended(self, ref: ActorRef[Any], reason: str) -> None:
         """Start a permanent child again that has ended, unless the strategy has ended it for a
         failure.
         """
-        index = self._running.pop(old)
+        old, index = self._running.pop(ref)
         was_in_first_start = old._lifecycle.is_new and old not in self._successors
         self._successors.discard(old)
         if self._specs[index].restart != "permanent" or reason == FAILED:

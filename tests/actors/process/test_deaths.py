@@ -13,11 +13,13 @@ import psutil
 import pytest
 
 from holon_actors import (
+    Actor,
     ActorFailed,
     ActorRestarted,
     ActorStopped,
     ActorSystem,
     ActorTerminated,
+    Backoff,
     ChildFailed,
     Directive,
     HandlerExited,
@@ -43,6 +45,7 @@ from tests.actors.process.kit import (
     Pid,
     Sleeper,
 )
+from tests.support.waiting import until
 
 
 @pytest.mark.parametrize(
@@ -373,3 +376,19 @@ def test_a_death_can_be_pickled() -> None:
     error = ProcessDied("holon://test/user/x#1", 17, -11)
     again = pickle.loads(pickle.dumps(error))
     assert (again.pid, again.signal, str(again)) == (17, "SIGSEGV", str(error))
+
+
+async def test_a_supervisor_in_a_process_replaces_a_child_that_stops(system: ActorSystem) -> None:
+    class Quitter(Actor):
+        def __init__(self, observer: Any) -> None:
+            observer.tell("built")
+            self.stop()
+
+    seen: list[Any] = []
+    observer = system.spawn(Scripted, lambda me, message, sender: seen.append(message))
+    strategy = OneForOne(max_restarts=1_000, backoff=Backoff(0.01))
+    top = system.spawn(Supervisor, [Spec(Quitter, observer)], strategy, dispatcher="process")
+    await until(lambda: len(seen) >= 3)
+    assert system.snapshot()[1].restarts == 0
+    top.stop()
+    await ended(system, top)
