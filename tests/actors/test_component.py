@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
+from dataclasses import dataclass
 from itertools import count
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -16,13 +18,16 @@ from holon_actors.actors.kernel.component import LIMITED_RESTARTS, Component
 from holon_actors.distributed import Consensus, Coordinator, CoordinatorClient, Worker
 from holon_actors.distributed.consensus import MemberStopped, RaftGroup, RaftSettings
 from holon_actors.distributed.consensus.member.member import RaftMember
+from holon_actors.distributed.coordinator import coordinator as coordinator_module
 from holon_actors.distributed.coordinator.coordinator_actor import CoordinatorActor
 from holon_actors.distributed.coordinator.job_runner import JobRunner
-from holon_actors.durable import DurableEngine
+from holon_actors.distributed.coordinator.job_store import MemoryJobStore
+from holon_actors.durable import DurableEngine, Entity
 from holon_actors.mesh import MeshNode, NoHealthyEndpoint, Router, StaticDiscovery
 from holon_actors.runtime import ExecutorCrashed
 from holon_actors.testing import Simulation, eventually
 from tests.distributed.consensus.kit import SMALL, Registers
+from tests.distributed.test_backends_connection import FakeCluster, square
 from tests.support.soak import runs
 from tests.support.virtual_time import run_virtual
 
@@ -107,6 +112,29 @@ async def durable_engine(world: World) -> tuple[Call, Any]:
     return call, ExecutorCrashed
 
 
+@dataclass
+class Latest:
+    value: int = 0
+
+
+class Echo(Entity[Latest]):
+    def receive(self, message: int, sender: Any) -> int:
+        self.state.value = message
+        return message
+
+
+async def entities(world: World) -> tuple[Call, Any]:
+    store = world.sim.store()
+    await world.enter(DurableEngine(store, entities=[Echo], system=world.system("host")))
+    client = await world.enter(DurableEngine(store, system=world.system("client")))
+
+    async def call(x: int) -> None:
+        assert await client.ref(Echo, str(x % 2)).ask(x) == x
+        await asyncio.sleep(0.05)
+
+    return call, ()
+
+
 async def mesh(world: World) -> tuple[Call, Any]:
     system = world.system("node")
     running = Engine(max_concurrency=2, system=system)
@@ -147,6 +175,17 @@ async def replicated_cluster(world: World) -> tuple[Call, Any]:
         await world.enter(Coordinator(["sim://w"], consensus=consensus, system=system))
     client = await world.enter(CoordinatorClient(urls, system=world.system("client")))
     return jobs_of(client), ExecutorCrashed
+
+
+async def backend(world: World) -> tuple[Call, Any]:
+    with patch.object(coordinator_module, "cluster_at", lambda _: FakeCluster()):
+        coordinator = Coordinator(backend="dask://fake", system=world.system("c"))
+    await world.enter(coordinator)
+
+    async def call(x: int) -> None:
+        assert [each async for each in coordinator.map(square, range(3))] == [0, 1, 4]
+
+    return call, ()
 
 
 async def members(world: World, names: str) -> list[RaftGroup]:
@@ -244,7 +283,18 @@ async def fail_one(world: World, kind: tuple[str, str]) -> None:
 
 @pytest.mark.parametrize("seed", range(runs(20, quick=1)))
 @pytest.mark.parametrize(
-    "start", [engine, durable_engine, mesh, cluster, replicated_cluster, raft, sole_raft_member]
+    "start",
+    [
+        engine,
+        durable_engine,
+        entities,
+        mesh,
+        cluster,
+        replicated_cluster,
+        backend,
+        raft,
+        sole_raft_member,
+    ],
 )
 def test_calls_survive_a_failure_of_each_actor_in_turn(start: Any, seed: int) -> None:
     async def scenario(world: World) -> None:
@@ -291,6 +341,36 @@ def test_a_job_that_must_not_repeat_fails_with_its_coordinators_actor() -> None:
         await raise_in(coordinator.system.lookup("/user/coordinator"), 0)
         with pytest.raises(OutcomeUnknown):
             await running
+
+    run_world(scenario)
+
+
+def test_a_submit_survives_a_failure_of_the_client_while_it_is_stored(monkeypatch: Any) -> None:
+    commit = MemoryJobStore.commit
+
+    def commit_late(*args: Any) -> None:
+        asyncio.get_running_loop().call_later(1, commit, *args)
+
+    async def scenario(world: World) -> None:
+        await world.worker("w")
+        await world.enter(Coordinator(["sim://w"], system=world.system("c")))
+        client = await world.enter(CoordinatorClient(["sim://c"], system=world.system("client")))
+        assert await client.execute(double, 1) == 2
+        monkeypatch.setattr(MemoryJobStore, "commit", commit_late)
+        submitting = asyncio.ensure_future(client.submit(double, 2))
+        await asyncio.sleep(0.1)
+        assert await raise_in(client._actor.ref, 0)
+        assert await (await submitting) == 4
+
+    run_world(scenario)
+
+
+def test_a_snapshot_is_taken_although_the_members_actor_fails_at_the_request() -> None:
+    async def scenario(world: World) -> None:
+        (group,) = await members(world, "a")
+        await group.propose(["put", "key", 1])
+        group._ref._actor.receive = None
+        assert await group.snapshot() == group.status().applied_index
 
     run_world(scenario)
 

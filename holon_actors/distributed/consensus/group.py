@@ -44,6 +44,7 @@ if TYPE_CHECKING:
 
 __all__ = ["RaftGroup"]
 
+_MOMENT_S = 0.001
 _CHANGE_S = 30.0
 
 
@@ -240,10 +241,14 @@ class RaftGroup:
         self._started_state  # noqa: B018  # raises an error if the member was not started
         assert self._ref is not None
         limit_s = math.inf if timeout is None else checked_timeout(timeout)
+        until = self.system.clock() + limit_s
         try:
             answers = await self._ref.ask(TakeSnapshot(), limit_s)
         except ActorStopped:
-            raise self._stopped() from None
+            if not self._ref.is_alive:
+                raise self._stopped() from None
+            left_s = max(until - self.system.clock(), _MOMENT_S)  # its actor has restarted
+            return await self.snapshot(None if timeout is None else left_s)
         outcome = answers.outcomes[0]
         if type(outcome) is Refusal:
             raise ChangeRefused(self.group, outcome.reason, outcome.detail)

@@ -198,6 +198,9 @@ class JobRunner:
             return
         known = self.jobs.get(opened.id)
         if known is not None and known.submitter != client:
+            if opened.seen and known.client is None:  # the client's actor was replaced meanwhile
+                known.followers.append(client)
+                return
             error = described(
                 JobError(f"job {opened.id!r}: another client is submitting it right now")
             )
@@ -265,8 +268,11 @@ class JobRunner:
                 return  # the client brings the job to the next coordinator that leads
             if error is not None:
                 self.jobs.pop(job.opened.id, None)
-                self._tell(client, JobEnded(job.opened.id, "failed", error=described(error)))
+                for each in (client, *job.followers):
+                    self._tell(each, JobEnded(job.opened.id, "failed", error=described(error)))
                 return
+            for successor in job.followers:
+                self._tell(successor, JobOpened(job.opened.id))
             is_running = job.opened.id in self.jobs  # else it was cancelled meanwhile
             is_followed = is_running and bool(job.opened.protocol)
             if is_followed:
