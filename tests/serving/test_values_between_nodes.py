@@ -27,6 +27,7 @@ from pydantic.dataclasses import dataclass as pydantic_dataclass
 
 from holon_actors import (
     CodecError,
+    ConfigError,
     Coordinator,
     DurableEngine,
     FlowInputError,
@@ -414,3 +415,19 @@ def test_an_attribute_from_an_init_var_is_sent_or_is_an_error() -> None:
     assert (arrived.billed_as, arrived.pattern.pattern) == (Size.SMALL, "a")
     with pytest.raises(CodecError, match=r"pattern.*make it a field"):
         hopped(Parcel(label="b"))
+
+
+@pytest.mark.system
+async def test_a_partition_takes_its_data_and_the_settings_from_args() -> None:
+    @flow(retries=1, timeout="1min")
+    def scaled(numbers: tuple[int, ...] = (), *, by: int = 1) -> list[int]:
+        return [number * by for number in numbers]
+
+    async with (
+        Worker(bind="tcp://127.0.0.1:0", flows=[scaled]) as worker,
+        Coordinator(workers=[worker.endpoint]) as cluster,
+    ):
+        given = scaled.args((1, 2), by=3)
+        assert await cluster.execute(scaled, given, partition="numbers") == [3, 6]
+        with pytest.raises(ConfigError, match="has no argument of that name"):
+            await cluster.execute(scaled, scaled.args(by=3), partition="numbers")
