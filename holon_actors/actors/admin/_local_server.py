@@ -135,15 +135,19 @@ class LocalServer:
 
     def _accept(self) -> None:
         with self._woken, self._ready:
-            while not self._closing:
-                if any(key.fileobj is self._listener for key, _ in self._ready.select(CHECK_S)):
+            while self._woken not in (ready := self._wait(CHECK_S)):
+                if ready:
                     self._accept_one()
                 self._keep_spare()
-                if not self._closing and not self._place.is_intact:
+                if not self._place.is_intact:
                     self._listen_again()
         self._listener.close()
         if self._spare is not None:
             self._spare.close()
+
+    def _wait(self, timeout_s: float) -> list[Any]:
+        """Return the sockets that are readable."""
+        return [key.fileobj for key, _ in self._ready.select(timeout_s)]
 
     def _accept_one(self) -> None:
         try:
@@ -157,7 +161,7 @@ class LocalServer:
                 self._accept_one()
                 return
             self._ready.unregister(self._listener)  # it stays readable
-            self._ready.select(_BACKOFF_S)
+            self._wait(_BACKOFF_S)
             self._ready.register(self._listener, selectors.EVENT_READ)
 
     def _keep_spare(self) -> None:
