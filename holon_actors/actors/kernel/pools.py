@@ -130,7 +130,7 @@ class _PoolCell(Cell, PoolRef[Any]):
     )
 
     _route: Callable[[tuple[_Worker, ...], Any], tuple[_Worker, ...]]
-    _spawn_worker: Callable[[str | None], Cell]
+    _spawn_worker: Callable[[str | None, bool], Cell]
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
@@ -255,9 +255,10 @@ class _PoolCell(Cell, PoolRef[Any]):
     def _is_removed(self, cell: Cell) -> bool:
         return cell._state is not State.STOPPED and cell not in self._members
 
-    def _fill(self) -> None:
+    def _fill(self, *, is_deferred: bool = False) -> None:
         """Add workers up to the requested size. A key goes by the name of its worker, so each takes
-        the first name that is free.
+        the first name that is free. With `is_deferred`, an error of a constructor is not raised
+        here, but is a failure of that worker.
         """
         taken = {worker.name for worker in self._members.values()}
         removed = {worker.name: worker for worker in self._removed.values()}
@@ -267,7 +268,9 @@ class _PoolCell(Cell, PoolRef[Any]):
                 worker = removed.get(name)
                 if worker is None:
                     is_free = self._child(name) is None  # else a worker of that name still stops
-                    worker = _Worker(self._spawn_worker(name if is_free else None), name)
+                    worker = _Worker(
+                        self._spawn_worker(name if is_free else None, is_deferred), name
+                    )
                 self._removed.pop(worker.cell, None)
                 worker.removed_at = math.inf
                 if worker.cell._reason is None:
@@ -329,7 +332,7 @@ class _PoolCell(Cell, PoolRef[Any]):
             worker.over_limit_at = -math.inf
         _lifecycle.restart_afresh(self, [worker.cell for worker in workers], error)
         if not self._draining:
-            self._fill()
+            self._fill(is_deferred=True)
 
     def _child_stops(self, child: Cell) -> None:
         if self._failure is not None and child._failure is None:  # so that its callers learn why
@@ -381,11 +384,14 @@ class _Pool(Actor):
         if pool._size:  # it restarts
             return
 
-        def spawn_worker(name: str | None) -> Cell:
-            named = replace(options, name=name)
+        def spawn_worker(name: str | None, is_deferred: bool) -> Cell:
+            named = replace(options, name=name, is_deferred=is_deferred)
             worker = _spawn.spawn(pool, cls, args, kwargs or None, named)
             worker._gate |= pool._gate & HELD
-            return _spawn.constructed(worker)
+            if not is_deferred:
+                return _spawn.constructed(worker)
+            _lifecycle.restart([worker])
+            return worker
 
         pool._route = route
         pool._spawn_worker = spawn_worker

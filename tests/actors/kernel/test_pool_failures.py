@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from typing import Any
 
 import pytest
 
-from holon_actors import ActorFailed, ActorStopped, Directive, OneForOne
+from holon_actors import Actor, ActorFailed, ActorStopped, ActorSystem, Directive, OneForOne
 from tests.actors.kernel.scene import LONG_S, Scene, everywhere, start_ask
 from tests.actors.kernel.steps import FAIL, PING, WHO, do
-from tests.actors.kit import Heard
+from tests.actors.kit import Heard, virtual
 from tests.support.waiting import until
 
 NO_RESTARTS = OneForOne(max_restarts=0, window=LONG_S)
@@ -77,3 +78,27 @@ async def test_a_worker_whose_process_dies_loses_only_its_current_message(scene:
     pool.tell(do(("crash",)))
     replies = await asyncio.gather(*(start_ask(pool, WHO) for _ in range(4)))
     assert replies == ["worker-2", "worker-1"] * 2
+
+
+@virtual
+async def test_a_replaced_worker_that_cannot_be_built_does_not_fail_the_pool() -> None:
+    errors: list[Exception] = []
+
+    class Connecting(Actor):
+        def __init__(self) -> None:
+            if errors and self.ref.path.endswith("worker-2"):
+                raise errors.pop()
+
+        def receive(self, message: Any, sender: Any) -> Any:
+            raise message
+
+    async with ActorSystem("test", supervision=OneForOne(max_restarts=1)) as system:
+        pool = system.spawn_pool(Connecting, size=2, name="p", supervision=OneForOne(1))
+        system.lookup("/user/p/worker-2").stop()
+        await asyncio.sleep(1)
+        errors.append(ConnectionError())
+        for _ in range(2):
+            pool.tell(ValueError())
+        await asyncio.sleep(1)
+        assert not errors
+        assert [actor.state for actor in system.snapshot()] == ["running"] * 3
