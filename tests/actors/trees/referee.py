@@ -176,6 +176,9 @@ class Referee:
         if instance.is_starting:
             yield instance
         elif instance.plan.kind == "supervisor":
+            # The time of a child may have run out while it waited for its turn.
+            if self.now() - instance.built_at >= instance.plan.start_timeout_s - ROUNDING_S:
+                return
             for child in instance.children:
                 yield from self._starting(child, instance, only_first=True)
 
