@@ -5,6 +5,8 @@ They keep their class. A consumer does not count them as attempts: its record is
 
 from __future__ import annotations
 
+from holon_actors.util.user_errors import add_note
+
 __all__ = ["is_store_outage", "mark_store_outage"]
 
 _NOTE = "the store of a cache, rate limit or lock is unavailable"
@@ -13,7 +15,7 @@ _NOTE = "the store of a cache, rate limit or lock is unavailable"
 def mark_store_outage(error: BaseException) -> None:
     """Mark an error, with a note that tracebacks show."""
     if not is_store_outage(error):
-        error.add_note(_NOTE)
+        add_note(error, _NOTE)
 
 
 def is_store_outage(error: BaseException | None) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from holon_actors.errors import HolonError
+from holon_actors.util.user_errors import add_note
 from holon_actors.util.wire_names import wire_named
 
 __all__ = [
@@ -38,7 +39,7 @@ def note_may_have_run(error: BaseException, why: str) -> None:
     """Correct an error that by itself would mean that the call had no effect."""
     text = f"the flow may have run: {why}"
     if not isinstance(error, MeshError):
-        error.add_note(text)
+        add_note(error, text)
     elif not error.may_have_run:
         error.may_have_run = True
         error.args = (f"{error}; {text}",)

@@ -16,6 +16,7 @@ import signal as _signal
 from typing import Any
 
 from holon_actors.errors import HolonError
+from holon_actors.util.user_errors import add_note
 from holon_actors.util.wire_names import wire_named
 
 __all__ = [
@@ -247,12 +248,7 @@ class RemoteFlowError(EngineError, RuntimeError):
         self.traceback = traceback
 
 
-def annotate(error: BaseException, note: str) -> None:
-    """Add a note to an error of any class, if it accepts notes."""
-    try:
-        error.add_note(note)
-    except Exception:  # noqa: BLE001, S110  # frozen errors reject notes; go on without
-        pass
+annotate = add_note
 
 
 def signal_name(exit_code: int | None) -> str | None:

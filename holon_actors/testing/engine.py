@@ -15,6 +15,7 @@ from holon_actors.durable.testing import Call, DrivenEngine, WaitingThread
 from holon_actors.flows.durations import Duration
 from holon_actors.serving.catalog import Flows
 from holon_actors.util.libraries import has_django
+from holon_actors.util.user_errors import add_note
 
 __all__ = ["BlockingTestEngine", "TestEngine", "add_timeline"]
 
@@ -150,4 +151,4 @@ class BlockingTestEngine(DurableEngine):
 def add_timeline(error: BaseException | None, timeline: str) -> None:
     """Add a timeline to an error, unless that has it already."""
     if error is not None and timeline not in getattr(error, "__notes__", ()):
-        error.add_note(timeline)
+        add_note(error, timeline)

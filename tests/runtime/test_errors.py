@@ -50,12 +50,14 @@ def test_a_signal_is_named_even_when_it_has_only_a_number() -> None:
     assert errors.signal_name(None) is None
 
 
-def test_an_error_that_rejects_notes_stays_without() -> None:
+def test_an_error_that_rejects_attributes_gets_its_note() -> None:
     class Frozen(Exception):
         def __setattr__(self, name: str, value: object) -> None:
             raise AttributeError(name)
 
-    errors.annotate(Frozen(), "a note")
+    error = Frozen()
+    errors.annotate(error, "a note")
+    assert error.__notes__ == ["a note"]
 
 
 def test_every_public_name_can_be_imported_and_nothing_else() -> None:

@@ -29,6 +29,7 @@ from holon_actors.flows.durations import Duration
 from holon_actors.jobs import STATUSES
 from holon_actors.runtime.options import PriorityLevel
 from holon_actors.typed_values.setting_checks import check_one_of, require
+from holon_actors.util.user_errors import add_note
 
 __all__ = [
     "JobFilters",
@@ -181,7 +182,7 @@ def _options_of(
 
 
 def _note_index(error: Exception, index: int) -> None:
-    error.add_note(f"at inputs[{index}] of submit_many: no job was stored")
+    add_note(error, f"at inputs[{index}] of submit_many: no job was stored")
 
 
 def filter_of(

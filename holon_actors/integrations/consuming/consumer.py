@@ -24,6 +24,7 @@ from holon_actors.serving.jobs import jobs_at
 from holon_actors.serving.lifecycle import DRAIN_S, FlowServing, check_first_start, flow_server
 from holon_actors.telemetry.metric_values import Readings
 from holon_actors.typed_values.units import to_seconds
+from holon_actors.util.user_errors import add_note, error_text
 from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
@@ -262,13 +263,13 @@ class SessionActor(Actor):
         """End the session first. `stopped` comes only after the pause before the restart, and an
         open session keeps its partitions and entries from other members. A drain may still use it.
         """
-        reason = self._consumer._failure = f"{type(error).__name__}: {error}"
+        reason = self._consumer._failure = f"{type(error).__name__}: {error_text(error)}"
         self._session.note_problem("read", reason)
         try:
             if not self._consumer._is_leaving:
                 await self.stopped()
         except Exception as closing:  # noqa: BLE001  # the first error is the reason
-            error.add_note(f"The session could not be closed: {closing!r}")
+            add_note(error, f"The session could not be closed: {closing!r}")
         raise error
 
     async def stopped(self) -> None:

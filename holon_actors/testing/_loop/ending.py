@@ -24,6 +24,7 @@ from holon_actors.util.asyncio_private import (
     has_unretrieved_error,
     silence_destruction,
 )
+from holon_actors.util.user_errors import add_note
 
 if TYPE_CHECKING:
     from holon_actors.testing._loop.loop import SimLoop
@@ -65,9 +66,9 @@ def _wind_down_after(loop: SimLoop, error: BaseException) -> None:
     except UnhandledErrors as more:
         for context in more.contexts:
             if context.get("exception") is not error:
-                error.add_note(f"also unhandled: {describe_context(context)}")
+                add_note(error, f"also unhandled: {describe_context(context)}")
     except (SimulationDeadlock, StepLimitReached, TimeLimitReached) as more:
-        error.add_note(f"while cancelling the remaining tasks: {more}")
+        add_note(error, f"while cancelling the remaining tasks: {more}")
 
 
 def _wind_down(loop: SimLoop) -> None:
