@@ -17,7 +17,7 @@ from holon_actors.actors.kernel._cell import Cell
 if TYPE_CHECKING:
     from holon_actors.actors.process.cell import ProcessCell
 
-__all__ = ["pass_on", "with_processes"]
+__all__ = ["levels_below", "pass_on", "with_processes"]
 
 _WAIT_S = 2.0  # a handler may block the event loop of its own process
 
@@ -45,16 +45,20 @@ async def pass_on(process: ProcessCell, request: Any) -> Any:
         return Refused("stopped", "ActorStopped", f"the process of {process.path} has exited")
 
 
+def levels_below(request: ListActors, cell: Cell) -> int | None:
+    """Return how many levels below a listed actor the request covers, or None for all."""
+    top = max(2, request.path.rstrip("/").count("/"))
+    return request.levels and request.levels - (cell.path.count("/") - top)
+
+
 async def with_processes(request: ListActors, own: ActorPage, processes: list[Cell]) -> ActorPage:
     """Return the page of a request. `own` has the rows of this process from the first one on."""
-    top = request.path.rstrip("/").count("/") if request.path.strip("/").count("/") else 2
 
     async def below(process: Any) -> Any:
-        levels = request.levels and request.levels - (process.path.count("/") - top)
-        if levels == 0:
-            return ActorPage([], 1)
-        most = request.offset + request.limit
-        return await pass_on(process, ListActors(process.path, request.sort, 0, most, levels))
+        levels, most = levels_below(request, process), request.offset + request.limit
+        page = await pass_on(process, ListActors(process.path, request.sort, 0, most, levels))
+        # Without levels, the response only adds the number of its children.
+        return ActorPage([], 1) if levels == 0 and isinstance(page, Refused) else page
 
     pages = await asyncio.gather(*map(below, processes))
     rows, total, unlisted = own.rows, own.total, []

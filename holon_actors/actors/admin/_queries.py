@@ -19,7 +19,7 @@ from holon_actors.actors.admin import _diagnostics, _stacks
 from holon_actors.actors.admin._actor_list import SORTS, Picker, row_of, walk
 from holon_actors.actors.admin._detail import detail_of
 from holon_actors.actors.admin._history import EventHistory
-from holon_actors.actors.admin._processes import with_processes
+from holon_actors.actors.admin._processes import levels_below, with_processes
 from holon_actors.actors.admin._stacks import is_call_of_user_code
 from holon_actors.actors.admin.messages import (
     ActorPage,
@@ -65,13 +65,15 @@ class QueryHandler:
         self._since = system.clock()
 
     def answer(self, request: Any) -> Any:
-        """Return the answer without waiting, or None if `request` is no query."""
+        """Return the answer without waiting, or None if there is none, as for no query."""
         match request:
+            case ListActors(path=path) | Inspect(path=path) if self.process_above(path):
+                return None  # only that process knows
             case GetIdentity():
                 return self._identity()
             case ListActors():
                 listing = self._listing(request)
-                return listing if isinstance(listing, Refused) else _finished(*listing).page()
+                return listing if isinstance(listing, Refused) else _own_page(request, *listing)
             case Inspect(path=path):
                 return self._inspect(path)
             case GetStacks():
@@ -200,10 +202,14 @@ def not_found(path: str) -> Refused:
     return Refused("not-found", "ActorNotFound", f"no actor at {path}")
 
 
-def _finished(picker: Picker, cells: Iterator[Cell]) -> Picker:
+def _own_page(request: ListActors, picker: Picker, cells: Iterator[Cell]) -> ActorPage:
+    """Return a page without asking other processes."""
+    unlisted = []
     for cell in cells:
         picker.offer(cell)
-    return picker
+        if cell.has_children_elsewhere and levels_below(request, cell) != 0:
+            unlisted.append(cell.path)
+    return replace(picker.page(), unlisted=unlisted)
 
 
 def stack_from(text: str, pid: int) -> Stack:

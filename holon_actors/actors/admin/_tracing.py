@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.admin._actor_list import walk
@@ -74,7 +75,9 @@ class Tracer:
     def read(self, trace: TraceBuffer) -> Any:
         """Return the unread records of a trace as a `TraceBatch`."""
         with self._lock:
-            return trace.read(self._system.clock(), self.actors)
+            batch = trace.read(self._system.clock(), self.actors)
+            paths = [cell.path for cell in self._cells if cell.has_children_elsewhere]
+        return replace(batch, untraced=[path for path in paths if trace.covers(path)])
 
     def _covers(self, cell: Cell) -> bool:
         path = cell.path

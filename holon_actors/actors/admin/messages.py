@@ -282,6 +282,8 @@ class TraceBatch:
     records: list[TraceRecord]
     dropped: int
     actors: int
+    # Process actors whose children are not traced.
+    untraced: list[str] = field(default_factory=list)
 
 
 @message(name="holon.admin.GetEvents")

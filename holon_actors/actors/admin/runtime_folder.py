@@ -25,7 +25,14 @@ from pathlib import Path
 
 from holon_actors.actors.admin.errors import RuntimeFolderRefused
 
-__all__ = ["LocalSystem", "Place", "local_systems", "runtime_folder", "systems_elsewhere"]
+__all__ = [
+    "LocalSystem",
+    "Place",
+    "folders_elsewhere",
+    "local_systems",
+    "runtime_folder",
+    "systems_elsewhere",
+]
 
 _FORMAT = 1
 _ENTRY_MAX = 16_384
@@ -134,13 +141,22 @@ def local_systems() -> list[LocalSystem]:
 
 def systems_elsewhere() -> list[LocalSystem]:
     """Like `local_systems`, for the systems of this user that have another runtime folder."""
+    found = []
+    for folder in folders_elsewhere():
+        with suppress(OSError):  # it may be read-only
+            found += _systems_in(folder)
+    return found
+
+
+def folders_elsewhere() -> list[Path]:
+    """Return the runtime folders that this user's processes have with another environment."""
     uid = os.getuid()
     folders = {Path(f"/run/user/{uid}/holon"), Path(tempfile.gettempdir()) / f"holon-{uid}"}
     found = []
     for folder in sorted(folders - {runtime_folder()}):
         with suppress(OSError, RuntimeFolderRefused):  # it is missing, or not this user's
             _check(folder)
-            found += _systems_in(folder)
+            found.append(folder)
     return found
 
 

@@ -20,6 +20,7 @@ from holon_actors.actors.admin import (
     GetSystemEvents,
     Inspect,
     ListActors,
+    Stacks,
 )
 from holon_actors.actors.remote.endpoints import endpoint_text
 from holon_actors.cli.attach.connection import Access, Attached, attached
@@ -92,11 +93,27 @@ async def _node(dump: Dump, system: Attached) -> dict[str, Any]:
             sections["blocked"] = as_data(system.blocked) | {"answer": None}
         if answer is not None:
             sections[what] = answer if isinstance(answer, dict) else as_data(answer)
+        for gap in _gaps(what, answer):
+            dump.miss(system.label, what, 0.0, gap)
         if what == "busy" and isinstance(answer, ActorPage):
             sections[what] = await _details(dump, system, answer)
     dump.nodes.append(sections)
     facts: dict[str, Any] = sections.get("facts", {})
     return facts
+
+
+def _gaps(what: str, answer: Any) -> list[str]:
+    """Describe what an answer lacks. "actors" lacks the same as "tree"."""
+    if isinstance(answer, Stacks) and answer.tasks_left_out:
+        return [f"{answer.tasks_left_out} tasks are left out"]
+    if what == "actors" or not isinstance(answer, ActorPage):
+        return []
+    is_cut = answer.total > len(answer.rows)
+    if what == "busy":
+        is_full = is_cut and answer.rows[-1].current_message is not None
+        return [f"it has the {len(answer.rows)} actors that are busy longest"] if is_full else []
+    gaps = [f"the children of {path} are left out" for path in answer.unlisted]
+    return [*gaps, f"it has {len(answer.rows)} of {answer.total} actors"] if is_cut else gaps
 
 
 async def _details(dump: Dump, system: Attached, page: ActorPage) -> list[Any]:

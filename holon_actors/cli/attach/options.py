@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 __all__ = [
     "access_of",
     "access_options",
+    "is_chosen",
     "node_options",
     "reach_options",
     "sort_option",
@@ -110,3 +111,9 @@ def access_of(
     return Access(
         key=key, authorized=authorized, insecure=insecure, timeout_s=timeout or _TIMEOUT_S
     )
+
+
+def is_chosen(option: str) -> bool:
+    """Return whether the user has given an option of the current command."""
+    source = click.get_current_context().get_parameter_source(option)
+    return source is not click.core.ParameterSource.DEFAULT

@@ -13,7 +13,8 @@ from holon_actors.actors.admin import (
     Stepped,
 )
 from holon_actors.cli.attach.connection import Access, Attached
-from holon_actors.cli.attach.options import access_options, words_argument
+from holon_actors.cli.attach.errors import Declined
+from holon_actors.cli.attach.options import access_options, is_chosen, words_argument
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import Words, no_more, split_words
 from holon_actors.cli.attach.views import as_data
@@ -80,9 +81,13 @@ def _pause(words: tuple[str, ...], for_s: float, access: Access, as_json: bool) 
 def _mailbox(words: tuple[str, ...], count: int, access: Access, as_json: bool) -> None:
     """Show an actor's unread messages (in full with --json)."""
     given, path = _actor_in(words)
+    is_count_chosen = is_chosen("count")
 
     async def read(system: Attached) -> None:
-        _show_mailbox(await system.ask(ReadMailbox(path, count, as_json)), as_json)
+        page: MailboxPage = await system.ask(ReadMailbox(path, count, as_json))
+        _show_mailbox(page, as_json)
+        if page.total > count and not is_count_chosen:
+            raise Declined("failed", "", f"{count} of {page.total} messages; --count shows more")
 
     run_attached(given, access, read)
 

@@ -11,6 +11,7 @@ import click
 
 from holon_actors.cli.attach.connection import Access, Attached
 from holon_actors.cli.attach.dumping import Dump, gather
+from holon_actors.cli.attach.errors import Declined
 from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import split_words
@@ -42,6 +43,8 @@ def command(
 
     Keys, environment variables and message contents are omitted, but exception messages are
     included. Review the file before you share it.
+
+    If a part is missing, the file is still written, and the exit code is 1.
     """
     endpoint, file = _words(words)
     check_writable(None if file == "-" else file, "FILE")
@@ -60,6 +63,8 @@ def command(
         click.echo(dump_json({"file": file, "nodes": len(dump.nodes), "missing": dump.missing}))
     elif file != "-":
         note(f"wrote {file}: {len(dump.nodes)} nodes, {len(dump.missing)} responses missing")
+    if dump.missing:
+        raise Declined("failed", "", "the dump is incomplete")
 
 
 def _words(words: tuple[str, ...]) -> tuple[str | None, str]:

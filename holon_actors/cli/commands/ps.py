@@ -7,13 +7,13 @@ from typing import Any
 import click
 
 from holon_actors.actors.admin import ActorDetail, ActorPage, Inspect, ListActors, LoopBlocked
-from holon_actors.cli.attach.connection import Access, Attached
-from holon_actors.cli.attach.options import access_options, sort_option, words_argument
+from holon_actors.cli.attach.connection import Access, Attached, check_complete
+from holon_actors.cli.attach.options import access_options, is_chosen, sort_option, words_argument
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
 from holon_actors.cli.attach.views import as_data, blocked_text, detail_text, row_cells, stack_text
 from holon_actors.cli.options.command_group import DetailedCommand
-from holon_actors.cli.output.reporting import note, visible
+from holon_actors.cli.output.reporting import visible
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import terminal_width
 from holon_actors.typed_values.to_json import dump_json
@@ -21,7 +21,6 @@ from holon_actors.typed_values.to_json import dump_json
 __all__ = ["command"]
 
 SORTS = ("path", "depth", "age", "busy", "processed", "restarts")
-STACKS_MAX = 50
 
 _EPILOG = """
 For a waiting async handler, the stack is the chain of awaits, with the actor whose reply it waits
@@ -78,12 +77,14 @@ def command(
     """
     given = split_words(words)
     no_more(given)
+    is_limit_chosen = is_chosen("limit")
 
     async def look(system: Attached) -> None:
         page: ActorPage = await system.ask(ListActors(given.path or "/", sort, 0, limit))
         blocked = system.blocked
         details = await _details(system, page, given.path, stacks)
         _show(system.label, page, details, blocked, given.path, as_json)
+        check_complete(page, "--limit shows more", is_limit_chosen=is_limit_chosen)
 
     run_attached(given, access, look)
 
@@ -95,7 +96,7 @@ async def _details(
     wanted = [row.path for row in page.rows if stacks and row.current_message is not None]
     if path is not None and any(row.path == path.rstrip("/") for row in page.rows):
         wanted = [path.rstrip("/"), *(each for each in wanted if each != path.rstrip("/"))]
-    return [await system.ask(Inspect(each)) for each in wanted[:STACKS_MAX]]
+    return [await system.ask(Inspect(each)) for each in wanted]
 
 
 def _show(
@@ -122,8 +123,6 @@ def _show(
     if rows or not details:
         cells = [row_cells(row) for row in rows]
         click.echo(table_text(cells, of="actors", width=terminal_width()))
-    if page.total > len(page.rows):
-        note(f"{len(page.rows)} of {page.total} actors; --limit shows more")
 
 
 def _data(

@@ -17,6 +17,7 @@ from holon_actors.actors.admin import (
     TraceStarted,
 )
 from holon_actors.cli.attach.connection import Attached
+from holon_actors.cli.attach.errors import Declined
 from holon_actors.cli.attach.options import access_of, node_options, words_argument
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
@@ -36,7 +37,8 @@ TOP = "/user"
 
 _EPILOG = """
 Tracing slows each traced actor. At most 2,000 messages a second are shown per trace, and the rest
-are counted.
+are counted. The children of an actor in its own process cannot be traced. If messages are missing
+for either reason, --count and --for end with exit code 1.
 
 A message that a traced actor sends with `self.tell` or `self.ask` is recorded as "sent", unless the
 recipient is traced too. A message sent with `ref.tell(...)` has no known sender, and is recorded
@@ -80,6 +82,8 @@ def command(
             except TimeoutError:
                 if not limit.expired():
                     raise
+        if follower.has_gaps:
+            raise Declined("failed", "", "the trace is incomplete")
 
     run_attached(given, access_of(None, key, authorized, insecure), follow)
 
@@ -91,6 +95,8 @@ class _Follower:
         self._path = path
         self._left = count
         self._as_json = as_json
+        self._untraced: set[str] = set()
+        self.has_gaps = False
 
     async def follow(self, system: Attached) -> None:
         """Print records until `count` is reached or the task is cancelled."""
@@ -113,7 +119,12 @@ class _Follower:
         sys.stdout.flush()
         if self._left is not None:
             self._left -= len(records)
-        if batch.dropped:
+        for path in sorted(set(batch.untraced) - self._untraced):
+            self._untraced.add(path)
+            self.has_gaps = True
+            note(f"warning: the children of {path} are not traced, as they live in its process")
+        if batch.dropped and len(records) == len(batch.records):  # else they are beyond --count
+            self.has_gaps = True
             note(f"{batch.dropped} messages were not shown because they arrived too fast")
 
 

@@ -6,7 +6,7 @@ import click
 
 from holon_actors.actors.admin import ActorPage, ListActors
 from holon_actors.cli.attach.connection import Access, Attached, check_complete
-from holon_actors.cli.attach.options import access_options, words_argument
+from holon_actors.cli.attach.options import access_options, is_chosen, words_argument
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
 from holon_actors.cli.attach.views import as_data, tree_text
@@ -42,8 +42,7 @@ def command(
     """
     given = split_words(words)
     no_more(given)
-    source = click.get_current_context().get_parameter_source("limit")
-    is_limit_chosen = source is not click.core.ParameterSource.DEFAULT
+    is_limit_chosen = is_chosen("limit")
 
     async def look(system: Attached) -> None:
         page: ActorPage = await system.ask(ListActors(given.path or "/", "path", 0, limit, levels))

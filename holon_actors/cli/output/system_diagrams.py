@@ -12,7 +12,7 @@ from holon_actors.actors.admin import (
     Inspect,
     ListActors,
 )
-from holon_actors.cli.attach.connection import Access, Attached
+from holon_actors.cli.attach.connection import Access, Attached, check_complete
 from holon_actors.cli.attach.errors import Declined
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
@@ -41,6 +41,7 @@ def actors(words: tuple[str, ...], access: Access) -> Picture:
     async def look(system: Attached) -> Picture:
         who: Identity = await system.ask(GetIdentity())
         page: ActorPage = await system.ask(ListActors("/user", "path", 0, _ACTORS_MAX))
+        check_complete(page, "the others are not drawn", is_limit_chosen=True)
         parents = [row.path for row in page.rows if row.children][:_PARENTS_MAX]
         strategies = {path: await _supervision(system, path) for path in parents}
         return draw_actors(who.system, page.rows, strategies), [as_data(row) for row in page.rows]

@@ -23,7 +23,7 @@ from typing import Any
 
 import psutil
 
-from holon_actors.actors.admin.runtime_folder import runtime_folder
+from holon_actors.actors.admin.runtime_folder import folders_elsewhere, runtime_folder
 from holon_actors.cli.errors import ClusterNotFound, ClusterNotStarted
 from holon_actors.cli.options.configuration import VARIABLES
 from holon_actors.cli.options.dashboard import DashboardOptions
@@ -35,6 +35,7 @@ _STDERR = 2
 _KILLED_S = 10.0
 _NAME = re.compile(r"[A-Za-z0-9][\w.-]*")
 _TOKENS = VARIABLES["--tokens"]
+_CLUSTERS = "clusters"
 _STATE = "cluster.json"
 _ANNOUNCEMENT = re.compile(r'\{"(worker|address)": .*\}\n')  # a flow file may print, too
 _PATIENT = ("--drain-timeout", "3650d")  # `stop` has a limit of its own, and `restart` wants none
@@ -105,7 +106,7 @@ class LocalCluster:
         if not _NAME.fullmatch(name):
             raise ClusterNotFound(f"{name!r} is not a valid cluster name: use letters and digits")
         self.name = name
-        self.folder = runtime_folder(create=True) / "clusters" / name
+        self.folder = runtime_folder(create=True) / _CLUSTERS / name
         self.address = ""
         self.dashboard = ""  # its URL, if the coordinator serves one
         self.members: list[Member] = []
@@ -115,9 +116,12 @@ class LocalCluster:
     def find(cls, name: str) -> LocalCluster:
         """Return the cluster that was started under a name. Raises `ClusterNotFound`."""
         cluster = cls(name)
-        if not cluster._read():
-            raise ClusterNotFound(f"no cluster {name!r} on this machine: see holon cluster up")
-        return cluster
+        elsewhere = (folder / _CLUSTERS / name for folder in folders_elsewhere())
+        for folder in (cluster.folder, *elsewhere):
+            cluster.folder = folder
+            if cluster._read():
+                return cluster
+        raise ClusterNotFound(f"no cluster {name!r} on this machine: see holon cluster up")
 
     def _read(self) -> bool:
         try:

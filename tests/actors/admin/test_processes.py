@@ -52,6 +52,8 @@ async def test_the_actors_in_a_process_are_listed_found_asked_and_stopped(bank, 
     assert await paths(admin, "/user", "path", 2, 1) == (["/user/a/c/c"], 4)
     assert await paths(admin, "/user", "path", 0, 9, 1) == ([*everything[:2], "/user/b"], 3)
     assert await paths(admin, "/user/a/child") == (everything[1:3], 2)
+    tops = await admin.ask(ListActors("/user", "path", 0, 9, 0), 50)
+    assert [row.children for row in tops.rows] == [1, 0]
     assert (await paths(admin, "/user", "processed"))[0][-1] == "/user/b"
     assert await bank.lookup(leaf).ask("path", 50) == leaf
     assert bank.lookup("/user/a/other") is None

@@ -81,6 +81,7 @@ def test_members_are_dumped_too_and_who_does_not_answer_is_named(holon, run_syst
     assert missing["node"].startswith("three@tcp://")
     assert missing["what"] == "everything"
     assert "three@tcp://" in ended.err
+    assert ended.code == 1
     assert len(read(tmp_path / "report.json")["nodes"]) == 2
     holon("dump", "one", "report.json", "--alone")
     assert len(read(tmp_path / "report.json")["nodes"]) == 1
