@@ -33,6 +33,7 @@ __all__ = [
     "QueueBase",
     "Unbounded",
     "capacity_of",
+    "extract",
     "make_queue",
     "put_marker",
     "put_own",
@@ -54,6 +55,22 @@ def put_own(queue: Queue, item: Any) -> None:
         queue.append_own(item)
     else:
         queue.append(item)
+
+
+def extract(queue: Queue, is_wanted: Callable[[Any], bool]) -> list[Any]:
+    """Remove and return the wanted items of a queue, see `QueueBase.extract`."""
+    return queue.extract(is_wanted) if isinstance(queue, QueueBase) else _extract(queue, is_wanted)
+
+
+def _extract(queue: Queue, is_wanted: Callable[[Any], bool]) -> list[Any]:
+    # One by one, as other threads may append meanwhile.
+    taken: list[Any] = []
+    kept: list[Any] = []
+    for _ in range(len(queue)):
+        item = queue.popleft()
+        (taken if is_wanted(item) else kept).append(item)
+    queue.extendleft(reversed(kept))
+    return taken
 
 
 class Queue(Protocol):
@@ -98,6 +115,12 @@ class QueueBase:
         stash were accepted before, so the capacity does not apply.
         """
         raise NotImplementedError
+
+    def extract(self, is_wanted: Callable[[Any], bool], /) -> list[Any]:
+        """Remove and return the wanted items. The others keep their order. A queue that reorders
+        tests and returns them in any order.
+        """
+        return _extract(self, is_wanted)
 
     def mark(self, marker: Any, /, *, last: bool) -> Any:
         """Add a marker, also to a full queue. It leaves the queue after all present items. If
@@ -272,6 +295,10 @@ class BoundedQueue(QueueBase):
         with self._lock:
             self._items.extendleft(items)
 
+    def extract(self, is_wanted: Callable[[Any], bool]) -> list[Any]:
+        with self._lock:
+            return _extract(self._items, is_wanted)
+
     def __len__(self) -> int:
         return len(self._items)
 
@@ -430,6 +457,19 @@ class PriorityQueue(QueueBase):
             for n, (rank, item) in enumerate(ranks, start=1):
                 self._push(_Ranked(rank, min(first, 0) - n, item), failures)
         self._report_all(failures)
+
+    def extract(self, is_wanted: Callable[[Any], bool]) -> list[Any]:
+        taken: list[Any] = []
+        failures: _Failures = []
+        with self._lock:
+            entries, self._heap = self._heap, []
+            for ranked in entries:
+                if is_wanted(ranked.item):
+                    taken.append(ranked.item)
+                else:
+                    self._push(ranked, failures)
+        self._report_all(failures)
+        return taken
 
     def __len__(self) -> int:
         return len(self._heap)
