@@ -257,6 +257,8 @@ class Swim:
         """Its members cannot find out by themselves, as the link to its address is up."""
         if self._view.joining:  # perhaps that cluster, which then learns of the new incarnation
             return
+        if not message.records[0].present:  # a report itself: two successors would never stop
+            return
         gone = MemberRecord(self.me.address, self.me.name, to.incarnation).ended("down")
         reply = Gossip((gone,), to=Addressee(message.records[0].incarnation))
         self._send.append((source, reply))

@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from holon_actors.actors.cluster.messages import Ack, Gossip, Join, Ping, Sync, Welcome
+from holon_actors.actors.cluster.messages import Ack, Addressee, Gossip, Join, Ping, Sync, Welcome
 from holon_actors.actors.cluster.record import NUMBER_MAX, MemberRecord, Vote
 from holon_actors.actors.cluster.settings import SwimSettings
 from holon_actors.actors.cluster.swim import Swim
@@ -309,3 +309,12 @@ def test_a_full_table_forgets_who_has_been_gone_longest_for_a_newcomer() -> None
 
 def member(address: str) -> MemberRecord:
     return MemberRecord(address, address.upper(), 1_000)
+
+
+def test_two_processes_with_reused_addresses_do_not_answer_each_other_for_ever() -> None:
+    late = Ping(1, (MemberRecord("a", "A", 7),), to=Addressee(8))
+
+    ((address, report),) = core("b").receive("a", late, 0.0).send
+
+    assert (address, report.records[0].state) == ("a", "down")
+    assert not core("a").receive("b", report, 0.0).send
