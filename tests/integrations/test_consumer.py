@@ -7,11 +7,12 @@ import asyncio
 import pytest
 
 from holon_actors import flow
-from holon_actors.actors import Backoff, OneForOne
+from holon_actors.actors import Actor, ActorSystem, Backoff, OneForAll, OneForOne, Supervisor
 from holon_actors.integrations.consuming import consumer as consumers
 from holon_actors.integrations.consuming import liveness
 from holon_actors.integrations.consuming.message import Message
 from holon_actors.integrations.consuming.source import BrokerRefused
+from holon_actors.runtime import Engine
 from tests.integrations.test_session import Broker, ScriptedConsumer, ScriptedSource, double
 from tests.support.virtual_time import run_virtual
 from tests.support.waiting import until
@@ -224,3 +225,24 @@ async def test_lost_messages_are_logged_and_counted_across_sessions(
         await until(lambda: broker.sessions == 2)
         assert 'holon_consumer_lost_total{source="source"} 7' in consumer.metrics()
     assert "source: messages were lost: seven were trimmed" in caplog.text
+
+
+@pytest.mark.parametrize("cls", [consumers.SessionActor, Supervisor])
+async def test_a_consumer_goes_on_after_a_failure_of_one_of_its_actors(
+    cls: type[Actor], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(actor: Actor, message: object) -> None:
+        raise RuntimeError("a bug")
+
+    restart_after(0.001, monkeypatch)
+    monkeypatch.setattr(cls, "unhandled", fail)
+    broker = Broker()
+    async with ActorSystem("shop", supervision=OneForAll(max_restarts=0)) as system:
+        bystander = system.spawn(Actor)
+        async with ScriptedConsumer(broker, double, engine=Engine(system=system)) as consumer:
+            keeper = consumer._keeper
+            (keeper if cls is Supervisor else next(iter(keeper.child_cells))).tell("fail")
+            await until(lambda: broker.sessions == 2)
+            broker.new = [Message("s", "1", b"1", None)]
+            await until(lambda: broker.settled)
+            assert bystander.is_alive
