@@ -248,7 +248,9 @@ class ActorSystem(SystemBase):
         return cell
 
     def snapshot(self) -> list[ActorSnapshot]:
-        """Return a snapshot of each live actor: parents before children, the system's own last."""
+        """Return a snapshot of each live actor: parents before children, the system's own last.
+        It asks no other process, so it lacks the children of a process actor.
+        """
         self._bind()
         return self._from_loop(self._snapshot)
 

@@ -8,14 +8,17 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Iterator
+from collections.abc import Hashable, Iterator
 from dataclasses import asdict
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.admin._actor_list import walk
 from holon_actors.actors.admin._detail import class_name_of
+from holon_actors.actors.admin._processes import ProcessRows
 from holon_actors.actors.admin.change_table import ChangeTable
+from holon_actors.actors.admin.messages import ActorRow
 from holon_actors.actors.admin.watch_messages import ActorChanges, GetActorChanges
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._holding import is_held
@@ -40,6 +43,7 @@ class ActorWatch:
     def __init__(self, system: ActorSystem, rows_max: int = _ROWS_MAX) -> None:
         self._system = system
         self._rows_max = rows_max
+        self._inside = ProcessRows(rows_max)
         self._turn = asyncio.Lock()
         self._table: ChangeTable | None = None
         self._name = ""
@@ -70,8 +74,9 @@ class ActorWatch:
     def all_actors(self) -> ActorChanges:
         """Return all actors at once. Another thread asks so while the event loop is blocked."""
         table = ChangeTable()
-        for _ in self._slices(table):
+        for _ in self._slices(table, []):
             pass
+        table.end()
         self._began = self._system.clock()
         return self._answer(table, f"{self._prefix}.blocked", 0)
 
@@ -109,6 +114,7 @@ class ActorWatch:
     def close(self) -> None:
         """Forget all rows."""
         self._table = None
+        self._inside.close()
         if self._timer is not None:
             self._timer.cancel()
 
@@ -138,15 +144,21 @@ class ActorWatch:
         clock = self._system.clock
         resumed = clock()
         took_s = 0.0  # without the turns of others
-        for _ in self._slices(table):
+        processes: list[Cell] = []
+        for _ in self._slices(table, processes):
             took_s += clock() - resumed
             await asyncio.sleep(0)
             resumed = clock()
         self._took_s = took_s + clock() - resumed
+        for process, (rows, at) in (await self._inside.refresh(processes)).items():
+            self._total += len(rows)
+            _put_inside(table, process, rows[: max(0, self._rows_max - len(table))], at)
+        table.end()
 
-    def _slices(self, table: ChangeTable) -> Iterator[None]:
-        """Bring a table up to date, and yield now and then. Beyond the limit of rows, the table has
-        only actors with something to do.
+    def _slices(self, table: ChangeTable, processes: list[Cell]) -> Iterator[None]:
+        """Begin an update with the actors of this process, and yield now and then. Beyond the limit
+        of rows, the table has only actors with something to do. Adds to `processes` the actors
+        whose children are elsewhere.
         """
         table.begin()
         count = 0
@@ -154,12 +166,13 @@ class ActorWatch:
             count += 1
             if count <= self._rows_max:
                 _put(table, cell)
+                if cell.has_children_elsewhere:
+                    processes.append(cell)
             elif cell.current_item is not None or cell.depth:
                 for each in _with_parents(cell):
                     _put(table, each)
             if count % _SLICE == 0:
                 yield
-        table.end()
         self._total = count
 
 
@@ -192,6 +205,20 @@ def _put(table: ChangeTable, cell: Cell) -> None:
         None if oldest is None else round(oldest, 3),
     )
     table.put(cell.uid, values, lambda: _fixed(table, cell))
+
+
+def _put_inside(table: ChangeTable, process: Cell, rows: list[ActorRow], at: float) -> None:
+    """Put the rows of the actors in a process, whose ages count from the time `at`."""
+    keys: dict[str, Hashable] = {process.path: process.uid}
+    for row in rows:
+        above, _, name = row.path.rpartition("/")
+        fixed = (table.number_of(keys.get(above, process.uid)), name, row.kind)
+        keys[row.path] = fixed  # another parent or class makes it another actor
+        ages = (row.current_age, row.oldest_age)
+        times = (None if age is None else round(at - age, 3) for age in ages)
+        counts = (row.mailbox_depth, row.processed, row.restarts)
+        values = (row.state, *counts, row.current_message or "", *times)
+        table.put(fixed, values, partial(tuple, fixed))
 
 
 def _fixed(table: ChangeTable, cell: Cell) -> tuple[int, str, str]:

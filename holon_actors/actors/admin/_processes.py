@@ -17,9 +17,10 @@ from holon_actors.actors.kernel._cell import Cell
 if TYPE_CHECKING:
     from holon_actors.actors.process.cell import ProcessCell
 
-__all__ = ["levels_below", "pass_on", "with_processes"]
+__all__ = ["ProcessRows", "levels_below", "pass_on", "with_processes"]
 
 _WAIT_S = 2.0  # a handler may block the event loop of its own process
+_PROMPT_S = 0.2  # after which a live view shows the previous rows of a process
 
 _ROW_KEYS: dict[str, Callable[[ActorRow], float | None]] = {
     "depth": lambda row: row.mailbox_depth,
@@ -82,3 +83,37 @@ def _inserted(rows: list[ActorRow], path: str, inside: list[ActorRow]) -> list[A
         return [*rows, *children]
     count = next((row.children for row in inside if row.path == path), 0)
     return [*rows[:at], replace(rows[at], children=count), *children, *rows[at + 1 :]]
+
+
+class ProcessRows:
+    """The newest known rows of the actors in processes. A process that is busy keeps its last
+    ones, so that it does not hold up a live view.
+    """
+
+    def __init__(self, rows_max: int) -> None:
+        self._rows_max = rows_max
+        self._requests: dict[Cell, asyncio.Task[None]] = {}
+        self._rows: dict[Cell, tuple[list[ActorRow], float]] = {}
+
+    async def refresh(self, processes: list[Cell]) -> dict[Cell, tuple[list[ActorRow], float]]:
+        """Return the rows below each process actor, parents first, and the time of their ages."""
+        for process in processes:
+            if process not in self._requests:
+                self._requests[process] = asyncio.create_task(self._fetch(process))
+        if self._requests:
+            await asyncio.wait(self._requests.values(), timeout=_PROMPT_S)
+        self._rows = {each: self._rows[each] for each in processes if each in self._rows}
+        return dict(self._rows)
+
+    async def _fetch(self, process: Any) -> None:
+        try:
+            page = await pass_on(process, ListActors(process.path, "path", 0, self._rows_max))
+        finally:
+            del self._requests[process]
+        if isinstance(page, ActorPage):
+            self._rows[process] = page.rows[1:], process.system.clock()
+
+    def close(self) -> None:
+        """Cancel the requests in flight."""
+        for request in self._requests.values():
+            request.cancel()

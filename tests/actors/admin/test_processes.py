@@ -8,6 +8,7 @@ import pytest
 
 from holon_actors import Actor
 from holon_actors.actors.admin import Asked, Deliver, Inspect, ListActors, StopActor, _processes
+from holon_actors.actors.admin.watch_messages import GetActorChanges
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.system
@@ -75,3 +76,27 @@ async def test_a_list_names_the_process_that_does_not_respond(bank, admin, monke
     await blocked
 
     assert page.unlisted == ["/user/a"]
+
+
+async def test_the_live_table_keeps_the_actors_of_a_busy_process_and_drops_stopped_ones(
+    bank, admin, monkeypatch, tmp_path
+):
+    top = bank.spawn(Branch, "loop", "loop", name="a", dispatcher="process")
+    await top.ask("path", 50)
+    monkeypatch.setattr(_processes, "_PROMPT_S", 40.0)
+    first = await admin.ask(GetActorChanges(), 50)
+    (a,) = (number for number, _, name, _ in first.added if name == "a")
+    child, leaf = (row for row in first.added if row[2] == "child")
+    assert (child[1], leaf[1], leaf[3]) == (a, child[0], "Branch")
+
+    blocked = asyncio.create_task(top.ask(tmp_path / "go", 50))
+    await until((tmp_path / "go.blocked").exists)
+    monkeypatch.setattr(_processes, "_PROMPT_S", 0.01)
+    busy = await admin.ask(GetActorChanges(table=first.table, revision=first.revision), 50)
+    (tmp_path / "go").touch()
+    await blocked
+    assert (busy.removed, busy.total) == ([], first.total)
+
+    await admin.ask(StopActor("/user/a/child", kill=True, timeout_s=40), 50)
+    last = await admin.ask(GetActorChanges(table=busy.table, revision=busy.revision), 50)
+    assert sorted(last.removed) == [child[0], leaf[0]]
