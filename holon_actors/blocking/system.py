@@ -183,6 +183,11 @@ class Cluster:
         """All members, sorted by name, including this node."""
         return self._loop.call(lambda: self._system.cluster.members)
 
+    @property
+    def groups(self) -> actors.Groups:
+        """The groups of all members. Their methods take ordinary references (`ActorRef.ref`)."""
+        return self._system.cluster.groups
+
     def join(self, endpoint: str | Sequence[str], timeout: float = 5.0) -> None:
         """Join the cluster of the node at `endpoint`, or of any of a list of seeds. `timeout` is in
         seconds. Raises the same errors as `holon_actors.Cluster.join`.

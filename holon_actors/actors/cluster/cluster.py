@@ -23,6 +23,8 @@ import holon_actors
 from holon_actors.actors.cluster.effects import MembershipEffects, Split, SplitReason
 from holon_actors.actors.cluster.errors import InvalidGossip, UnknownMember
 from holon_actors.actors.cluster.events import event_of
+from holon_actors.actors.cluster.group_table import GroupMessage
+from holon_actors.actors.cluster.groups import ClusterGroups
 from holon_actors.actors.cluster.join_attempt import JoinAttempt
 from holon_actors.actors.cluster.member import Member, member_of
 from holon_actors.actors.cluster.messages import Invite, Join, Message
@@ -32,6 +34,7 @@ from holon_actors.actors.cluster.swim import Swim
 from holon_actors.actors.cluster.wire import pack, pack_versions, unpack
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.groups import Groups
 from holon_actors.actors.kernel.message import DeadLetterSuppression, message
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote.endpoints import endpoint_url
@@ -84,6 +87,8 @@ class Cluster:
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = math.inf
         self._closed = False
+        self._groups = ClusterGroups(system)
+        self._was = (0, False)  # the incarnation of this node, and whether it was a member
 
     def _start(self) -> None:
         """Start membership. Called once the system listens."""
@@ -112,6 +117,16 @@ class Cluster:
         """
         self._system._bind()
         return self._system._from_loop(self._members)
+
+    @property
+    def groups(self) -> Groups:
+        """The groups of all members, with the methods and notifications of `system.groups`.
+
+        A membership belongs to the node that has made it, and only that node's `leave` ends it.
+        Other nodes list it while that node is a member that they can reach. Views are eventually
+        consistent, and their order may differ. `members` reads local memory.
+        """
+        return self._groups
 
     async def join(self, endpoint: str | Sequence[str], timeout: float = 5.0) -> None:
         """Join the cluster of the node at `endpoint`, the seed, or of any of a list of seeds.
@@ -273,6 +288,7 @@ class Cluster:
         if self._core is not None and self._core.me.present:
             await self._leave(min(timeout, self._system.heartbeat))
         self._closed = True
+        self._groups._close()
         if self._timer is not None:
             self._timer.cancel()
 
@@ -284,9 +300,12 @@ class Cluster:
 
     # --- the core's input and effects ---
 
-    def _take(self, packed: ClusterMessage, sender: ActorRef[Any]) -> None:
+    def _take(self, packed: ClusterMessage | GroupMessage, sender: ActorRef[Any]) -> None:
         source = sender.address.endpoint
         if self._core is None or self._closed or source is None:
+            return
+        if not isinstance(packed, ClusterMessage):
+            self._groups._receive(packed, sender)
             return
         try:
             message = unpack(
@@ -305,6 +324,7 @@ class Cluster:
     def _apply(self, effects: MembershipEffects) -> None:
         for address, body in effects.send:
             self._send(address, body)
+        self._update_groups(effects)
         for change in effects.changes:
             if change.kind == "down":
                 self._close_link(change.record.address)
@@ -318,6 +338,13 @@ class Cluster:
         self._after()
         for endpoint in effects.contact:
             self._contact(endpoint)
+
+    def _update_groups(self, effects: MembershipEffects) -> None:
+        assert self._core is not None
+        me = self._core.me
+        if effects.changes or self._was != (me.incarnation, me.present):
+            self._was = (me.incarnation, me.present)
+            self._groups._members_changed()
 
     def _contact(self, endpoint: str) -> None:
         key_name = self._key_names.get(endpoint, "")
@@ -404,14 +431,14 @@ class ClusterMessage(DeadLetterSuppression):
 
 
 class Agent(Actor):
-    """The actor `/system/cluster`: passes each membership message and its sender to `take`.
+    """The actor `/system/cluster`: passes each message of a member, and its sender, to `take`.
 
     It keeps no state, so a restart loses nothing.
     """
 
-    def __init__(self, take: Callable[[ClusterMessage, ActorRef[Any]], None]) -> None:
+    def __init__(self, take: Callable[[Any, ActorRef[Any]], None]) -> None:
         self._take = take
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
-        if isinstance(message, ClusterMessage) and sender is not None:
+        if isinstance(message, ClusterMessage | GroupMessage) and sender is not None:
             self._take(message, sender)

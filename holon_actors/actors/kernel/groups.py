@@ -4,6 +4,7 @@ actor that ends leaves its groups.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel._cell import Cell
@@ -15,7 +16,7 @@ from holon_actors.actors.kernel.watchers import Watcher
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["GroupJoined", "GroupLeft", "Groups"]
+__all__ = ["Group", "GroupJoined", "GroupLeft", "GroupWatcher", "Groups"]
 
 
 @message(name="holon_actors.actors.groups.GroupJoined", aliases=("holon.GroupJoined",))
@@ -36,7 +37,9 @@ class GroupLeft:
     ref: ActorRef[Any]
 
 
-class _Group:
+class Group:
+    """The members and subscribers of one group."""
+
     __slots__ = ("members", "subscribers")
 
     def __init__(self) -> None:
@@ -45,14 +48,16 @@ class _Group:
 
 
 class Groups:
-    """The groups of one system. A group exists while it has members or subscribers."""
+    """The groups of one system, or as `system.cluster.groups` of all members of its cluster. A
+    group exists while it has members or subscribers.
+    """
 
-    __slots__ = ("_groups", "_remote", "_system")
+    __slots__ = ("_groups", "_system", "_watcher")
 
     def __init__(self, system: ActorSystem) -> None:
         self._system = system
-        self._groups: dict[str, _Group] = {}
-        self._remote = _RemoteMembers(self)
+        self._groups: dict[str, Group] = {}
+        self._watcher = GroupWatcher(lambda name, ref, _reason: self._forget(name, ref))
 
     def join(self, name: str, ref: ActorRef[Any]) -> None:
         """Make `ref` a member. Does nothing if it is a member, or has terminated."""
@@ -82,7 +87,7 @@ class Groups:
         self._system._on_loop(self._unsubscribe, name, ref)
 
     def _join(self, name: str, ref: ActorRef[Any]) -> None:
-        group = self._groups.setdefault(name, _Group())
+        group = self._groups.setdefault(name, Group())
         if ref not in group.members and may_be_alive(ref):
             group.members[ref] = None
             self._announce(group, GroupJoined(name, ref))
@@ -98,7 +103,7 @@ class Groups:
     def _subscribe(self, name: str, ref: ActorRef[Any]) -> None:
         if not may_be_alive(ref):
             return
-        group = self._groups.setdefault(name, _Group())
+        group = self._groups.setdefault(name, Group())
         if ref not in group.subscribers:
             group.subscribers[ref] = None
             self._remember(name, ref)
@@ -116,40 +121,45 @@ class Groups:
         self._unsubscribe(name, ref)
         self._leave(name, ref)
 
-    def _announce(self, group: _Group, change: GroupJoined | GroupLeft) -> None:
+    def _announce(self, group: Group, change: GroupJoined | GroupLeft) -> None:
         for subscriber in tuple(group.subscribers):
             subscriber.tell(change)
 
-    def _tidy(self, name: str, group: _Group, ref: ActorRef[Any]) -> None:
+    def _tidy(self, name: str, group: Group, ref: ActorRef[Any]) -> None:
+        self._release(name, group, ref)
+        if not group.members and not group.subscribers:
+            self._groups.pop(name, None)
+
+    def _release(self, name: str, group: Group, ref: ActorRef[Any]) -> None:
+        """Undo `_remember` if the actor has no part in the group any more."""
         if ref not in group.members and ref not in group.subscribers:
             if isinstance(ref, Cell):
                 ref._uncommon().groups.pop(name, None)
             else:
-                self._remote.forget(name, ref)
-        if not group.members and not group.subscribers:
-            self._groups.pop(name, None)
+                self._watcher.forget(name, ref)
 
     def _remember(self, name: str, ref: ActorRef[Any]) -> None:
         """Note the group with the actor, so that the end of the actor ends the membership."""
         if isinstance(ref, Cell):
             ref._uncommon().groups[name] = None
         else:
-            self._remote.remember(name, ref)
+            self._watcher.remember(name, ref)
 
 
-class _RemoteMembers(Watcher):
-    """Group members on other nodes. Watching them removes a member that ends, or whose node is
-    lost.
+class GroupWatcher(Watcher):
+    """Watches actors for their groups. If an actor ends or its node is lost, it calls `on_end` for
+    each group, with the name, the actor and the reason.
     """
 
-    __slots__ = ("_groups", "_names")
+    __slots__ = ("_names", "_on_end")
 
-    def __init__(self, groups: Groups) -> None:
+    def __init__(self, on_end: Callable[[str, ActorRef[Any], str], None]) -> None:
         super().__init__()
-        self._groups = groups
+        self._on_end = on_end
         self._names: dict[ActorRef[Any], dict[str, None]] = {}
 
     def remember(self, name: str, ref: ActorRef[Any]) -> None:
+        """Watch an actor for a group."""
         names = self._names.get(ref)
         if names is None:
             self._names[ref] = {name: None}
@@ -158,6 +168,7 @@ class _RemoteMembers(Watcher):
             names[name] = None
 
     def forget(self, name: str, ref: ActorRef[Any]) -> None:
+        """Undo `remember`."""
         names = self._names.get(ref)
         if names is not None:
             names.pop(name, None)
@@ -168,4 +179,4 @@ class _RemoteMembers(Watcher):
     def _signal(self, signal: Signal, sender: Any = None) -> None:
         if isinstance(signal, Terminated):
             for name in self._names.pop(signal.ref, {}):
-                self._groups._forget(name, signal.ref)
+                self._on_end(name, signal.ref, signal.reason)

@@ -33,12 +33,11 @@ _CALLS: Final = frozenset(
         "statistics",
         "connect",
         "shutdown",
-        "groups.join",
-        "groups.leave",
-        "groups.members",
-        "groups.names",
-        "groups.subscribe",
-        "groups.unsubscribe",
+        *(
+            f"{groups}.{method}"
+            for groups in ("groups", "cluster.groups")
+            for method in ("join", "leave", "members", "names", "subscribe", "unsubscribe")
+        ),
         "cluster.members",
         "cluster.join",
         "cluster.leave",

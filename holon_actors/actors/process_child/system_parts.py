@@ -21,33 +21,34 @@ __all__ = ["ChildCluster", "ChildEvents", "ChildGroups"]
 
 
 class ChildGroups(Groups):
-    """The groups of the system."""
+    """The groups of the system or of its cluster. `path` is their attribute of the system."""
 
-    __slots__ = ("_child",)
+    __slots__ = ("_child", "_path")
 
-    def __init__(self, system: CallingSystem) -> None:
+    def __init__(self, system: CallingSystem, path: str = "groups") -> None:
         super().__init__(system)
+        self._path = path
         self._child = system
 
     def join(self, name: str, ref: ActorRef[Any]) -> None:
-        self._child.call("groups.join", name, ref)
+        self._child.call(f"{self._path}.join", name, ref)
 
     def leave(self, name: str, ref: ActorRef[Any]) -> None:
-        self._child.call("groups.leave", name, ref)
+        self._child.call(f"{self._path}.leave", name, ref)
 
     def members(self, name: str) -> list[ActorRef[Any]]:
-        found: list[ActorRef[Any]] = self._child.call("groups.members", name)
+        found: list[ActorRef[Any]] = self._child.call(f"{self._path}.members", name)
         return found
 
     def names(self) -> list[str]:
-        found: list[str] = self._child.call("groups.names")
+        found: list[str] = self._child.call(f"{self._path}.names")
         return found
 
     def subscribe(self, name: str, ref: ActorRef[Any]) -> None:
-        self._child.call("groups.subscribe", name, ref)
+        self._child.call(f"{self._path}.subscribe", name, ref)
 
     def unsubscribe(self, name: str, ref: ActorRef[Any]) -> None:
-        self._child.call("groups.unsubscribe", name, ref)
+        self._child.call(f"{self._path}.unsubscribe", name, ref)
 
 
 class ChildCluster(Cluster):
@@ -61,6 +62,10 @@ class ChildCluster(Cluster):
     def members(self) -> list[Member]:
         found: list[Member] = self._child.call("cluster.members")
         return found
+
+    @property
+    def groups(self) -> Groups:
+        return ChildGroups(self._child, "cluster.groups")
 
     async def join(self, endpoint: str | Sequence[str], timeout: float = 5.0) -> None:
         await self._child.call_async("cluster.join", endpoint, timeout)

@@ -25,6 +25,7 @@ __all__ = [
     "DATA",
     "DATAGRAM",
     "GONE",
+    "GROUPS",
     "HEAD_BYTES",
     "HELLO",
     "INVITES",
@@ -50,7 +51,8 @@ TRACES: Final = "traces"  # TRACED
 BAGGAGE: Final = "baggage"  # in TRACED
 PARTS: Final = "parts"  # PART, and the larger limits of `large_messages`
 INVITES: Final = "invites"  # the membership message `Invite`
-CAPABILITIES: Final = (SEND_AHEAD, TRACES, BAGGAGE, PARTS, INVITES)  # of this release
+GROUPS: Final = "groups"  # the messages of `cluster/group_table`, version 1
+CAPABILITIES: Final = (SEND_AHEAD, TRACES, BAGGAGE, PARTS, INVITES, GROUPS)  # of this release
 
 # Kinds of packets. Packets of a session carry both nonces; a HELLO cannot know the receiver's yet.
 HELLO: Final = 1  # the sender's greeting; opens a session, repeated until it is answered

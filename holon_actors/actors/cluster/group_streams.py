@@ -1,0 +1,228 @@
+"""The shell around `group_table`: carries its streams over the links, and reports lost links.
+
+The messages go to the cluster's agent, so the groups have no actor of their own. Each end of a
+stream watches the agent at the other end, as a watch ends with its link's session.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.actors.cluster.group_table import (
+    Entry,
+    GroupChange,
+    GroupEffects,
+    GroupMessage,
+    GroupResend,
+    GroupSnapshot,
+    GroupTable,
+)
+from holon_actors.actors.cluster.record import MemberRecord
+from holon_actors.actors.errors import InvalidAddress
+from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.signals import Signal, Terminated
+from holon_actors.actors.kernel.watchers import Watcher
+from holon_actors.actors.remote.flow_control import has_room, tell_always
+from holon_actors.actors.remote.packets import GROUPS
+from holon_actors.actors.remote.remote_ref import RemoteRef
+
+if TYPE_CHECKING:
+    from holon_actors.actors.system import ActorSystem
+
+__all__ = ["GroupStreams", "is_entry"]
+
+
+class GroupStreams:
+    """Keeps a `GroupTable` in step with those of the other members. Calls `on_change` with each
+    entry for which `is_listed` may have changed, and `on_open` with a member that has a new stream.
+    """
+
+    def __init__(
+        self,
+        system: ActorSystem,
+        on_change: Callable[[Entry], None],
+        on_open: Callable[[str], None],
+    ) -> None:
+        self.table = GroupTable()
+        self.members: dict[str, MemberRecord] = {}  # the others, by address
+        self._system = system
+        self._on_change = on_change
+        self._on_open = on_open
+        self._receivers = _Agents(self._receiver_lost)
+        self._senders = _Agents(lambda address: self._apply(self.table.lose(address)))
+        self._unsent: deque[tuple[str, GroupMessage]] = deque()
+        self._timer: asyncio.TimerHandle | None = None
+        self._is_closed = False
+
+    def set_own(self, entry: Entry, *, is_member: bool) -> None:
+        """Start or end a membership of this node."""
+        self._apply(self.table.set_own(entry, is_member=is_member))
+        if self._timer is None:
+            self._connect()
+
+    def set_members(self, me: MemberRecord, records: Sequence[MemberRecord]) -> None:
+        """Take the member table."""
+        others = (each for each in records if each.present and each.address != me.address)
+        self.members = {each.address: each for each in others} if me.present else {}
+        incarnations = {address: each.incarnation for address, each in self.members.items()}
+        self._apply(self.table.set_members(me.incarnation if me.present else None, incarnations))
+        self._connect()
+
+    def receive(self, received: GroupMessage, sender: ActorRef[Any]) -> None:
+        """Take a message of the agent of another node."""
+        address = sender.address.endpoint
+        if address is None or type(sender) is not RemoteRef:
+            return
+        if not _is_valid(received):
+            self._system._remote.log.refused(address, "an invalid message about groups")
+            return
+        if self._senders.refs.get(address, sender) != sender:
+            self._senders.end(address)  # the node has restarted
+        self._apply(self.table.receive(address, received))
+        if isinstance(received, GroupSnapshot):
+            self._senders.watch(address, sender)
+        elif isinstance(received, GroupResend):
+            self._connect()
+
+    def close(self) -> None:
+        """Stop connecting, as the system shuts down."""
+        self._is_closed = True
+        if self._timer is not None:
+            self._timer.cancel()
+
+    # --- opening streams ---
+
+    def _connect(self) -> None:
+        """Open the missing streams, each as soon as its link is up."""
+        if self._is_closed:
+            return
+        unopened = self.table.unopened()
+        for address in unopened:
+            if address not in self._receivers.refs and address in self.members:
+                self._dial(self.members[address])
+            self._open(address)
+        if unopened and self.table.unopened():
+            self._retry_later()
+
+    def _dial(self, member: MemberRecord) -> None:
+        where = Address(member.name, self._system.cluster._agent.path, None, member.address)
+        agent = RemoteRef(self._system._remote, where)
+        self._receivers.watch(member.address, agent)
+        if (conversation := agent._link()) is not None:
+            conversation.when_arrived(partial(self._open, member.address))
+
+    def _open(self, address: str) -> None:
+        agent = self._receivers.refs.get(address)
+        if agent is not None and _takes_groups(agent) and has_room(agent):
+            effects = self.table.open(address)
+            self._apply(effects)
+            if effects.send:
+                self._on_open(address)
+
+    def _receiver_lost(self, address: str) -> None:
+        self.table.close(address)
+        self._retry_later()
+
+    def _retry_later(self) -> None:
+        system = self._system
+        if self._timer is None and not self._is_closed:
+            self._timer = system.loop.call_later(
+                system.heartbeat, self._retry, context=system._context
+            )
+
+    def _retry(self) -> None:
+        self._timer = None
+        self._apply(self.table.ask_for_lost())
+        self._connect()
+
+    # --- effects ---
+
+    def _apply(self, effects: GroupEffects) -> None:
+        # Sending can end a link, and a listener of that event can change a group. The queue keeps
+        # the order of the messages then.
+        self._unsent.extend(effects.send)
+        while self._unsent:
+            self._send(*self._unsent.popleft())
+        for entry in effects.changed:
+            self._on_change(entry)
+        if self.table.has_lost_streams:
+            self._retry_later()
+
+    def _send(self, address: str, outgoing: GroupMessage) -> None:
+        own = self._system.cluster._agent
+        if isinstance(outgoing, GroupResend):
+            peer = self._system._remote.peer_at(address)
+            if peer is not None:
+                asked = RemoteRef(self._system._remote, Address(peer.name, own.path, None, address))
+                if _takes_groups(asked):
+                    asked.tell(outgoing, own)
+            return
+        agent = self._receivers.refs.get(address)
+        if agent is not None and has_room(agent):
+            tell_always(agent, outgoing, own)
+        else:
+            self._receiver_lost(address)  # one snapshot replaces the changes that would pile up
+
+
+class _Agents(Watcher):
+    """Watched agents of other nodes by address. Calls `on_end` when a watch ends."""
+
+    __slots__ = ("_on_end", "refs")
+
+    def __init__(self, on_end: Callable[[str], None]) -> None:
+        self._on_end = on_end
+        self.refs: dict[str, RemoteRef] = {}
+
+    def watch(self, address: str, agent: RemoteRef) -> None:
+        if address not in self.refs:
+            self.refs[address] = agent
+            agent._add_watcher(self)  # type: ignore[arg-type]  # has the methods of a watcher
+
+    def end(self, address: str) -> None:
+        self.refs.pop(address)._remove_watcher(self)  # type: ignore[arg-type]
+        self._on_end(address)
+
+    def _signal(self, signal: Signal, sender: Any = None) -> None:
+        if isinstance(signal, Terminated):
+            address = signal.ref.address.endpoint or ""
+            if self.refs.get(address) == signal.ref:
+                del self.refs[address]
+                self._on_end(address)
+
+
+def _takes_groups(agent: RemoteRef) -> bool:
+    """Return whether the link to an agent is up, and its release knows the messages."""
+    conversation = agent._link()
+    if conversation is None or conversation.over or not conversation.was_up:
+        return False
+    peer = conversation.session.peer
+    return peer is not None and GROUPS in peer.capabilities
+
+
+def _is_valid(received: GroupMessage) -> bool:
+    match received:
+        case GroupSnapshot(int(), int(), tuple(entries)):
+            return all(map(is_entry, entries))
+        case GroupChange(int(), entry, bool()):
+            return is_entry(entry)
+        case GroupResend(int()):
+            return True
+    return False
+
+
+def is_entry(entry: object) -> bool:
+    """Return whether a value is an `Entry` that other nodes can read."""
+    match entry:
+        case tuple((str(name), str(address))):
+            try:
+                name.encode()
+                Address.parse(address)
+            except (UnicodeError, InvalidAddress):
+                return False
+            return True
+    return False

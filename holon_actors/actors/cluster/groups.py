@@ -1,0 +1,138 @@
+"""`system.cluster.groups`: the groups of all members, with the methods of `system.groups`.
+
+The module turns references into the entries of `group_table` and back, and watches the actors that
+this node has added. `group_streams` exchanges the entries.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.actors.cluster.group_streams import GroupStreams, is_entry
+from holon_actors.actors.cluster.group_table import Entry, GroupMessage
+from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.groups import Group, GroupJoined, GroupLeft, Groups, GroupWatcher
+from holon_actors.actors.kernel.reasons import NODE_LOST
+from holon_actors.actors.kernel.ref import ActorRef, may_be_alive
+from holon_actors.actors.remote.local import own_ref
+from holon_actors.actors.remote.remote_ref import RemoteRef
+from holon_actors.errors import ConfigError
+
+if TYPE_CHECKING:
+    from holon_actors.actors.system import ActorSystem
+
+__all__ = ["ClusterGroups"]
+
+
+class ClusterGroups(Groups):
+    """The groups of a cluster, as one of its members knows them."""
+
+    __slots__ = ("_added", "_listed", "_started", "_unreachable")
+
+    def __init__(self, system: ActorSystem) -> None:
+        super().__init__(system)
+        self._started: GroupStreams | None = None  # made at the first use, here or by a member
+        self._added = GroupWatcher(self._actor_ended)
+        self._listed: dict[Entry, ActorRef[Any]] = {}
+        # Memberships that this node has made for actors of members to which it has lost the link.
+        self._unreachable: dict[str, dict[tuple[str, ActorRef[Any]], None]] = {}
+
+    def join(self, name: str, ref: ActorRef[Any]) -> None:
+        """Make `ref` a member. Raises `ConfigError` if `name` or `ref` cannot be sent."""
+        if not (isinstance(ref, ActorRef) and is_entry((name, str(ref.address)))):
+            raise ConfigError(
+                f"cluster.groups.join({name!r}, {ref!r}): takes a string and an actor's reference"
+            )
+        super().join(str.__str__(name), ref)  # without its class, if it is of an enum
+
+    @property
+    def _streams(self) -> GroupStreams:
+        if self._started is None:
+            self._started = GroupStreams(self._system, self._update, self._restore)
+            self._members_changed()
+        return self._started
+
+    # --- for the cluster ---
+
+    def _members_changed(self) -> None:
+        core = self._system.cluster._core
+        if self._started is None or core is None:
+            return
+        self._started.set_members(core.me, core.members)
+        members = self._started.members
+        self._unreachable = {at: each for at, each in self._unreachable.items() if at in members}
+
+    def _receive(self, received: GroupMessage, sender: ActorRef[Any]) -> None:
+        self._streams.receive(received, sender)
+
+    def _close(self) -> None:
+        if self._started is not None:
+            self._started.close()
+
+    # --- the memberships of this node ---
+
+    def _join(self, name: str, ref: ActorRef[Any]) -> None:
+        if may_be_alive(ref):
+            entry = (name, str(ref.address))
+            self._show(entry, ref)
+            self._streams.set_own(entry, is_member=True)
+            self._added.remember(name, ref)  # last, as it may find that the actor has terminated
+
+    def _leave(self, name: str, ref: ActorRef[Any]) -> None:
+        self._unreachable.get(ref.address.endpoint or "", {}).pop((name, ref), None)
+        self._added.forget(name, ref)
+        if self._started is not None and isinstance(name, str):
+            self._started.set_own((str.__str__(name), str(ref.address)), is_member=False)
+
+    def _actor_ended(self, name: str, ref: ActorRef[Any], reason: str) -> None:
+        self._leave(name, ref)
+        address = ref.address.endpoint or ""
+        if reason == NODE_LOST and type(ref) is RemoteRef and address in self._streams.members:
+            self._unreachable.setdefault(address, {})[name, ref] = None
+
+    def _restore(self, address: str) -> None:
+        """Add the actors of a member again that can be reached again."""
+        for name, ref in self._unreachable.pop(address, ()):
+            self._join(name, ref)
+
+    # --- the view ---
+
+    def _update(self, entry: Entry) -> None:
+        if not self._streams.table.is_listed(entry):
+            self._hide(entry)
+        elif entry not in self._listed:
+            self._show(entry, self._resolve(Address.parse(entry[1])))
+
+    def _resolve(self, address: Address) -> ActorRef[Any]:
+        """Return a reference with this very address: one without a uid stays without."""
+        system = self._system
+        if (address.system, address.endpoint) == (system.name, system.endpoint):
+            return own_ref(system, address) if address.uid is None else system.ref(address)
+        return system._remote.ref(address)
+
+    def _show(self, entry: Entry, ref: ActorRef[Any]) -> None:
+        if entry not in self._listed:
+            self._listed[entry] = ref
+            group = self._groups.setdefault(entry[0], Group())
+            group.members[ref] = None
+            self._announce(group, GroupJoined(entry[0], ref))
+
+    def _hide(self, entry: Entry) -> None:
+        name, ref = entry[0], self._listed.pop(entry, None)
+        group = self._groups.get(name)
+        if ref is not None and group is not None:
+            group.members.pop(ref, None)
+            self._announce(group, GroupLeft(name, ref))
+            self._tidy(name, group, ref)
+
+    # --- subscribers; a cell's own list of groups is that of `system.groups` ---
+
+    def _remember(self, name: str, ref: ActorRef[Any]) -> None:
+        self._watcher.remember(name, ref)
+
+    def _release(self, name: str, group: Group, ref: ActorRef[Any]) -> None:
+        if ref not in group.subscribers:
+            self._watcher.forget(name, ref)
+
+    def _forget(self, name: str, ref: ActorRef[Any]) -> None:
+        self._unsubscribe(name, ref)
