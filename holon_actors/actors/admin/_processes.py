@@ -99,7 +99,7 @@ class ProcessRows:
         """Return the rows below each process actor, parents first, and the time of their ages."""
         for process in processes:
             if process not in self._requests:
-                self._requests[process] = asyncio.create_task(self._fetch(process))
+                self._requests[process] = process.system._start_task(self._fetch(process))
         if self._requests:
             await asyncio.wait(self._requests.values(), timeout=_PROMPT_S)
         self._rows = {each: self._rows[each] for each in processes if each in self._rows}
