@@ -90,6 +90,7 @@ if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when th
         ProcessDied as ProcessDied,
         ProcessStartError as ProcessStartError,
         ReceiveTimeout as ReceiveTimeout,
+        Remote as Remote,
         RemoteError as RemoteError,
         Request as Request,
         RestartsExhausted as RestartsExhausted,

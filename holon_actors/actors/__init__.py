@@ -86,6 +86,7 @@ if TYPE_CHECKING:
     )
     from holon_actors.actors.kernel.supervisor import Child, Supervisor
     from holon_actors.actors.kernel.timers import Timer
+    from holon_actors.actors.placement.spec import Remote
     from holon_actors.actors.process import ProcessDied, ProcessStartError, UnpicklableActor
     from holon_actors.actors.remote.error_codec import register_error
     from holon_actors.actors.remote.peer import Peer
@@ -161,6 +162,7 @@ __all__ = [
     "ProcessDied",
     "ProcessStartError",
     "ReceiveTimeout",
+    "Remote",
     "RemoteError",
     "Request",
     "RestForOne",

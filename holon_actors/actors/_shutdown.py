@@ -23,6 +23,8 @@ __all__ = ["ShutdownReport", "begin_shutdown"]
 # Seconds that actors which were killed at the time limit have for their last `finally` blocks.
 _FINALLY_S = 0.2
 _KILLS = 3
+# Seconds that are left to the actors of the system, if those of other nodes have used up the time.
+_AFTER_GUESTS_S = 1.0
 # Seconds that other nodes have to acknowledge messages that were sent to them.
 _ACKNOWLEDGE_S = 1.0
 
@@ -74,11 +76,15 @@ async def _shut_down(system: ActorSystem, timeout_s: float) -> ShutdownReport:
 
 
 async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
+    late: set[str] = set()
+    if system._placed is not None:
+        began = system.clock()
+        late.update(await system._placed.leave(timeout_s))
+        timeout_s = max(timeout_s - (system.clock() - began), min(timeout_s, _AFTER_GUESTS_S))
     await system.cluster._depart(timeout_s)
     before = [snapshot.path for snapshot in take_snapshot(system._user, 0.0)]
     user = system._user
     _lifecycle.stop(user, STOPPED)
-    late: set[str] = set()
     try:
         async with asyncio.timeout(timeout_s):
             await _lifecycle.until_gone(user)

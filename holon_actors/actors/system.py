@@ -10,7 +10,7 @@ import asyncio
 import contextvars
 import os
 import random
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from holon_actors.actors._platform import Platform, platform_of
@@ -38,7 +38,7 @@ from holon_actors.actors.kernel.supervision import OneForOne, Strategy
 from holon_actors.actors.kernel.supervisor import Child  # noqa: F401  # peers may send it
 from holon_actors.actors.process import errors  # noqa: F401  # peers may send them
 from holon_actors.actors.remote.local import PathRef
-from holon_actors.actors.remote.settings import HEARTBEAT_S, LinkSettings, settled
+from holon_actors.actors.remote.settings import HEARTBEAT_S, LinkSettings, checked_labels, settled
 from holon_actors.actors.remote.spawning import SpawnOrder, spawn_on
 from holon_actors.errors import ConfigError
 from holon_actors.util.asyncio_private import quiet_shield
@@ -47,6 +47,8 @@ from holon_actors.util.loop_clock import is_simulated
 if TYPE_CHECKING:
     from holon_transports.security import Curve
 
+    from holon_actors.actors.placement.service import Placement
+    from holon_actors.actors.placement.spec import Remote
     from holon_actors.actors.process.process_table import ProcessTable
     from holon_actors.actors.remote.node import Node
     from holon_actors.actors.remote.peer import Peer
@@ -78,6 +80,8 @@ class ActorSystem(SystemBase):
       one than `bind`, such as "tcp://orders.example:7400".
     - `security`: `Curve(...)`, needed beyond this machine unless `insecure=True`.
     - `heartbeat`: in seconds. A lost peer is noticed within two. `links` is for all link settings.
+    - `labels`: a string or several, which actors of other nodes can require of their host with
+      `Remote(requires=...)`.
     - `attach`: whether `holon attach` and similar commands may inspect the system. By default they
       may if it listens, or if HOLON_ATTACH=1 is in the environment.
     - `supervision`: the strategy for your top-level actors. Holon's own have theirs.
@@ -97,6 +101,7 @@ class ActorSystem(SystemBase):
         heartbeat: float = HEARTBEAT_S,
         links: LinkSettings | None = None,
         advertise: str | None = None,
+        labels: str | Iterable[str] = (),
         attach: bool | None = None,
         supervision: Strategy | None = None,
         ask_timeout: float = 5.0,
@@ -113,6 +118,7 @@ class ActorSystem(SystemBase):
         self.links = settled(links, _positive("heartbeat", heartbeat))
         self.heartbeat = self.links.heartbeat_s
         self.advertise = advertise
+        self.labels = checked_labels("ActorSystem(labels", labels)
         self.attach = attach
         self.ask_timeout = _positive("ask_timeout", ask_timeout)
         self.slow_handler = _positive("slow_handler", slow_handler)
@@ -131,6 +137,7 @@ class ActorSystem(SystemBase):
         self._own_spawned = 0
         self._node: Node | None = None
         self._process_table: ProcessTable | None = None
+        self._placed: Placement | None = None
         self._asks: AskDeadlines
         self._platform: Platform
         self._nobody: ActorRef[Any]
@@ -145,7 +152,7 @@ class ActorSystem(SystemBase):
         *args: Any,
         name: str | None = None,
         mailbox: Mailbox | None = None,
-        dispatcher: str = "loop",
+        dispatcher: str | Remote = "loop",
         supervision: Strategy | None = None,
         **kwargs: Any,
     ) -> ActorRef[Any]:
@@ -155,10 +162,12 @@ class ActorSystem(SystemBase):
         "loop" for the event loop, "thread" for a thread of the actor's own, if handlers block, or
         "process" for a process, if they keep a core busy or may crash. The constructor runs there.
         Messages to a process and its replies are copied, and the supervisor gets the constructor's
-        exceptions. `supervision` is the strategy that the new actor applies to its children.
+        exceptions. `Remote(...)` does the same on another node. `supervision` is the strategy that
+        the new actor applies to its children.
 
         Raises what the constructor raises, `NameTaken`, `InvalidAddress`, `ConfigError`,
-        `ActorLimitReached`, `UnpicklableActor`, or `ActorStopped` if the system is shutting down.
+        `ActorLimitReached`, `UnpicklableActor`, `CodecError` for arguments that cannot be sent to
+        another node, or `ActorStopped` if the system is shutting down.
         """
         self._bind()
         options = _spawn.options(name, mailbox, dispatcher, supervision)
@@ -173,7 +182,7 @@ class ActorSystem(SystemBase):
         key: Callable[[Any], Any] | None = None,
         name: str | None = None,
         mailbox: Mailbox | None = None,
-        dispatcher: str = "loop",
+        dispatcher: str | Remote = "loop",
         supervision: Strategy | None = None,
         **kwargs: Any,
     ) -> PoolRef[Any]:
@@ -421,6 +430,16 @@ class ActorSystem(SystemBase):
         """
         if self._node is not None:
             self._node.hurry()
+
+    @property
+    def _placement(self) -> Placement:
+        """The remote children, and the guests from other nodes. Made at the first use."""
+        if self._placed is None:
+            # Imported here, as most systems have neither.
+            from holon_actors.actors.placement.service import Placement  # noqa: PLC0415
+
+            self._placed = Placement(self)
+        return self._placed
 
     @property
     def _processes(self) -> ProcessTable:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextvars import ContextVar
+from functools import cache
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel._cell import Cell
@@ -64,7 +65,7 @@ def untrace_actors(system: ActorSystem) -> None:
     _switch_links(system)
     system._instruments = tuple(each for each in system._instruments if each is not _attach)
     for cell in _cells(system):
-        plain = _PLAIN.get(type(cell))
+        plain = _PLAIN.get(type(cell)) or vars(type(cell)).get("untraced")
         if plain is not None:
             cell.__class__ = plain
 
@@ -90,7 +91,16 @@ def _cells(system: ActorSystem) -> list[Cell]:
     return found
 
 
+@cache
+def _traced_kind(kind: type[Cell]) -> type[Cell] | None:
+    """Return what a kind of cells turns into. Those of `placement` are mixed into another kind."""
+    traced = _TRACED.get(vars(kind).get("mixed_into", kind))
+    if traced is None or kind in _TRACED:
+        return traced
+    return type(kind.__name__, (kind, traced), {"__slots__": (), "untraced": kind})
+
+
 def _attach(cell: Cell) -> None:
-    traced = _TRACED.get(type(cell))
+    traced = _traced_kind(type(cell))
     if traced is not None and not cell.actor_class.__module__.startswith(_OWN_MODULES):
         cell.__class__ = traced

@@ -20,6 +20,7 @@ from holon_actors.blocking._loop import EndedByBlock, Loop
 from holon_actors.blocking.ref import ActorRef, PoolRef
 
 if TYPE_CHECKING:
+    from holon_actors.actors.placement.spec import Remote
     from holon_actors.actors.remote.peer import Peer
     from holon_actors.telemetry.metric_values import Source
 
@@ -54,6 +55,11 @@ class ActorSystem(EndedByBlock):
         return self._system.endpoint
 
     @property
+    def labels(self) -> frozenset[str]:
+        """The labels that actors of other nodes can require of this host."""
+        return self._system.labels
+
+    @property
     def cluster(self) -> Cluster:
         """The membership of the cluster."""
         return Cluster(self._loop, self._system)
@@ -74,7 +80,7 @@ class ActorSystem(EndedByBlock):
         *args: Any,
         name: str | None = None,
         mailbox: Mailbox | None = None,
-        dispatcher: str = "loop",
+        dispatcher: str | Remote = "loop",
         supervision: Strategy | None = None,
         **kwargs: Any,
     ) -> ActorRef[Any]:

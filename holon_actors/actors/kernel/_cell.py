@@ -37,6 +37,7 @@ from holon_actors.actors.kernel._termination import reject_late
 from holon_actors.actors.kernel._thread_asks import AskFuture, limit_ask, post_ask, wait_for_answer
 from holon_actors.actors.kernel.construction import release_loop
 from holon_actors.actors.kernel.envelopes import Envelope, OwnSource
+from holon_actors.actors.kernel.events import ActorFailed
 from holon_actors.actors.kernel.mailbox import QueueBase, put_marker, put_own
 from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
@@ -434,6 +435,27 @@ class Cell(CellBase):
 
     # --- overridden by other kinds of cells ---
 
+    def _parent_ref(self) -> ActorRef[Any]:
+        """Return the parent as the instance sees it."""
+        assert self._parent is not None
+        return self._parent
+
+    def _watch(self, ref: ActorRef[Any]) -> None:
+        """Watch an actor for the instance."""
+        ref._add_watcher(self)
+
+    def _unwatch(self, ref: ActorRef[Any]) -> None:
+        """Undo `_watch`."""
+        ref._remove_watcher(self)
+
+    def _pass_failure(self, error: BaseException, message: Any) -> bool:
+        """Leave the decision about a failure to another system. Returns whether that was done."""
+        return False
+
+    def _publish_failure(self, failed: ActorFailed) -> None:
+        """Count, log and publish a failure of the actor."""
+        self.system._publish_failure(failed)
+
     def _construct(self) -> None:
         """Begin to make the instance of an actor whose code runs ELSEWHERE."""
         raise NotImplementedError
@@ -474,6 +496,9 @@ class Cell(CellBase):
     def _review(self, child: Cell, decision: FailureDecision) -> FailureDecision:
         """Return what happens to a failed child, given the decision of the strategy."""
         return decision
+
+    def _check_new_child(self) -> None:
+        """Raise `ConfigError` if the actor can have no children."""
 
     def _keeps_children(self) -> bool:
         """Return whether the children outlive a restart of this actor."""

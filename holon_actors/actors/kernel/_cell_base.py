@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 from contextvars import Context, ContextVar
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel._gate import BUSY, PAUSED, WAITING
@@ -74,6 +74,8 @@ class CellBase(ActorRef[Any]):
         "_uid",
         "system",
     )
+
+    is_guest: ClassVar[bool] = False  # see `_guest_cell`
 
     def __init__(
         self,
@@ -145,6 +147,9 @@ class CellBase(ActorRef[Any]):
             segments.append(cell.name)
             cell = cell._parent
         return "/" + "/".join(reversed(segments))
+
+    # Where the cell is in the tree of its system. It is not the `path` of a guest.
+    local_path = path
 
     @property
     def address(self) -> Address:
@@ -304,6 +309,16 @@ class CellBase(ActorRef[Any]):
         return self._state
 
     @property
+    def state_name(self) -> str:
+        """The state as `ActorSnapshot` shows it."""
+        return self._state.value
+
+    @property
+    def node(self) -> str | None:
+        """The host of an actor whose instance runs on another node, or None."""
+        return None
+
+    @property
     def has_stopped(self) -> bool:
         """True once the actor has ended, with its last hook."""
         return self._state is State.STOPPED
@@ -396,3 +411,9 @@ class CellBase(ActorRef[Any]):
     def load(self) -> int:
         """The number of unread messages, and the one that is being handled."""
         return self.depth + (1 if self._gate & BUSY else 0)
+
+    @property
+    def has_work(self) -> bool:
+        """True if a message is unread, stashed or being handled, or a reply is deferred."""
+        rare = self._rare
+        return bool(self.load or (rare is not None and (rare.stash or rare.deferred)))

@@ -200,7 +200,7 @@ def failed(cell: Cell, item: Any, error: BaseException) -> None:
     elif exits:
         error = exited(cell, message, error)
     cell._replied = False
-    if _lifecycle.own_strategy(cell) is None:
+    if _lifecycle.own_strategy(cell) is None or cell.is_guest:
         reject(answer, error)
     else:  # of a `Component`, whose callers expect only documented errors
         reject(answer, ActorStopped(cell.address, "restarted", error))

@@ -74,6 +74,7 @@ __all__ = [
     "restart_afresh",
     "restart_group",
     "resume",
+    "set_cause",
     "set_own_strategy",
     "share_failure",
     "start",
@@ -177,6 +178,8 @@ def fail(cell: Cell, error: BaseException, message: Any = None) -> None:
         _note_error(cell, error)
         return
     cell._become(State.FAILED)
+    if cell._pass_failure(error, message):
+        return
     if cell._order.restart is not None:  # it restarts anyway, with a sibling
         cell._gate |= WAITING
         _report(cell, error, message, Directive.STOP if lifecycle.temporary else Directive.RESTART)
@@ -272,7 +275,7 @@ def _awaits_decision(child: Cell) -> bool:
 
 
 def _report(cell: Cell, error: BaseException, message: Any, directive: Directive) -> None:
-    cell.system._publish_failure(ActorFailed(cell, error, message, directive))
+    cell._publish_failure(ActorFailed(cell, error, message, directive))
 
 
 def _note_error(cell: Cell, error: BaseException) -> None:
@@ -369,6 +372,12 @@ def restart_afresh(parent: Cell, cells: Sequence[Cell], error: BaseException) ->
         lifecycle.past = ()
         lifecycle.cause = lifecycle.cause or (error, None)
         restart([cell])
+
+
+def set_cause(cell: Cell, error: BaseException, message: Any) -> None:
+    """Give the next hooks their arguments, for a restart that another system directs."""
+    cell._lifecycle.cause = (error, message)
+    cell._lifecycle.is_new = False
 
 
 def _retire(cell: Cell) -> None:

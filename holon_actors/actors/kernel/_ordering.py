@@ -38,6 +38,7 @@ __all__ = [
     "set_position",
     "set_start_timeout",
     "succeed",
+    "wait_until_ready",
     "waits_in_vain",
 ]
 
@@ -206,6 +207,21 @@ def is_ready(cell: Cell) -> bool:
     """Return whether an actor has started, and for a `Supervisor` also its children."""
     children = (cell._children or {}).values() if cell._cls._orders_children else ()
     return _is_running(cell) and all(map(is_ready, children))
+
+
+async def wait_until_ready(cell: Cell) -> None:
+    """Wait until `is_ready`, or until the actor stops."""
+    while cell.is_alive and (starting := _first_not_ready(cell)) is not None:
+        await next_change(starting)
+
+
+def _first_not_ready(cell: Cell) -> Cell | None:
+    """Return the actor that keeps `cell` from being ready: a descendant, or `cell` itself."""
+    children = cell._ordered_children() if cell._cls._orders_children else ()
+    for child in children:
+        if (found := _first_not_ready(child)) is not None:
+            return found
+    return None if is_ready(cell) else cell
 
 
 def _line(cell: Cell) -> Iterator[Cell]:

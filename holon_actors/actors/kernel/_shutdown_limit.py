@@ -65,8 +65,8 @@ def _given_s(cell: Cell) -> float | None:
     return cell._shutdown_of_class() if given is None else given
 
 
-def set_shutdown(cell: Cell, seconds: float) -> None:
-    """Give an actor the `shutdown` of its `Child`."""
+def set_shutdown(cell: Cell, seconds: float | None) -> None:
+    """Give an actor the `shutdown` of its `Child`, or with None that of its class again."""
     cell._limit.shutdown_s = seconds
 
 
@@ -166,6 +166,8 @@ def detach(instance: Actor, cell: Cell) -> None:
         for name in vars(cls).get("__slots__", ()):
             if name != "__weakref__" and hasattr(cell, name):
                 setattr(stopped, name, getattr(cell, name))
+    if hasattr(cell, "__dict__"):
+        vars(stopped).update(vars(cell))
     stopped._state = State.STOPPED
     stopped._reason = STOPPED
     for name in ("_actor", "_children", "_current", "_first", "_queue", "_rare", "_task"):

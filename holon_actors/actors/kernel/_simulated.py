@@ -52,11 +52,13 @@ def _handle_one(cell: Cell, record: Callable[[Cell, Envelope], None]) -> None:
 
 
 def _reports_turns(cell: Cell) -> bool:
-    """Return True if each turn of the actor has to be reported, to a pending `send` or a receive
-    timer.
+    """Return True if each turn of the actor has to be reported, to a pending `send`, a receive
+    timer or the home of a guest.
     """
     rare = cell._rare
-    return rare is not None and (bool(rare.senders) or rare.receive_timeout is not None)
+    if rare is None:
+        return False
+    return bool(rare.senders) or rare.receive_timeout is not None or cell.is_guest
 
 
 def crash(cell: Cell, is_outside: Callable[[Any], bool]) -> None:

@@ -4,6 +4,7 @@ exception.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -18,6 +19,8 @@ from holon_actors.actors.kernel.supervision import OneForOne, Strategy
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.actor import Actor
+    from holon_actors.actors.placement.spec import Remote
+    from holon_actors.actors.system import ActorSystem
 
 __all__ = ["Options", "check_class", "constructed", "options", "spawn"]
 
@@ -31,9 +34,9 @@ class Options:
 
     name: str | None = None
     mailbox: Mailbox | None = None
-    dispatcher: str = "loop"
+    dispatcher: str | Remote = "loop"
     supervision: Strategy | None = None
-    cell: type[Cell] | None = None  # overrides the kind of cell that the dispatcher stands for
+    cell: Callable[..., Cell] | None = None  # overrides the kind of cell of the dispatcher
     is_deferred: bool = False  # it gets its instance from an ordered start
     own_strategy: Strategy | None = None  # of a `Component`
 
@@ -42,7 +45,10 @@ _DEFAULT = Options()
 
 
 def options(
-    name: str | None, mailbox: Mailbox | None, dispatcher: str, supervision: Strategy | None
+    name: str | None,
+    mailbox: Mailbox | None,
+    dispatcher: str | Remote,
+    supervision: Strategy | None,
 ) -> Options:
     """Return the options as one value. The defaults are made only once."""
     if name is None and mailbox is None and dispatcher == "loop" and supervision is None:
@@ -70,7 +76,8 @@ def spawn(
         _check_limit(parent)
     if parent._state in ENDED:
         raise ActorStopped(parent.address, "stopping")
-    kind = options.cell or system._platform.cell_kind(options.dispatcher)
+    parent._check_new_child()
+    kind = options.cell or _cell_kind(system, options.dispatcher)
     policy = options.supervision or _ONE_FOR_ONE
     mailbox = options.mailbox or _UNBOUNDED
     cell = kind(system, parent, name, cls, args, kwargs, mailbox, policy)
@@ -96,6 +103,13 @@ def spawn(
     if cell._cls._has_started_hook:
         _lifecycle.start(cell)
     return cell
+
+
+def _cell_kind(system: ActorSystem, dispatcher: Any) -> Callable[..., Cell]:
+    if type(dispatcher) is str or not hasattr(type(dispatcher), "_cell_kind"):
+        return system._platform.cell_kind(dispatcher)
+    kind: Callable[..., Cell] = dispatcher._cell_kind(system)
+    return kind
 
 
 def constructed(cell: Cell) -> Cell:

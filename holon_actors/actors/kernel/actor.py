@@ -37,6 +37,7 @@ from holon_actors.actors.kernel.timers import ReceiveTimer, Timer
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
+    from holon_actors.actors.placement.spec import Remote
     from holon_actors.actors.system import ActorSystem
 
 __all__ = ["Actor"]
@@ -114,8 +115,7 @@ class Actor:
     @property
     def parent(self) -> ActorRef[Any]:
         """The actor that spawned this actor, or the guardian `/user` for a top-level actor."""
-        assert self._cell._parent is not None
-        return self._cell._parent
+        return self._cell._parent_ref()
 
     @property
     def children(self) -> tuple[ActorRef[Any], ...]:
@@ -276,7 +276,7 @@ class Actor:
         *args: Any,
         name: str | None = None,
         mailbox: Mailbox | None = None,
-        dispatcher: str = "loop",
+        dispatcher: str | Remote = "loop",
         supervision: Strategy | None = None,
         **kwargs: Any,
     ) -> ActorRef[Any]:
@@ -307,11 +307,11 @@ class Actor:
         """Receive `Terminated(ref, reason)` when the actor `ref` terminates, or now if it already
         has.
         """
-        self._cell.system._on_loop(ref._add_watcher, self._cell)
+        self._cell.system._on_loop(self._cell._watch, ref)
 
     def unwatch(self, ref: ActorRef[Any]) -> None:
         """Stop watching. A `Terminated` that is in flight is dropped too."""
-        self._cell.system._on_loop(ref._remove_watcher, self._cell)
+        self._cell.system._on_loop(self._cell._unwatch, ref)
 
     # --- time and outside work ---
 

@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel import _lifecycle, _spawn
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._gate import BUSY, EXITS, HELD
+from holon_actors.actors.kernel._gate import EXITS, HELD
 from holon_actors.actors.kernel._shutdown_limit import DEFAULT_S
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._thread_asks import AskFuture, gathered
@@ -38,6 +38,7 @@ from holon_actors.actors.kernel.supervision import Directive, FailureDecision, S
 from holon_actors.errors import ConfigError
 
 if TYPE_CHECKING:
+    from holon_actors.actors.placement.spec import Remote
     from holon_actors.actors.system import ActorSystem
 
 __all__ = ["PoolRef", "spawn_pool"]
@@ -91,10 +92,7 @@ class _Worker:
     def is_idle(self, now: float) -> bool:
         """Return whether a stop would lose nothing. A pipe may never finish, so it has a limit."""
         cell = self.cell
-        rare = cell._uncommon()
-        if cell.load or cell._gate & BUSY or rare.stash or rare.deferred:
-            return False
-        if self.senders or rare.senders:
+        if cell.has_work or self.senders or cell._uncommon().senders:
             return False
         return not cell._has_pipes() or now - self.removed_at >= DEFAULT_S
 
@@ -423,7 +421,7 @@ def spawn_pool(
     key: Callable[[Any], Any] | None,
     name: str | None,
     mailbox: Mailbox | None,
-    dispatcher: str,
+    dispatcher: str | Remote,
     supervision: Strategy | None,
 ) -> PoolRef[Any]:
     """Make a pool. `ActorSystem.spawn_pool` describes the arguments."""

@@ -35,6 +35,9 @@ class ActorSnapshot:
     seconds, and None if there is no such message. `pid` is the process of an actor with
     `dispatcher="process"`, and `supervision` the class of the strategy for an actor's children, or
     None without children.
+
+    `node` is the host of an actor with `dispatcher=Remote(...)`, as in `Member.address`. Until it
+    has one, its `state` is "waiting". The host's own snapshot has its current message and children.
     """
 
     path: str
@@ -47,6 +50,7 @@ class ActorSnapshot:
     oldest_age: float | None
     pid: int | None = None
     supervision: str | None = None
+    node: str | None = None
 
 
 def take_snapshot(root: Cell, now: float) -> list[ActorSnapshot]:
@@ -67,8 +71,8 @@ def _of(cell: Cell, now: float) -> ActorSnapshot:
     message = current_message(cell)
     oldest = oldest_arrival(cell)
     return ActorSnapshot(
-        path=cell.path,
-        state=cell._state.value,
+        path=cell.local_path,
+        state=cell.state_name,
         mailbox_depth=cell.depth,
         processed=cell._processed,
         restarts=cell.restarts,
@@ -77,4 +81,5 @@ def _of(cell: Cell, now: float) -> ActorSnapshot:
         oldest_age=None if oldest is None else max(0.0, now - oldest),
         pid=getattr(cell, "pid", None),
         supervision=type(cell._policy).__name__ if cell._children else None,
+        node=cell.node,
     )

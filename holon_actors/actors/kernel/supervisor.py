@@ -9,7 +9,7 @@ and restart budget.
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Any, Literal, TypeAlias
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 from holon_actors.actors.errors import ActorStopped, RestartsExhausted
 from holon_actors.actors.kernel import _lifecycle, _spawn
@@ -24,6 +24,9 @@ from holon_actors.actors.kernel.signals import Terminated
 from holon_actors.actors.kernel.supervision import OneForOne, Strategy, check_shutdown
 from holon_actors.errors import ConfigError
 from holon_actors.util.wire_names import wire_named
+
+if TYPE_CHECKING:
+    from holon_actors.actors.placement.spec import Remote
 
 __all__ = ["Child", "RestartType", "Supervisor"]
 
@@ -50,7 +53,7 @@ class Child:
     name: str | None
     restart: RestartType
     shutdown: float | None
-    dispatcher: str
+    dispatcher: str | Remote
     mailbox: Any
     supervision: Strategy | None
 
@@ -61,7 +64,7 @@ class Child:
         name: str | None = None,
         restart: RestartType = "permanent",
         shutdown: float | None = None,
-        dispatcher: str = "loop",
+        dispatcher: str | Remote = "loop",
         mailbox: Any = None,
         supervision: Strategy | None = None,
         **kwargs: Any,
@@ -89,13 +92,13 @@ class Child:
             object.__setattr__(self, key, value)
 
 
-def _has_own_limit(cls: type[Actor], dispatcher: str) -> bool:
+def _has_own_limit(cls: type[Actor], dispatcher: str | Remote) -> bool:
     """Return whether the class, or the `Child` of each of its children, limits the time of a stop.
-    A process may hang as a whole, so the limits inside it are not enough.
+    A process or a host may hang as a whole, so the limits inside it are not enough.
     """
     if getattr(cls, "_shutdown_s", None) is not None:
         return True
-    return getattr(cls, "_orders_children", False) and dispatcher != "process"
+    return getattr(cls, "_orders_children", False) and dispatcher in ("loop", "thread")
 
 
 class Supervisor(Actor):

@@ -444,13 +444,13 @@ class ActorProcess:
         if item[2]:
             self.rpc.watches.handlers[_protocol.WATCH](item, buffers)
         else:
-            self.rpc.ref_of(item[1])._add_watcher(self._cell)
+            self._cell._watch(self.rpc.ref_of(item[1]))
 
     def _on_unwatch(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         if item[1]:
             self.rpc.watches.handlers[_protocol.UNWATCH](item, buffers)
         else:
-            self.rpc.ref_of(item[2])._remove_watcher(self._cell)
+            self._cell._unwatch(self.rpc.ref_of(item[2]))
 
 
 class OomKills:

@@ -21,6 +21,9 @@ _UIDS_BITS = 24
 _STARTS_BITS = 24
 # What an actor may read of its system. Keys stay in the system's process.
 _OF_SYSTEM = (
+    "name",
+    "endpoint",
+    "labels",
     "bind",
     "advertise",
     "insecure",
@@ -34,12 +37,12 @@ _OF_SYSTEM = (
 
 def packed_settings(cell: ProcessCell, log_levels: Levels | None) -> bytes:
     """Return the settings for another process of an actor, pickled."""
-    assert cell.parent_cell is not None
     settings = {
         "spawn_spec": cell.spawn_spec,
         "variables": cell.next_variables(),
         "address": str(cell.address),
-        "parent": str(cell.parent_cell.address),
+        "parent": str(cell._parent_ref().address),
+        "is_guest": cell.is_guest,
         "uid_base": ((cell.uid << _STARTS_BITS) + cell.next_start()) << _UIDS_BITS,
         "system": {name: getattr(cell.system, name) for name in _OF_SYSTEM},
         "path": import_path(),

@@ -20,9 +20,8 @@ from typing import Any
 from holon_transports import Buffer, CodecError
 
 from holon_actors.actors.kernel import _lifecycle, _steps
-from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._current_system import enter_system
-from holon_actors.actors.kernel._ordering import is_ready, next_change
+from holon_actors.actors.kernel._ordering import is_ready, wait_until_ready
 from holon_actors.actors.kernel._shutdown_limit import cancel_task
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.address import Address
@@ -124,6 +123,7 @@ class _ActorRunner:
         self._system = system = ChildSystem(self, address, parent, settings["uid_base"])
         system._bind()
         vars(system).update(settings["system"])  # only now, or it would listen like the other
+        system.is_guest = settings["is_guest"]
         enter_system(system)  # for references in the errors and events that arrive
         self.rpc = RpcConnection(system, system.ref, self._pipe)
         self.rpc.logs = self._logs
@@ -195,8 +195,7 @@ class _ActorRunner:
                 self._system._start_task(self._report_children_ready())
 
     async def _report_children_ready(self) -> None:
-        while (starting := _first_not_ready(self._cell)) is not None:
-            await next_change(starting)
+        await wait_until_ready(self._cell)
         self.rpc.send_item((_protocol.CHILDREN_READY,))
 
     # --- messages ---
@@ -388,15 +387,6 @@ class _ActorRunner:
             self.rpc.send_item(header, message)
         except CodecError:
             self.rpc.send_item(header, safe_repr(message)[:_REPR_CHARS])
-
-
-def _first_not_ready(cell: Cell) -> Cell | None:
-    """Return the actor that keeps `cell` from being ready: a descendant, or `cell` itself."""
-    children = cell._ordered_children() if cell.actor_class._orders_children else ()
-    for child in children:
-        if (found := _first_not_ready(child)) is not None:
-            return found
-    return None if is_ready(cell) else cell
 
 
 def adopt(settings: dict[str, Any]) -> None:

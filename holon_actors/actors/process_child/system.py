@@ -14,7 +14,7 @@ from concurrent.futures import Future
 from contextvars import Context
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Any, Protocol, TypeVar
+from typing import Any, NoReturn, Protocol, TypeVar
 
 from holon_transports import CodecError
 
@@ -43,6 +43,7 @@ from holon_actors.actors.process.rpc import RpcConnection
 from holon_actors.actors.process_child.calling_system import CallingSystem
 from holon_actors.actors.process_child.parent_calls import ParentCalls
 from holon_actors.actors.system import ActorSystem
+from holon_actors.errors import ConfigError
 
 __all__ = [
     "ChildCell",
@@ -135,6 +136,7 @@ class ChildSystem(CallingSystem):
         super().__init__(address.system)
         self.endpoint = address.endpoint
         self.connection = connection
+        self.is_guest = False  # the actor was spawned by another node
         self.actor_cell: ChildCell | None = None
         self._actor_address = address
         self._parent_address = parent
@@ -153,6 +155,20 @@ class ChildSystem(CallingSystem):
         super()._forget(cell)
         self.report_actor(cell.path, None)
 
+    @property
+    def _placement(self) -> NoReturn:
+        raise ConfigError(
+            f"{self._actor_address.path} runs in a process, so its children cannot be Remote; spawn"
+            " them from an actor on the event loop, or with self.system.spawn"
+        )
+
+    def _refuse_children(self) -> None:
+        if self.is_guest:
+            raise ConfigError(
+                f'{self._actor_address.path} has Remote(dispatcher="process"), so it cannot have'
+                " children: other nodes could not reach them"
+            )
+
     def _as_pool(self, ref: ActorRef[Any]) -> PoolRef[Any]:
         assert isinstance(ref, ParentRef)
         return _ParentPool(self, ref.address, ref._find_rpc)
@@ -166,7 +182,8 @@ class ChildSystem(CallingSystem):
 
     def ref(self, address: Address | str) -> ActorRef[Any]:
         where = Address.parse(address) if isinstance(address, str) else address
-        if where.system == self.name and where.endpoint == self.endpoint:
+        own = self._actor_address
+        if where.system == own.system and where.endpoint == own.endpoint:
             if where == self._actor_address and self.actor_cell is not None:
                 return self.actor_cell
             if where.path == f"{self._below}{ADMIN_OF_PROCESS}":
@@ -373,6 +390,11 @@ class ChildCell(_ForwardingCell, HostedCell):
                 )
             except CodecError:
                 self.system.dead_letter(message, self, self, CODEC)
+
+    def _check_new_child(self) -> None:
+        system = self.system
+        assert isinstance(system, ChildSystem)
+        system._refuse_children()
 
     def _unstash(self) -> None:
         self.connection.unstash()

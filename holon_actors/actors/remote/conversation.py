@@ -11,11 +11,11 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
 
-from holon_transports import Channel, CodecError
+from holon_transports import Buffer, Channel, CodecError
 from holon_transports.codec import Decoder
 
 from holon_actors.actors.errors import MailboxFull, NodeUnreachable
@@ -50,6 +50,16 @@ __all__ = ["Conversation"]
 _OWN_MAX = 1_000_000
 
 
+class Exchange(Protocol):
+    """The part of a conversation that is about remote children, see `placement`."""
+
+    def take(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        """Process a PLACED envelope."""
+
+    def close(self) -> None:
+        """Note the end of the session."""
+
+
 class Conversation:
     """The envelopes, tables and channel of one session."""
 
@@ -71,6 +81,7 @@ class Conversation:
         "node",
         "outbound",
         "over",
+        "placement",
         "reason",
         "session",
         "sources",
@@ -110,6 +121,7 @@ class Conversation:
         self.datagrams = Datagrams(self)
         self.incoming_sends = IncomingSends(self)
         self.watches = Watches(self)
+        self.placement: Exchange | None = None  # from its first use
         self.steps: deque[tuple[Parcel, Callable[[], None]]] = deque()  # see `when_arrived`
         # Pending asks to the peer, with the reference that was asked; and asks that the peer has
         # pending here.
@@ -166,7 +178,7 @@ class Conversation:
         if self.system._tracer is not None:
             header = with_trace(self, header)
         try:
-            self._add_urgent(outbound.add_own if own else outbound.add, header, message)
+            self.add_urgent(outbound.add_own if own else outbound.add, header, message)
         except CodecError as error:
             del self.asks[number]
             mark_undelivered(error)
@@ -219,7 +231,7 @@ class Conversation:
         """Send STOP or KILL, which carry no message. They are never refused for want of room."""
         self.outbound.add((kind, self.outbound.target(ref)), drain)
 
-    def _add_urgent(
+    def add_urgent(
         self, add: Callable[[tuple[Any, ...], Any], object], header: tuple[Any, ...], message: Any
     ) -> None:
         """Add an envelope whose reply a caller awaits. The envelope is sent at once if no packet is
@@ -406,6 +418,8 @@ class Conversation:
         self._release_up_waiters()
         for asker in list(self.askers.values()):
             asker.drop()
+        if self.placement is not None:
+            self.placement.close()
         self.watches.close()
         self.take_steps()
         self.targets.meanings.clear()

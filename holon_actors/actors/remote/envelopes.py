@@ -17,6 +17,7 @@ __all__ = [
     "KILL",
     "NAME",
     "PART",
+    "PLACED",
     "RUN",
     "SEND",
     "SPAWN",
@@ -52,3 +53,5 @@ FLUSH: Final = 13
 TRACED: Final = 14
 # How the packet's last buffer ends; whether this is the last part. See `large_messages`.
 PART: Final = 15
+# Between the home of an actor and its host, see `placement.wire`. It may be within TRACED.
+PLACED: Final = 16

@@ -82,6 +82,7 @@ class Inbound:
             envelopes.FLUSH: self._flush,
             envelopes.TRACED: self._traced,
             envelopes.PART: self._part,
+            envelopes.PLACED: self._placed,
         }
 
     def packet(self, packet: Packet) -> None:
@@ -121,6 +122,11 @@ class Inbound:
             self.packet(Packet(DATA, 0, 0, 0, 0, 0, memoryview(frames[0]), frames[1:]))
             self._joining = False  # after an error the session is over
 
+    def _placed(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        conversation = self._conversation
+        exchange = conversation.placement or conversation.system._placement.exchange(conversation)
+        exchange.take(item, buffers)
+
     def _tell_all(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         _, target, source, class_id, fields = item
         ref, sender = self._targets[target], self._sources[source] if source else None
@@ -138,7 +144,7 @@ class Inbound:
         try:
             if inner[0] == envelopes.TELL:
                 self._tell(inner, buffers)
-            elif inner[0] in (envelopes.ASK, envelopes.SEND):
+            elif inner[0] in (envelopes.ASK, envelopes.SEND, envelopes.PLACED):
                 self._take[inner[0]](inner, buffers)
             else:
                 raise RemoteProtocolError(f"envelope {inner[0]!r} in a trace")

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from holon_transports import Buffer, CodecError
-from holon_transports.codec import Encoder
+from holon_transports.codec import Encoder, RunKind
 
 from holon_actors.actors.errors import MailboxFull
 from holon_actors.actors.kernel._cell import Cell
@@ -262,7 +262,18 @@ class Outbound:
         """
         if self._run is not CLOSED:
             self.close_run()
-        part = self._pack(header, value)
+        return self._append_own(self._pack(header, value), letters, copy=copy)
+
+    def run_kind(self, cls: type) -> RunKind | None:
+        """See `Encoder.run_kind`."""
+        return self._encoder.run_kind(cls)
+
+    def add_own_run(self, header: tuple[Any, ...], cls: type, fields: list[Any]) -> None:
+        """Like `add_own`, for the fields of several messages of one class."""
+        self.close_run()
+        self._append_own(self._encoder.pack_run(header, cls, fields), None, copy=False)
+
+    def _append_own(self, part: bytes, letters: Letters | None, *, copy: bool) -> int:
         before = self._bytes
         self._parts.append(part)
         self._bytes += len(part)

@@ -30,6 +30,7 @@ __all__ = [
     "HELLO",
     "INVITES",
     "PARTS",
+    "PLACEMENT",
     "PROTOCOL",
     "REFUSE",
     "SEND_AHEAD",
@@ -52,7 +53,9 @@ BAGGAGE: Final = "baggage"  # in TRACED
 PARTS: Final = "parts"  # PART, and the larger limits of `large_messages`
 INVITES: Final = "invites"  # the membership message `Invite`
 GROUPS: Final = "groups"  # the messages of `cluster/group_table`, version 1
-CAPABILITIES: Final = (SEND_AHEAD, TRACES, BAGGAGE, PARTS, INVITES, GROUPS)  # of this release
+PLACEMENT: Final = "placement-1"  # PLACED
+# Of this release.
+CAPABILITIES: Final = (SEND_AHEAD, TRACES, BAGGAGE, PARTS, INVITES, GROUPS, PLACEMENT)
 
 # Kinds of packets. Packets of a session carry both nonces; a HELLO cannot know the receiver's yet.
 HELLO: Final = 1  # the sender's greeting; opens a session, repeated until it is answered

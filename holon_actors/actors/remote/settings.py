@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from holon_actors.errors import ConfigError
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["HEARTBEAT_S", "LinkSettings", "settled"]
+__all__ = ["HEARTBEAT_S", "LinkSettings", "checked_labels", "settled"]
 
 HEARTBEAT_S = 1.0
 
@@ -88,6 +89,14 @@ class LinkSettings:
     def opening_s(self) -> float:
         """The time that a peer has to respond to a handshake, in seconds."""
         return max(1.0, 2 * self.heartbeat_s) if self.connect_s is None else self.connect_s
+
+
+def checked_labels(argument: str, given: object) -> frozenset[str]:
+    """Return one label or several as a set. `argument` begins the text of the `ConfigError`."""
+    labels = list(given) if isinstance(given, Iterable) and not isinstance(given, str) else [given]
+    if isinstance(given, dict) or not all(isinstance(label, str) and label for label in labels):
+        raise ConfigError(f"{argument}={given!r}): must be a non-empty string, or several")
+    return frozenset(map(str, labels))
 
 
 def settled(links: LinkSettings | None, heartbeat_s: float) -> LinkSettings:

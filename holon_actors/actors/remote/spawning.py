@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeVar
+
+from holon_transports.codec import in_same_file, script_name
 
 from holon_actors.actors.errors import SpawnRefused
 from holon_actors.actors.kernel import _spawn
@@ -13,14 +16,23 @@ from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote.endpoints import endpoint_text, named_peer
 from holon_actors.actors.remote.remote_ref import RemoteRef
 from holon_actors.errors import ConfigError
-from holon_actors.util.wire_names import other_spellings
+from holon_actors.util.wire_names import note_former_module, other_spellings
 
 if TYPE_CHECKING:
     from holon_actors.actors.remote.node import Node
     from holon_actors.actors.remote.proxies import AskerProxy
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["SpawnOrder", "remotable", "spawn_for_peer", "spawn_on"]
+__all__ = [
+    "SpawnOrder",
+    "find_hosted",
+    "hosted_name",
+    "is_remotable",
+    "note_same_module",
+    "remotable",
+    "spawn_for_peer",
+    "spawn_on",
+]
 
 A = TypeVar("A", bound=type[Actor])
 
@@ -28,7 +40,8 @@ _MARK = "__holon_remotable__"
 
 
 def remotable(cls: A) -> A:
-    """Let other nodes spawn actors of this class here, by `ActorSystem.spawn_remote`.
+    """Let other nodes spawn actors of this class here, by `dispatcher=Remote(...)` or
+    `ActorSystem.spawn_remote`.
 
     Subclasses do not inherit the mark. Raises `ConfigError` if `cls` is not an actor class.
     """
@@ -36,6 +49,11 @@ def remotable(cls: A) -> A:
         raise ConfigError(f"remotable({cls!r}): must be a subclass of Actor")
     setattr(cls, _MARK, True)
     return cls
+
+
+def is_remotable(cls: type) -> bool:
+    """Return whether a class itself is marked `@remotable`."""
+    return _MARK in cls.__dict__
 
 
 @dataclass(frozen=True)
@@ -75,7 +93,7 @@ def spawn_for_peer(system: ActorSystem, order: Any, asker: AskerProxy) -> None:
 def _ordered(system: ActorSystem, order: Any) -> Any:
     match order:
         case [str(wanted), list(args), dict(kwargs), None | str() as name]:
-            cls = next(filter(None, map(_find, (wanted, *other_spellings(wanted)))), None)
+            cls = _find(wanted)
         case _:
             raise SpawnRefused("?", "an invalid spawn request")
     if cls is None:
@@ -85,12 +103,40 @@ def _ordered(system: ActorSystem, order: Any) -> Any:
 
 
 def _find(name: str) -> type[Actor] | None:
+    # The latest class of each name, if a module was loaded twice.
+    classes = {_remote_name(cls): cls for cls in _remotable_classes()}
+    return next(filter(None, map(classes.get, (name, *other_spellings(name)))), None)
+
+
+def _remotable_classes() -> Iterator[type[Actor]]:
     # Only classes that exist already: a peer must not cause an import.
     pending: list[type[Actor]] = [Actor]
-    found = None
     while pending:
         cls = pending.pop()
-        if _MARK in cls.__dict__ and _remote_name(cls) == name:
-            found = cls  # the latest, if a module was loaded twice
+        if is_remotable(cls):
+            yield cls
         pending.extend(reversed(cls.__subclasses__()))
-    return found
+
+
+def hosted_name(cls: type[Actor]) -> str:
+    """Return the name by which a host finds a class. That of a script includes its file."""
+    return script_name(cls) or _remote_name(cls)
+
+
+def find_hosted(name: str) -> type[Actor] | None:
+    """Return the `@remotable` class that has a `hosted_name` on another node, or None. Its file may
+    be the main script on either node, and a module on the other.
+    """
+    cls = _find(name) or in_same_file(name, _remotable_classes())
+    if cls is not None:
+        module = name.removesuffix(f".{cls.__qualname__}").partition("(")[0]
+        note_same_module(module, cls)
+    return cls
+
+
+def note_same_module(module: str, cls: type[Actor]) -> None:
+    """Note that another node has the file of a class as `module`, so that the messages and errors
+    of that file are found here too.
+    """
+    if module != cls.__module__ and "__main__" in (module, cls.__module__):
+        note_former_module(module, cls.__module__)

@@ -15,13 +15,13 @@ from holon_transports import CodecError
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote import envelopes
 from holon_actors.actors.remote.packets import BAGGAGE, TRACES
-from holon_actors.trace_context import current_trace
+from holon_actors.trace_context import TraceContext, current_trace
 
 if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation
     from holon_actors.actors.remote.remote_ref import RemoteRef
 
-__all__ = ["outside_traces", "tell_of", "with_trace"]
+__all__ = ["in_trace", "outside_traces", "tell_of", "with_trace"]
 
 _trace_here = current_trace.get
 
@@ -39,7 +39,14 @@ def outside_traces(put: Callable[[Any, Any], bool]) -> Callable[[Any, Any], bool
 
 def with_trace(conversation: Conversation, header: tuple[Any, ...]) -> tuple[Any, ...]:
     """Return the header of an envelope, within one that has the trace if there is any."""
-    trace, peer = _trace_here(), conversation.session.peer
+    return in_trace(conversation, header, _trace_here())
+
+
+def in_trace(
+    conversation: Conversation, header: tuple[Any, ...], trace: TraceContext | None
+) -> tuple[Any, ...]:
+    """Like `with_trace`, for a given trace."""
+    peer = conversation.session.peer
     if trace is None or not trace.sampled or peer is None or TRACES not in peer.capabilities:
         return header
     state = trace.state

@@ -5,6 +5,7 @@ A value arrives with the type that was sent, or decoding fails. `Encoder` and `D
 ends of a session; `dumps` and `loads` do the same for a single value that is stored.
 """
 
+from holon_transports.codec._scripts import in_same_file, script_name
 from holon_transports.codec.decoder import Decoder
 from holon_transports.codec.encoder import Encoder
 from holon_transports.codec.limits import Limits
@@ -20,7 +21,9 @@ __all__ = [
     "RunKind",
     "dumps",
     "has_classes",
+    "in_same_file",
     "loads",
     "register_message",
+    "script_name",
     "wire_name",
 ]

@@ -12,8 +12,11 @@ from collections.abc import Iterable
 from functools import lru_cache
 from itertools import takewhile
 from pathlib import PurePath
+from typing import TypeVar
 
-__all__ = ["closest", "is_script_name", "same_named", "script_name"]
+__all__ = ["closest", "in_same_file", "is_script_name", "same_named", "script_name"]
+
+C = TypeVar("C", bound=type)
 
 _MAIN = "__main__"
 _SCRIPT = re.compile(r"__main__(?:\((.*)\))?")
@@ -45,7 +48,7 @@ def is_script_name(name: str) -> bool:
     return name.startswith(f"{_MAIN}(")
 
 
-def closest(name: str, classes: Iterable[type]) -> type | None:
+def closest(name: str, classes: Iterable[C]) -> C | None:
     """Return the class that another process means by a name. Returns None if there is none, or if
     classes of several files match equally well.
     """
@@ -58,6 +61,19 @@ def closest(name: str, classes: Iterable[type]) -> type | None:
     most = max(scores.values(), default=0)
     best = {_path_of(cls): cls for cls, score in scores.items() if score == most}
     return best.popitem()[1] if len(best) == 1 else None
+
+
+def in_same_file(name: str, classes: Iterable[C]) -> C | None:
+    """Like `closest`, for a class of a script in either process. Its file must have the same name
+    in both, unless neither has a file.
+    """
+
+    def agrees(cls: type) -> bool:
+        theirs = _parts_in(name.removesuffix(f".{cls.__qualname__}"))
+        is_script = is_script_name(name) or cls.__module__ == _MAIN
+        return is_script and tuple(theirs[-1:]) == _path_of(cls)[-1:]
+
+    return closest(name, filter(agrees, classes))
 
 
 def same_named(name: str, classes: Iterable[type]) -> list[type]:

@@ -93,6 +93,16 @@ class Decoder:
         be made. `fields` is modified and cannot be used again. Raises `CodecError` if it is not a
         run.
         """
+        values, is_whole = self.run_in_order(class_id, fields)
+        if is_whole:
+            return values, []
+        errors = [each for each in values if isinstance(each, CodecError)]
+        return [each for each in values if not isinstance(each, CodecError)], errors
+
+    def run_in_order(self, class_id: Any, fields: Any) -> tuple[list[Any], bool]:
+        """Like `run`, but each error takes the place of its value. The flag is True if there is
+        certainly none.
+        """
         if self._generation != REGISTRY.generation:
             self._renew()
         known = self._runs.get(class_id) if type(class_id) is int else None
@@ -104,7 +114,9 @@ class Decoder:
         if len(fields) > FIELDS_MAX:
             raise CodecError(f"a run of {len(fields)} fields: at most {FIELDS_MAX}")
         values = build(fields)
-        return self._one_by_one(class_id, fields, width) if values is None else (values, [])
+        if values is None:
+            return self._one_by_one(class_id, fields, width), False
+        return values, True
 
     def _run(self, class_id: Any) -> tuple[int, Builder]:
         if class_id == 0 and type(class_id) is int:
@@ -116,10 +128,8 @@ class Decoder:
             build = one_by_one
         return len(definition.fields), build
 
-    def _one_by_one(
-        self, class_id: int, fields: list[Any], width: int
-    ) -> tuple[list[Any], list[CodecError]]:
-        values, errors = [], []
+    def _one_by_one(self, class_id: int, fields: list[Any], width: int) -> list[Any]:
+        values = []
         for first in range(0, len(fields), width or 1):
             payload = fields[first]
             if class_id and (width or payload is None):
@@ -127,8 +137,8 @@ class Decoder:
             try:
                 values.append(self.value(class_id, payload))
             except CodecError as error:
-                errors.append(error)
-        return values, errors
+                values.append(error)
+        return values
 
     def _define(self, packed: Any) -> None:
         definition = definition_of(packed, len(self._definitions) + 1, self.limits)

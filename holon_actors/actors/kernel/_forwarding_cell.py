@@ -1,0 +1,252 @@
+"""The cell of an actor that passes on many messages at a time, as to another node.
+
+It is never BUSY with a message. Like the cell of a thread, it has ELSEWHERE set and takes its own
+turns. Its instance is a proxy, whose hooks start and end the real one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
+from typing import Any
+
+from holon_actors.actors.errors import ActorStopped
+from holon_actors.actors.kernel import _lifecycle, _steps
+from holon_actors.actors.kernel._cell_base import CellBase
+from holon_actors.actors.kernel._enqueue import spill, take_unread
+from holon_actors.actors.kernel._gate import BUSY, CLOSED, CONTROL, ELSEWHERE, SIGNALS
+from holon_actors.actors.kernel._proxy_cell import ProxyCell
+from holon_actors.actors.kernel._rare import Phase
+from holon_actors.actors.kernel._shutdown_limit import mark_abandoned
+from holon_actors.actors.kernel._state import State
+from holon_actors.actors.kernel.envelopes import Envelope, is_marker
+from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.signals import Drained
+from holon_actors.actors.kernel.supervision import Directive
+
+__all__ = ["ForwardingCell"]
+
+
+class ForwardingCell(ProxyCell):
+    """Passes messages on while there is `room`. A subclass adds the connection."""
+
+    runs_on_loop = False  # no trace begins here
+
+    def __init__(self, *args: Any) -> None:
+        super().__init__(*args)
+        self._gate = ELSEWHERE
+        self._starter: asyncio.Task[Any] | None = None  # waits for the real instance
+
+    def __eq__(self, other: object) -> bool:
+        # In a simulation, the `GuestCell` with the same address is in this process too.
+        return ActorRef.__eq__(self, other) if _is_guest(other) else super().__eq__(other)
+
+    __hash__ = ProxyCell.__hash__
+
+    # --- for the subclass to define ---
+
+    @property
+    def room(self) -> int:
+        """The number of messages that may be passed on now."""
+        raise NotImplementedError
+
+    def _pass_on(self, items: Iterator[Any]) -> None:
+        """Pass on items of the mailbox. Those that are not taken from `items` stay there."""
+        raise NotImplementedError
+
+    def _pass_drain(self) -> None:
+        """Have the real instance stop behind the messages that were passed on."""
+        raise NotImplementedError
+
+    # --- turns ---
+
+    def _construct(self) -> None:
+        _steps.build(self)
+        _lifecycle.start(self)
+
+    def _wait_constructed(self) -> None:
+        """Return at once: an error of the constructor goes to the supervisor."""
+
+    def _post(self, envelope: Envelope) -> None:
+        dispatcher = self._dispatcher
+        if (
+            self._gate == ELSEWHERE
+            and not self._queue
+            and dispatcher.on_loop
+            and self.system._tracer is None
+            and self.room > 0
+            and dispatcher.may_run_now()
+        ):
+            self._processed += 1
+            self._pass_on(iter((envelope,)))
+        else:
+            super()._post(envelope)
+
+    def gated_turn(self) -> None:
+        if self._gate != ELSEWHERE:
+            super().gated_turn()
+            return
+        self._scheduled = False
+        if self._queue and (room := self.room) > 0:
+            markers: list[Any] = []
+            self._pass_on(self._next_items(room, markers))
+            for marker in markers:
+                self._reach(marker)
+        self._after_messages()
+        self._reschedule()
+
+    def _next_items(self, most: int, markers: list[Any]) -> Iterator[Any]:
+        """Take messages out of the mailbox, up to the first marker, which goes to `markers`."""
+        queue = self._queue
+        for _ in range(most):
+            if not queue or self._gate != ELSEWHERE:
+                return
+            item = queue.popleft()
+            if type(item) is tuple and is_marker(item):
+                markers.append(item)
+                return
+            self._processed += 1
+            yield item
+
+    def _reach(self, marker: tuple[Any, ...]) -> None:
+        if isinstance(marker[0], Drained):
+            self._pass_drain()
+        else:
+            super()._reach(marker)
+
+    def _reschedule(self) -> None:
+        gate = self._gate
+        if gate & BUSY:
+            return
+        if gate & CONTROL or (
+            not gate & CLOSED and (gate & SIGNALS or (self._queue and self.room > 0))
+        ):
+            self._schedule()
+
+    def note_room(self) -> None:
+        """Continue with the mailbox, as `room` may have grown."""
+        if self._queue and not self._scheduled:
+            self._reschedule()
+
+    # --- the mailbox ---
+
+    def put_back_all(self, items: Sequence[Any]) -> None:
+        """Put items that were passed on, but not handled, back at the head of the mailbox."""
+        if items:
+            with self._dispatcher.lock:
+                queue = spill(self)
+            queue.extendleft(reversed(items))
+            self._processed = max(0, self._processed - sum(not is_marker(each) for each in items))
+
+    def leave_reply(self) -> None:
+        """Keep the end of the proxy's handler from replying to the current ask."""
+        self._replied = self._current[2] is not None
+
+    def take_messages(self) -> list[Any]:
+        """Take the unread messages away from an actor that has just ended."""
+        _, queue = take_unread(self)
+        return [item for item in queue or () if not is_marker(item)]
+
+    def stop_if_drained(self) -> None:
+        """Carry out `stop(drain=True)` without a real instance, if no message comes before it."""
+        for item in self._queue or ():
+            if not is_marker(item):
+                return
+            if isinstance(item[0], Drained):
+                _lifecycle.request_stop(self)
+                return
+
+    # --- the lifecycle ---
+
+    @contextmanager
+    def starting(self) -> Iterator[None]:
+        """Mark the wait for the real instance, which a stop or a restart cancels at once."""
+        self._starter = asyncio.current_task()
+        if self.is_ending:
+            self._cancel_start()
+        try:
+            yield
+        finally:
+            self._starter = None
+
+    def _cancel_start(self) -> None:
+        starter, self._starter = self._starter, None
+        if starter is not None:
+            starter.cancel()
+
+    def _reject_vain_requests(self) -> None:
+        self._cancel_start()
+
+    @property
+    def _is_active(self) -> bool:
+        """True if the present instance is not to end, and has not ended."""
+        return self._reason is None and self._lifecycle.phase is Phase.ACTIVE
+
+    @property
+    def age_rank(self) -> tuple[float, int]:
+        """A key that sorts siblings in start order."""
+        return self._order.position, self._uid
+
+    def fail_at(self, error: BaseException, message: Envelope | None) -> None:
+        """Fail for the real instance. `message` is the one that it has failed at, if any."""
+        if not self._is_active:
+            self.report_error(error, message)
+        elif self._gate & BUSY:
+            _lifecycle.due(self, partial(self._fail_at, error, message))
+        else:
+            self._fail_at(error, message)
+            self._reschedule()
+
+    def _fail_at(self, error: BaseException, message: Envelope | None) -> None:
+        self._current = message  # a pool looks whether a message was used up
+        try:
+            _lifecycle.fail(self, error, None if message is None else message[0])
+        finally:
+            self._current = None
+
+    def report_error(self, error: BaseException, message: Envelope | None) -> None:
+        """Publish an error of a real instance that ends anyway."""
+        is_stopping = self._reason is not None
+        directive = Directive.STOP if is_stopping else Directive.RESTART
+        _lifecycle._report(self, error, None if message is None else message[0], directive)
+        if is_stopping:
+            _lifecycle._note_error(self, error)
+
+    def fail_without_instance(self, error: BaseException) -> None:
+        """Fail as the real instance is out of reach. A decision to resume restarts the actor."""
+        if self._is_active:
+            self._cancel_start()
+            mark_abandoned(self)
+            _lifecycle.fail(self, error)
+            self._reschedule()
+
+    def restart_for(self, error: BaseException) -> None:
+        """Restart without a failure, unless a restart or a stop is due anyway."""
+        if self._is_active and self._order.restart is None:
+            _lifecycle._restart_failed(self, error, None, 0.0)
+
+    def unanswered_error(self) -> ActorStopped:
+        """Return the error for an ask whose instance has ended without a reply."""
+        return self._restarted_error() if self._reason is None else self._ended_error()
+
+    def _become(self, state: State) -> None:
+        is_resumed = self._state is State.FAILED and state is State.RUNNING
+        super()._become(state)
+        if is_resumed:
+            self._resumed()
+        elif state is State.STOPPED:
+            self._ended()
+
+    def _resumed(self) -> None:
+        """Let the real instance continue after its failure."""
+        raise NotImplementedError
+
+    def _ended(self) -> None:
+        """Release the real instance. The mailbox still has its messages."""
+        raise NotImplementedError
+
+
+def _is_guest(ref: object) -> bool:
+    return isinstance(ref, CellBase) and ref.is_guest

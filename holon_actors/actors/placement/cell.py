@@ -1,0 +1,281 @@
+"""The cell of a remote child in the system that spawned it, and the proxy that is its instance."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from holon_transports.codec import Encoder
+
+from holon_actors.actors.errors import ActorStopped
+from holon_actors.actors.kernel import _lifecycle
+from holon_actors.actors.kernel._forwarding_cell import ForwardingCell
+from holon_actors.actors.kernel._running import is_of_holon
+from holon_actors.actors.kernel._shutdown_limit import shutdown_s
+from holon_actors.actors.kernel._state import State
+from holon_actors.actors.kernel.actor import Actor
+from holon_actors.actors.kernel.reasons import KILLED, STOPPED
+from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.signals import Drained, Signal, Terminated
+from holon_actors.actors.placement import wire
+from holon_actors.actors.placement.stay import Stay
+from holon_actors.actors.remote.spawning import is_remotable
+from holon_actors.errors import ConfigError
+
+if TYPE_CHECKING:
+    from holon_actors.actors.kernel._cell import Cell
+    from holon_actors.actors.kernel.mailbox import Mailbox
+    from holon_actors.actors.kernel.supervision import Strategy
+    from holon_actors.actors.placement.host_link import HostLink
+    from holon_actors.actors.placement.spec import Remote
+    from holon_actors.actors.system import ActorSystem
+
+__all__ = ["Pin", "RemoteCell", "check_remote"]
+
+
+class Pin(NamedTuple):
+    """Ties a cell to one host. When that is lost or shuts down, the cell stops without a failure,
+    and `hand_back` gets it with the unread items of its mailbox, which are then no dead letters.
+    """
+
+    host: HostLink
+    hand_back: Callable[[RemoteCell, list[Any]], None]
+
+
+def check_remote(
+    system: ActorSystem, spec: Remote, cls: type[Actor], arguments: tuple[Any, Any]
+) -> None:
+    """Raise `ConfigError` or `CodecError` if no host could make `cls(*args, **kwargs)`."""
+    where = f"spawn({cls.__name__}, dispatcher={spec!r})"
+    if not is_remotable(cls):
+        raise ConfigError(f"{where}: mark the class with @remotable, so that hosts may run it")
+    if not spec.nodes and system.bind is None:
+        raise ConfigError(
+            f"{where}: name the nodes in Remote(...), or give the system bind= and join a cluster"
+        )
+    if any(arguments):
+        node = system._remote
+        Encoder(node.limits, reference=(ActorRef, node.addresses.text_of)).pack((), arguments)
+
+
+class _Proxy(Actor):
+    """The instance of a remote child at home. Its hooks start and end the real one."""
+
+    _cell: RemoteCell
+
+    async def started(self) -> None:
+        await self._cell.start_on_host(None)
+
+    async def restarted(self, error: BaseException) -> None:
+        await self._cell.start_on_host(error)
+
+    def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
+        """Pass on a signal, or the message of a paused actor that takes one step."""
+        self._cell.pass_current()
+
+    async def restarting(self, error: BaseException, message: Any) -> None:
+        if (stay := self._cell.stay) is not None:
+            await stay.retire(error)
+
+    async def stopped(self) -> None:
+        if (stay := self._cell.stay) is not None:
+            await stay.stop(is_killed=self._cell.stop_reason == KILLED)
+
+
+@lru_cache(maxsize=1024)
+def _proxy_named(name: str) -> type[_Proxy]:
+    """Return a class of proxies that has the name of the actor's class, as metrics go by that."""
+    return type(name, (_Proxy,), {"__module__": _Proxy.__module__})
+
+
+class RemoteCell(ForwardingCell):
+    """The cell of an actor with `dispatcher=Remote(...)`. It has at most one `stay` at a time."""
+
+    def __init__(  # those of every cell, and two more
+        self,
+        spec: Remote,
+        pin: Pin | None,
+        system: ActorSystem,
+        parent: Cell,
+        name: str | None,
+        cls: type[Actor],
+        args: tuple[Any, ...],
+        kwargs: dict[str, Any] | None,
+        mailbox: Mailbox,
+        policy: Strategy,
+    ) -> None:
+        """Raises `ConfigError` or `CodecError`."""
+        self._arguments = (list(args), kwargs or {})
+        check_remote(system, spec, cls, self._arguments)
+        self._strategy = wire.packed_strategy(policy)
+        self.spec, self.pin, self.hosted_class = spec, pin, cls
+        self.stay: Stay | None = None
+        # The watches of the instance, which outlive a host, by the address that it has written.
+        self._watched: dict[str, ActorRef[Any]] = {}
+        self._watched_as: dict[ActorRef[Any], str] = {}
+        self._has_no_host = False  # all candidates have answered
+        proxy = _proxy_named(cls.__name__)
+        super().__init__(system, parent, name, proxy, (), None, mailbox, policy)
+        self._hosts = system._placement.hosts(spec, cls, self)
+
+    # --- inspection ---
+
+    @property
+    def node(self) -> str | None:
+        stay = self.stay
+        return stay.host.node if stay is not None and stay.is_accepted else None
+
+    @property
+    def state_name(self) -> str:
+        is_waiting = self.node is None and self.state in (State.STARTING, State.RESTARTING)
+        return "waiting" if is_waiting else super().state_name
+
+    @property
+    def load(self) -> int:
+        return self.depth + (0 if self.stay is None else len(self.stay.window.in_flight))
+
+    @property
+    def has_work(self) -> bool:
+        return bool(self.depth) or (self.stay is not None and self.stay.has_work)
+
+    def _status(self) -> tuple[int, str]:
+        if self.stay is None or not self.stay.is_accepted:
+            return self.depth, "waiting for a host"
+        flying = len(self.stay.window.in_flight)
+        return self.depth, f"{self.state_name} on {self.node} with {flying} in flight"
+
+    def _has_pipes(self) -> bool:
+        return self.stay is not None and self.stay.has_pipes
+
+    def _starts_children_elsewhere(self) -> bool:
+        return self.stay is not None and self.stay.starts_children
+
+    def _shutdown_of_class(self) -> float | None:
+        return self.hosted_class._shutdown_s
+
+    def _is_internal(self) -> bool:
+        return is_of_holon(self.hosted_class)
+
+    # --- hosts ---
+
+    async def start_on_host(self, cause: BaseException | None) -> None:
+        """Wait until a new instance has started, on the present host if there is one. Raises what
+        its constructor or its first hook raises.
+        """
+        with self.starting():
+            while True:
+                if self.stay is not None and self.stay.host.is_leaving:
+                    await self.stay.wait_closed()  # it still has the unread messages
+                if await (self.stay or await self._open_stay()).start(cause):
+                    return
+
+    async def _open_stay(self) -> Stay:
+        if self.pin is None:
+            try:
+                host = await self._hosts.choose(self._found_no_host)
+            finally:
+                self._has_no_host = False
+        elif (host := self.pin.host).is_gone:
+            _lifecycle.stop(self, STOPPED)
+            await self.system.loop.create_future()  # the stop cancels this
+        opening = wire.Opening(
+            self,
+            self._parent_ref(),
+            *self._arguments,
+            self.spec.dispatcher,
+            self._strategy,
+            shutdown_s(self),
+            self.capacity,
+            list(self._watched),
+        )
+        try:
+            self.stay = Stay(self, host, opening)
+        except Exception:  # the arguments have changed since the spawn
+            self.lose_instance()
+            raise
+        return self.stay
+
+    def _found_no_host(self) -> None:
+        self._has_no_host = True
+        self.stop_if_drained()
+
+    def host_leaves(self) -> None:
+        """Move away from a host that shuts down."""
+        if self.pin is None:
+            self.restart_for(ActorStopped(self.address, "shutdown"))
+        else:
+            _lifecycle.stop(self, STOPPED)
+
+    def host_lost(self, error: BaseException) -> None:
+        """Deal with the loss of the instance and its host."""
+        if self.pin is None:
+            self.fail_without_instance(error)
+        else:
+            _lifecycle.stop(self, STOPPED)
+
+    def _resumed(self) -> None:
+        if self.stay is not None:
+            self.stay.order(wire.RESUME)
+
+    def _ended(self) -> None:
+        if self.stay is not None:
+            self.stay.release()
+        self._hosts.release(self)
+        if self.pin is not None and self.pin.host.is_gone:
+            self.pin.hand_back(self, self.take_messages())
+
+    # --- messages ---
+
+    @property
+    def room(self) -> int:
+        return 0 if self.stay is None else self.stay.room
+
+    def _pass_on(self, items: Iterator[Any]) -> None:
+        assert self.stay is not None
+        self.stay.pass_on(items)
+
+    def pass_current(self) -> None:
+        """Pass on the item that the proxy has got."""
+        envelope = self.current_item
+        if isinstance(envelope[0], Terminated) and envelope[0].ref in self._watched_as:
+            self._pass_notice(envelope[0])
+            return
+        self.leave_reply()
+        if self.stay is None:
+            self.put_back_all([envelope])
+        else:
+            self.stay.pass_on(iter((envelope,)))
+
+    def _mark(self, signal: Signal, sender: ActorRef[Any] | None = None) -> None:
+        super()._mark(signal, sender)
+        if self._has_no_host and isinstance(signal, Drained):
+            self.system._on_loop(self.stop_if_drained)
+
+    def _pass_drain(self) -> None:
+        if self.stay is None:
+            _lifecycle.request_stop(self)
+        else:
+            self.stay.drain()
+
+    # --- watches ---
+
+    def watch_address(self, text: str) -> None:
+        """Watch an actor for the instance. Raises `InvalidAddress`."""
+        ref = self._watched.get(text) or self.system._remote.addresses.resolve(text)
+        self._watched[text], self._watched_as[ref] = ref, text
+        ref._add_watcher(self)
+
+    def unwatch_address(self, text: str) -> None:
+        """Undo `watch_address`."""
+        ref = self._watched.pop(text, None)
+        if ref is not None:
+            self._watched_as.pop(ref, None)
+            ref._remove_watcher(self)
+
+    def _pass_notice(self, signal: Terminated) -> None:
+        if self.stay is None:
+            self.note_watch(signal.ref)
+            self.put_back_all([(signal, signal.ref, None, None)])
+        else:
+            self.stay.notice(self._watched_as[signal.ref], signal)

@@ -1,0 +1,94 @@
+"""Where an actor goes, and how many of its messages may be in flight. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Hashable, Iterable, Sequence
+from typing import Any
+
+__all__ = ["SLOW_S", "WINDOW_MAX", "WINDOW_MIN", "Loads", "Window"]
+
+WINDOW_MIN = 2  # one is handled while the next is on its way
+WINDOW_MAX = 256
+# Behind such a handler, more messages in flight gain nothing, and could be lost. It is a little
+# less than 0.1, as a timer may fire early.
+SLOW_S = 0.099
+
+
+class Loads:
+    """The numbers of actors that one system has on each host."""
+
+    def __init__(self) -> None:
+        self._by_host: dict[str, Counter[Hashable]] = {}
+
+    def add(self, host: str, kind: Hashable) -> None:
+        """Count an actor of a class."""
+        self._by_host.setdefault(host, Counter())[kind] += 1
+
+    def remove(self, host: str, kind: Hashable) -> None:
+        """Undo `add`."""
+        counts = self._by_host[host]
+        counts[kind] -= 1
+        if not counts[kind]:
+            del counts[kind]
+        if not counts:
+            del self._by_host[host]
+
+    def choose(self, hosts: Sequence[str], kind: Hashable) -> str:
+        """Return the host with the fewest actors of a class. Among equals it is that with the
+        fewest of all classes, and then the first.
+        """
+
+        def load(host: str) -> tuple[int, int]:
+            counts = self._by_host.get(host)
+            return (0, 0) if counts is None else (counts[kind], counts.total())
+
+        return min(hosts, key=load)
+
+
+class Window:
+    """The messages that a host has got and not handled, by their numbers.
+
+    The limit grows by one with each message that is handled quickly, so it doubles with each round
+    trip. A stashed message is kept, but takes no room.
+    """
+
+    __slots__ = ("in_flight", "last", "limit", "stashed")
+
+    def __init__(self) -> None:
+        self.in_flight: dict[int, Any] = {}
+        self.stashed: dict[int, Any] = {}
+        self.last = 0  # the number of the newest message
+        self.limit = WINDOW_MIN
+
+    @property
+    def room(self) -> int:
+        """The number of messages that may be added. It is negative after the limit has shrunk."""
+        return self.limit - len(self.in_flight)
+
+    def add(self, item: Any) -> int:
+        """Add a message, and return its number."""
+        number = self.last = self.last + 1
+        self.in_flight[number] = item
+        return number
+
+    def remove(self, number: int) -> Any:
+        """Remove a message and return it, or None if it is not here."""
+        item = self.in_flight.pop(number, None)
+        return self.stashed.pop(number, None) if item is None else item
+
+    def stash(self, numbers: Iterable[int]) -> None:
+        """Note that messages were stashed."""
+        for number in numbers:
+            if number in self.in_flight:
+                self.stashed[number] = self.in_flight.pop(number)
+
+    def adapt(self, handled: int, *, is_slow: bool) -> None:
+        """Change the limit after some messages. `is_slow`: one of them took `SLOW_S` or more."""
+        self.limit = WINDOW_MIN if is_slow else min(self.limit + handled, WINDOW_MAX)
+
+    def take_all(self) -> dict[int, Any]:
+        """Remove and return all messages, oldest first."""
+        items = {**self.stashed, **self.in_flight}
+        self.in_flight, self.stashed = {}, {}
+        return {number: items[number] for number in sorted(items)}

@@ -1,0 +1,134 @@
+"""A host as its home sees it during one session: what it offers, and the stays on it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.actors.placement import wire
+from holon_actors.actors.placement.stay import REPORTS, Stay
+from holon_actors.actors.remote import envelopes
+from holon_actors.actors.remote.endpoints import endpoint_url
+from holon_actors.actors.remote.packets import PLACEMENT
+from holon_actors.actors.remote.spawning import hosted_name, note_same_module
+
+if TYPE_CHECKING:
+    from holon_actors.actors.kernel.actor import Actor
+    from holon_actors.actors.placement.decisions import Loads
+    from holon_actors.actors.remote.conversation import Conversation
+
+__all__ = ["HostLink"]
+
+
+class HostLink:
+    """See the module. `node` is the host in the form of `Member.address`. The `listeners` are
+    called when an offer has changed, the host shuts down, or the link is lost.
+    """
+
+    def __init__(self, conversation: Conversation, loads: Loads) -> None:
+        peer = conversation.session.peer
+        assert peer is not None
+        self.conversation = conversation
+        self.node = endpoint_url(peer.endpoint)
+        self.is_leaving = False
+        self.listeners: dict[Callable[[], None], None] = {}
+        self._is_own = peer.endpoint == conversation.node.addresses.endpoint
+        self._can_host = PLACEMENT in peer.capabilities and not self._is_own
+        self._loads = loads
+        self._labels: frozenset[str] = frozenset()
+        self._asked: dict[str, type[Actor]] = {}
+        self._has_class: dict[str, bool] = {}
+        self._stays: dict[int, Stay] = {}
+        self._last_stay = 0
+        self._blocked: dict[Stay, None] = {}  # wait for room on the link
+
+    # --- offers ---
+
+    def query(self, cls: type[Actor]) -> None:
+        """Ask whether the host has a class, unless that was done."""
+        name = hosted_name(cls)
+        if self._can_host and name not in self._asked:
+            self._asked[name] = cls
+            self.conversation.outbound.add_own((envelopes.PLACED, wire.QUERY, 0, name), None)
+
+    def has_answered(self, name: str) -> bool:
+        """Return whether it is known if the host has the class of this `hosted_name`."""
+        return name in self._has_class or self.is_gone or not self._can_host
+
+    @property
+    def is_gone(self) -> bool:
+        """True if the host shuts down, or the link is lost. That is final."""
+        return self.is_leaving or self.conversation.over
+
+    def objection(self, name: str, requires: frozenset[str]) -> str | None:
+        """Return why the host takes no new actor of a class now, or None if it does."""
+        if not self._can_host:
+            return "is this system" if self._is_own else "runs a release before 0.4.0"
+        if self.is_leaving:
+            return "shuts down"
+        if self.conversation.over or self.conversation.session.busy or name not in self._has_class:
+            return "does not respond"
+        if not self._has_class[name]:
+            return "has not imported the class"
+        missing = requires - self._labels
+        return f"lacks {', '.join(sorted(missing))}" if missing else None
+
+    def _on_offer(self, labels: Any, name: str, module: str | None) -> None:
+        self._labels = frozenset(labels)
+        self._has_class[name] = module is not None
+        if module is not None:
+            note_same_module(str(module), self._asked[name])
+        self._notify()
+
+    def _notify(self) -> None:
+        for listener in tuple(self.listeners):
+            listener()
+
+    # --- stays ---
+
+    def add(self, stay: Stay, cls: type[Actor]) -> int:
+        """Count a new stay, and return its number."""
+        self._last_stay += 1
+        self._stays[self._last_stay] = stay
+        self._loads.add(self.node, cls)
+        return self._last_stay
+
+    def remove(self, stay: Stay, cls: type[Actor]) -> None:
+        """Undo `add`."""
+        del self._stays[stay.number]
+        self._loads.remove(self.node, cls)
+
+    def wake_with_room(self, stay: Stay) -> None:
+        """Let a stay continue when the link, which is full, has room again."""
+        if not self._blocked:
+            self.conversation.system._start_task(self._wake_blocked())
+        self._blocked[stay] = None
+
+    async def _wake_blocked(self) -> None:
+        await self.conversation.outbound.turns.wait()
+        blocked, self._blocked = self._blocked, {}
+        for stay in blocked:
+            stay.cell.note_room()
+
+    def take(self, kind: int, number: int, value: Any, fields: list[Any]) -> None:
+        """Process a report."""
+        stay = self._stays.get(number)
+        if stay is not None:
+            REPORTS[kind](stay, value, *fields)
+        elif kind == wire.OFFER:
+            self._on_offer(value, *fields)
+        elif kind == wire.LEAVING:
+            self.is_leaving = True
+            self._notify()
+            for each in self._oldest_first():
+                each.host_leaves()
+
+    def close(self) -> None:
+        """End all stays, as the link is lost."""
+        self._notify()
+        for stay in self._oldest_first():
+            stay.host_lost()
+
+    def _oldest_first(self) -> list[Stay]:
+        """Return the stays so that the restart of one includes the others under `RestForOne`."""
+        return sorted(self._stays.values(), key=lambda stay: stay.cell.age_rank)

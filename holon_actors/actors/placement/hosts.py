@@ -1,0 +1,211 @@
+"""The eligible hosts for the actors of one class and one `Remote`.
+
+Each candidate is asked once per session, and reports changes by itself. The members come from the
+events of the cluster. Only a candidate without a link is dialled again and again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.actors.cluster.events import MemberEvent
+from holon_actors.actors.errors import NodeUnreachable
+from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.events import LinkBusy, LinkResponsive
+from holon_actors.actors.remote.endpoints import endpoint_text, endpoint_url, named_peer
+from holon_actors.actors.remote.spawning import hosted_name
+
+if TYPE_CHECKING:
+    from holon_actors.actors.kernel.actor import Actor
+    from holon_actors.actors.placement.host_link import HostLink
+    from holon_actors.actors.placement.spec import Remote
+    from holon_actors.actors.system import ActorSystem
+
+__all__ = ["Hosts"]
+
+_REDIAL_BEATS = 0.5
+_OBJECTIONS_MAX = 8  # in one warning
+
+_logger = logging.getLogger("holon_actors.remote")
+
+
+class _Candidate:
+    """Keeps a link to one node, and calls `on_change` when that may have changed its offer."""
+
+    def __init__(
+        self, system: ActorSystem, address: Address, cls: type[Actor], on_change: Callable[[], None]
+    ) -> None:
+        self._system, self._address, self._cls = system, address, cls
+        self._on_change = on_change
+        self.link: HostLink | None = None
+        # If actors were placed before all candidates have answered, the quickest would get all.
+        self.is_awaited = True
+        self._patience = system.loop.call_later(system.links.opening_s / 2, self._stop_waiting)
+        self._lost = asyncio.Event()
+        self._task = system._start_task(self._follow())
+
+    async def _follow(self) -> None:
+        system = self._system
+        while True:
+            try:
+                conversation = system._remote.reach(self._address)
+                await conversation.wait_up(self._address)
+            except NodeUnreachable:
+                self._stop_waiting()
+            else:
+                await self._listen(system._placement.exchange(conversation).host)
+            await asyncio.sleep(_REDIAL_BEATS * system.heartbeat)
+
+    async def _listen(self, link: HostLink) -> None:
+        self.link = link
+        self._lost.clear()
+        link.listeners[self._link_changed] = None
+        try:
+            link.query(self._cls)
+            self._link_changed()
+            await self._lost.wait()
+        finally:
+            del link.listeners[self._link_changed]
+            self.link = None
+
+    def _link_changed(self) -> None:
+        assert self.link is not None
+        if self.link.conversation.over:
+            self._lost.set()
+        if self.link.has_answered(hosted_name(self._cls)):
+            self._stop_waiting()
+
+    def _stop_waiting(self) -> None:
+        self._patience.cancel()
+        self.is_awaited = False
+        self._on_change()
+
+    def close(self) -> None:
+        self._on_change = lambda: None
+        self._patience.cancel()
+        self._task.cancel()
+
+
+class Hosts:
+    """See the module. The `listeners` are called whenever `eligible` or `is_settled` may have
+    changed. A host that is busy or suspect is not eligible, but keeps the actors that it has.
+    """
+
+    def __init__(
+        self, system: ActorSystem, spec: Remote, cls: type[Actor], on_unused: Callable[[], object]
+    ) -> None:
+        self._system, self._spec, self._cls = system, spec, cls
+        self._name = hosted_name(cls)
+        self._on_unused = on_unused
+        self._users: set[int] = set()
+        self._candidates: dict[Address, _Candidate] = {}
+        self._waiters: dict[asyncio.Future[None], None] = {}
+        self._has_warned = False  # since there last was a host
+        self.listeners: dict[Callable[[], None], None] = {}
+        events = (LinkBusy, LinkResponsive) + (() if spec.nodes else (MemberEvent,))
+        self._subscription = system.events.subscribe(events, self._on_event)
+        self._update_candidates()
+
+    def retain(self, user: object) -> None:
+        """Keep the hosts up to date for `user`."""
+        self._users.add(id(user))
+
+    def release(self, user: object) -> None:
+        """Undo `retain`."""
+        self._users.remove(id(user))
+        if not self._users:
+            self._subscription.cancel()
+            for candidate in self._candidates.values():
+                candidate.close()
+            self._candidates.clear()
+            self._on_unused()
+
+    def eligible(self) -> dict[str, HostLink]:
+        """Return the hosts that take a new actor now, by `HostLink.node`."""
+        links = (candidate.link for candidate in self._candidates.values())
+        return {link.node: link for link in links if link and self._objection(link) is None}
+
+    @property
+    def is_settled(self) -> bool:
+        """True if each candidate has answered, or has had its time."""
+        return not any(candidate.is_awaited for candidate in self._candidates.values())
+
+    async def choose(self, on_none: Callable[[], None]) -> HostLink:
+        """Wait for a host, and return the one for the next actor. `on_none` is called whenever
+        there is known to be none.
+        """
+        while True:
+            if self.is_settled:
+                if hosts := self.eligible():
+                    return hosts[self._system._placement.loads.choose(list(hosts), self._cls)]
+                self.warn_of_none()
+                on_none()
+            changed = self._system.loop.create_future()
+            self._waiters[changed] = None
+            try:
+                await changed
+            finally:
+                self._waiters.pop(changed, None)
+
+    def warn_of_none(self) -> None:
+        """Log that actors wait for a host, once until there has been one again."""
+        if self._has_warned or self._system._shutdown is not None:
+            return
+        self._has_warned = True
+        objections = [
+            f"{endpoint_url(str(address.endpoint))} {self._objection(candidate.link)}"
+            for address, candidate in self._candidates.items()
+        ]
+        requires = ", ".join(sorted(self._spec.requires))
+        _logger.warning(
+            "%s: actors of %s wait for a host that has this class%s: %s",
+            self._system.name,
+            self._cls.__qualname__,
+            f" and the labels {requires}" if requires else "",
+            "; ".join(objections[:_OBJECTIONS_MAX]) or "there is no other node",
+        )
+
+    def _objection(self, link: HostLink | None) -> str | None:
+        if link is None:
+            return "does not respond"
+        return link.objection(self._name, self._spec.requires)
+
+    def _on_event(self, event: Any) -> None:
+        if isinstance(event, MemberEvent):
+            self._update_candidates()
+        self._changed()
+
+    def _update_candidates(self) -> None:
+        wanted = dict.fromkeys(self._addresses())
+        for address in [each for each in self._candidates if each not in wanted]:
+            self._candidates.pop(address).close()
+        for address in wanted:
+            if address not in self._candidates:
+                candidate = _Candidate(self._system, address, self._cls, self._changed)
+                self._candidates[address] = candidate
+
+    def _addresses(self) -> list[Address]:
+        system = self._system
+        nodes = [(named_peer(url), url) for url in self._spec.nodes] or [
+            (member.name, member.address)
+            for member in system.cluster.members
+            if member.state == "alive" and member.address is not None
+        ]
+        own = (system.endpoint, system._remote.addresses.bound)
+        addresses = (Address(name, "/", None, endpoint_text(url)) for name, url in nodes)
+        return [address for address in addresses if address.endpoint not in own]
+
+    def _changed(self) -> None:
+        has_host = bool(self.eligible())
+        if has_host:
+            self._has_warned = False
+        if self.is_settled and (has_host or not self._has_warned):
+            waiters, self._waiters = self._waiters, {}
+            for waiter in waiters:
+                if not waiter.done():
+                    waiter.set_result(None)
+        for listener in tuple(self.listeners):
+            listener()

@@ -1,0 +1,126 @@
+"""Encodes the messages of a stay. Consecutive tells of one class share an envelope, a *run*."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING, Any
+
+from holon_transports import CodecError
+
+from holon_actors.actors.placement import wire
+from holon_actors.actors.placement.decisions import Window
+from holon_actors.actors.remote.envelopes import PLACED
+from holon_actors.actors.remote.traced_messages import in_trace
+
+if TYPE_CHECKING:
+    from holon_transports.codec import RunKind
+
+    from holon_actors.actors.remote.conversation import Conversation
+
+__all__ = ["Sender"]
+
+
+class Sender:
+    """Adds messages to `window`, their futures to `asks`, and sends them. `on_unsent` is called
+    with the number of a message that cannot be encoded.
+    """
+
+    __slots__ = ("_asks", "_conversation", "_on_unsent", "_outbound", "_stay", "_window")
+
+    def __init__(
+        self,
+        conversation: Conversation,
+        stay: int,
+        window: Window,
+        asks: dict[int, Any],
+        on_unsent: Callable[[int, CodecError], None],
+    ) -> None:
+        self._conversation = conversation
+        self._outbound = conversation.outbound
+        self._stay = stay
+        self._window = window
+        self._asks = asks
+        self._on_unsent = on_unsent
+
+    def send(self, items: Iterator[Any]) -> None:
+        """Send items of a mailbox, until the link is full or lost."""
+        item = next(items, None)
+        while item is not None:
+            following = None
+            kind = self._run_kind(item)
+            if kind is None:
+                self._send_one(self._add(item), item)
+            else:
+                following = self._send_run(kind, item, items)
+            if self._conversation.over:
+                return
+            if following is not None:
+                self._send_one(*following)
+            if self._conversation.over or not self._outbound.has_room:
+                return
+            item = next(items, None)
+
+    def _add(self, item: Any) -> int:
+        number = self._window.add(item)
+        if type(item) is tuple and item[2] is not None:
+            self._asks[number] = item[2]
+        return number
+
+    def _send_one(self, number: int, item: Any) -> None:
+        message, sender, answer, *trace = item if type(item) is tuple else (item, None, None)
+        outbound = self._outbound
+        source = 0 if sender is None else outbound.source(sender)
+        header = (PLACED, wire.TELL if answer is None else wire.ASK, self._stay, number, source)
+        sent = in_trace(self._conversation, header, trace[0]) if trace else header
+        try:
+            if answer is None:
+                outbound.add_own(sent, message)
+            else:
+                self._conversation.add_urgent(outbound.add_own, sent, message)
+        except CodecError as error:
+            self._on_unsent(number, error)
+
+    def _run_kind(self, item: Any) -> RunKind | None:
+        if type(item) is tuple:
+            if item[2] is not None or len(item) > 3:
+                return None
+            item = item[0]
+        try:
+            return self._outbound.run_kind(type(item))
+        except CodecError:
+            return None  # reported when it is sent alone
+
+    def _send_run(self, kind: RunKind, item: Any, items: Iterator[Any]) -> tuple[int, Any] | None:
+        """Send the tells that are like `item`. Returns the first other item with its number, if
+        that was taken from `items`.
+        """
+        message, sender = item[:2] if type(item) is tuple else (item, None)
+        cls, take, add = type(message), kind.take, self._window.add
+        first, run, fields, following = self._window.last + 1, [], [], None
+        while (taken := take(message)) is not None:
+            add(item)
+            run.append(item)
+            fields += taken or (None,)
+            item = None if len(run) == kind.most else next(items, None)
+            if type(item) is tuple:
+                if item[1] is not sender or item[2] is not None or len(item) > 3:
+                    break
+                message = item[0]
+            elif sender is None:
+                message = item
+            else:
+                break
+            if type(message) is not cls:
+                break
+        if item is not None:
+            following = self._add(item), item
+        if run:
+            source = 0 if sender is None else self._outbound.source(sender)
+            try:
+                self._outbound.add_own_run(
+                    (PLACED, wire.RUN, self._stay, first, source), cls, fields
+                )
+            except CodecError:
+                for number, each in enumerate(run, first):
+                    self._send_one(number, each)
+        return following

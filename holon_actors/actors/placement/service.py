@@ -1,0 +1,124 @@
+"""The placement of one system: what its remote children and its guests share."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from functools import cache, partial
+from typing import TYPE_CHECKING, Any
+
+from holon_transports import Buffer, CodecError
+
+from holon_actors.actors.kernel import _lifecycle
+from holon_actors.actors.kernel._cell import Cell
+from holon_actors.actors.kernel._guest_cell import GuestCell
+from holon_actors.actors.placement import wire
+from holon_actors.actors.placement.cell import Pin, RemoteCell
+from holon_actors.actors.placement.decisions import Loads
+from holon_actors.actors.placement.guests import Guests
+from holon_actors.actors.placement.host_link import HostLink
+from holon_actors.actors.placement.hosts import Hosts
+
+if TYPE_CHECKING:
+    from holon_actors.actors.kernel.actor import Actor
+    from holon_actors.actors.placement.spec import Remote
+    from holon_actors.actors.remote.conversation import Conversation
+    from holon_actors.actors.system import ActorSystem
+
+__all__ = ["Placement"]
+
+
+@cache
+def _mixed(mixin: type[Cell], kind: type[Cell]) -> type[Cell]:
+    """Return the class of cells that adds `mixin` to one of the platform's kinds."""
+    return type(mixin.__name__, (mixin, kind), {"mixed_into": kind})
+
+
+class _Exchange:
+    """The two roles of this node in one conversation: home, and host."""
+
+    __slots__ = ("_decoder", "_placement", "guests", "host")
+
+    def __init__(self, placement: Placement, conversation: Conversation) -> None:
+        self._placement = placement
+        self._decoder = conversation.decoder
+        self.host = HostLink(conversation, placement.loads)
+        self.guests = Guests(conversation, placement.guest_kind, is_leaving=placement.is_leaving)
+
+    def take(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        """Process an envelope. A value that cannot be decoded is passed as its `CodecError`."""
+        _, kind, stay, *fields, class_id, payload = item
+        if kind == wire.RUN:
+            self.guests.take(kind, stay, self._decoder.run_in_order(class_id, payload), fields)
+            return
+        try:
+            value = self._decoder.value(class_id, payload, buffers)
+        except CodecError as error:
+            value = error
+        (self.guests if kind < wire.FIRST_REPORT else self.host).take(kind, stay, value, fields)
+
+    def close(self) -> None:
+        """End all stays, as the session is over."""
+        del self._placement.exchanges[self]
+        self.guests.close()
+        self.host.close()
+
+
+class Placement:
+    """See the module. Made at its first use. All methods are for the event loop's thread."""
+
+    def __init__(self, system: ActorSystem) -> None:
+        self._system = system
+        self._hosts: dict[tuple[Any, ...], Hosts] = {}
+        self.exchanges: dict[_Exchange, None] = {}
+        self.loads = Loads()
+        self.is_leaving = system._shutdown is not None
+
+    def exchange(self, conversation: Conversation) -> _Exchange:
+        """Return the placement's part of a conversation whose session is up."""
+        exchange: _Exchange | None = conversation.placement  # type: ignore[assignment]
+        if exchange is None:
+            exchange = conversation.placement = _Exchange(self, conversation)
+            self.exchanges[exchange] = None
+        return exchange
+
+    # --- as a home ---
+
+    def cell_kind(self, spec: Remote, pin: Pin | None = None) -> Callable[..., Cell]:
+        """Return what makes the cell of a remote child, for `Options.cell`."""
+        return partial(_mixed(RemoteCell, self._system._platform.cell_kind("loop")), spec, pin)
+
+    def hosts(self, spec: Remote, cls: type[Actor], user: object) -> Hosts:
+        """Return the eligible hosts for a class. They are kept up to date until each `user` has
+        called their `release`.
+        """
+        key = (spec.nodes, spec.requires, cls)
+        hosts = self._hosts.get(key)
+        if hosts is None:
+            forget = partial(self._hosts.pop, key)
+            hosts = self._hosts[key] = Hosts(self._system, spec, cls, forget)
+        hosts.retain(user)
+        return hosts
+
+    # --- as a host ---
+
+    def guest_kind(self, dispatcher: str) -> type[Cell]:
+        """Return the class of cells for guests. Raises `ConfigError`."""
+        return _mixed(GuestCell, self._system._platform.cell_kind(dispatcher))
+
+    async def leave(self, timeout_s: float) -> list[str]:
+        """Have all guests moved, as the system shuts down. Those that are still here after the
+        timeout are killed, and their paths are returned.
+        """
+        self.is_leaving = True
+        guests = [guest for each in tuple(self.exchanges) for guest in each.guests.leave()]
+        try:
+            async with asyncio.timeout(timeout_s):
+                for guest in guests:
+                    await _lifecycle.until_gone(guest.cell)
+        except TimeoutError:
+            late = [guest for guest in guests if not guest.cell.has_stopped]
+            for guest in late:
+                guest.evict()
+            return [guest.cell.local_path for guest in late]
+        return []

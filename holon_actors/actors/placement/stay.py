@@ -1,0 +1,355 @@
+"""The time of an actor on one host, as its home sees it. A restart there does not end it.
+
+Home keeps each message until the host reports it as handled. When the guest ends, the rest is known
+to be unread, and returns to the mailbox. When the link is lost, nothing is known of the rest, which
+becomes dead letters. So no message is handled twice.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from holon_transports import CodecError
+
+from holon_actors.actors.errors import InvalidAddress, NodeUnreachable
+from holon_actors.actors.kernel import _lifecycle
+from holon_actors.actors.kernel._reject import reject
+from holon_actors.actors.kernel._shutdown_limit import GRACE_S, mark_abandoned
+from holon_actors.actors.kernel.envelopes import Envelope, opened
+from holon_actors.actors.kernel.reasons import CODEC, NODE_LOST, STOPPED
+from holon_actors.actors.kernel.signals import Drained, Terminated
+from holon_actors.actors.placement import wire
+from holon_actors.actors.placement.decisions import Window
+from holon_actors.actors.placement.sending import Sender
+from holon_actors.actors.remote.envelopes import PLACED
+from holon_actors.actors.remote.error_codec import describe, rebuild
+from holon_actors.actors.remote.errors import RemoteProtocolError
+from holon_actors.actors.remote.spawning import hosted_name
+
+if TYPE_CHECKING:
+    from holon_actors.actors.placement.cell import RemoteCell
+    from holon_actors.actors.placement.host_link import HostLink
+
+__all__ = ["REPORTS", "Stay"]
+
+
+class Stay:
+    """See the module. Raises `CodecError` if `opening` cannot be sent."""
+
+    def __init__(self, cell: RemoteCell, host: HostLink, opening: wire.Opening) -> None:
+        self.cell, self.host = cell, host
+        self.window = Window()
+        self.is_accepted = False
+        self.has_pipes = False
+        self.starts_children = False
+        self._conversation = host.conversation
+        self._asks: dict[int, Any] = {}  # the futures of those without a reply, by number
+        self._notices: dict[str, Terminated] = {}  # that the instance has not received yet
+        self._returned: list[Envelope] = []
+        self._failed_at: Envelope | None = None
+        self._has_instance = False
+        self._is_draining = self._is_closed = False
+        self._serial = 0  # of the last START or RETIRE
+        self._awaited: asyncio.Future[BaseException | None] | None = None
+        self.number = host.add(self, cell.hosted_class)
+        self._sender = Sender(
+            self._conversation, self.number, self.window, self._asks, self._unsent
+        )
+        try:
+            self.order(wire.OPEN, hosted_name(cell.hosted_class), value=list(opening))
+        except CodecError:
+            host.remove(self, cell.hosted_class)
+            raise
+
+    def order(self, kind: int, *fields: Any, value: Any = None) -> None:
+        """Send an order, unless the stay has ended."""
+        if not self._is_closed:
+            self._conversation.outbound.add_own((PLACED, kind, self.number, *fields), value)
+
+    # --- instances ---
+
+    async def start(self, cause: BaseException | None) -> bool:
+        """Start an instance, and raise its error. Returns False if the stay has ended instead."""
+        self._serial += 1
+        self._has_instance = True
+        self.window.adapt(0, is_slow=True)  # nothing is known of its handlers
+        self.order(wire.START, self._serial, value=None if cause is None else describe(cause))
+        error = await self._next_answer()
+        if error is not None:
+            raise error
+        return not self._is_closed
+
+    async def retire(self, error: BaseException) -> None:
+        """End the instance for a restart."""
+        if self.is_accepted:
+            self._serial += 1
+            self.order(wire.RETIRE, self._serial, value=describe(error))
+            self._has_instance = False
+            try:
+                await self._wait_within_limit()
+            finally:
+                self._stop_if_leaving()
+        else:
+            self.release()
+
+    async def stop(self, *, is_killed: bool) -> None:
+        """End the guest. A host that has not even accepted it is not waited for."""
+        if self.is_accepted:
+            self._serial += 1
+            self.order(wire.KILL if is_killed else wire.STOP)
+            await self._wait_within_limit()
+
+    async def wait_closed(self) -> None:
+        """Wait until the stay has ended, on a host that shuts down."""
+        self._serial += 1
+        self.order(wire.STOP)
+        await self._next_answer()
+
+    def _next_answer(self) -> asyncio.Future[BaseException | None]:
+        self._awaited = self.cell.system.loop.create_future()
+        return self._awaited
+
+    def _answer(self, error: BaseException | None = None) -> bool:
+        """Resume the hook that waits for the host. Returns False if there is none."""
+        awaited, self._awaited = self._awaited, None
+        if awaited is None or awaited.done():
+            return False
+        awaited.set_result(error)
+        return True
+
+    async def _wait_within_limit(self) -> None:
+        """Wait for the end of the instance. The cell's time limit cancels this, and so its code."""
+        answer = self._next_answer()
+        try:
+            await asyncio.wait([answer])
+        except asyncio.CancelledError:
+            self.order(wire.EXPIRE)
+            await asyncio.wait([answer], timeout=GRACE_S / 2)  # before this hook is abandoned
+            raise
+
+    def _on_accepted(self, _: None) -> None:
+        self.is_accepted = True
+
+    def _on_refused(self, error: Any) -> None:
+        if error is not None and self._answer(rebuild(error)):
+            self.cell.lose_instance()
+        self._close()
+
+    def _on_done(self, _: None, serial: int, starts_children: bool) -> None:
+        if serial == self._serial:
+            self.starts_children = starts_children is True
+            self._answer()
+
+    def _on_children_ready(self, _: None, serial: int) -> None:
+        if serial == self._serial:
+            self.starts_children = False
+            self.cell.note_readiness()
+
+    def _on_failed_at(self, message: Any) -> None:
+        self._failed_at = (None if isinstance(message, CodecError) else message, None, None)
+
+    def _on_failed(self, described: Any, serial: int, is_left: bool, is_abandoned: bool) -> None:
+        cell, error = self.cell, rebuild(described)
+        message, self._failed_at = self._failed_at, None
+        if serial != self._serial or cell.is_ending:
+            cell.report_error(error, message)
+            return
+        if not is_left:
+            self._has_instance = False
+            cell.lose_instance()
+        if is_abandoned:
+            mark_abandoned(cell)
+        if not self._answer(error):
+            cell.fail_at(error, message)
+
+    def _on_stopping(self, _: None, is_killed: bool) -> None:
+        (_lifecycle.kill if is_killed else _lifecycle.request_stop)(self.cell)
+
+    # --- messages ---
+
+    @property
+    def room(self) -> int:
+        """The number of messages that may be passed on now."""
+        if self._is_draining:
+            return 0
+        if not self._conversation.outbound.has_room:
+            self.host.wake_with_room(self)
+            return 0
+        return self.window.room
+
+    @property
+    def has_work(self) -> bool:
+        """True if the host has a message to handle, or an ask to reply to."""
+        return bool(self.window.in_flight or self.window.stashed or self._asks)
+
+    def pass_on(self, items: Iterator[Any]) -> None:
+        """Send items of the mailbox, until the link is full."""
+        self._sender.send(items)
+
+    def drain(self) -> None:
+        """Have the guest stop behind the messages so far, and send no more."""
+        self._is_draining = True
+        self.order(wire.DRAIN)
+
+    def _unsent(self, number: int, error: CodecError) -> None:
+        item = self.window.in_flight.get(number)
+        if item is not None:
+            self._conversation.node.log.unsent(self.cell, opened(item)[0], error)
+        self._drop(number, error)
+
+    def _on_unreadable(self, described: Any, number: int) -> None:
+        self._drop(number, rebuild(described))
+        self.cell.note_room()
+
+    def _drop(self, number: int, error: BaseException) -> None:
+        """Give up a message that cannot be encoded or decoded."""
+        item = self.window.remove(number)
+        answer = self._asks.pop(number, None)
+        if answer is not None:
+            reject(answer, error)
+        elif item is not None:
+            self.cell.system.dead_letter(*opened(item)[:2], self.cell, CODEC)
+
+    def _on_progress(self, numbers: Any, is_slow: bool, has_pipes: bool) -> None:
+        handled, stashed = numbers
+        window, asks = self.window, self._asks
+        window.stash(stashed)
+        for number in handled:
+            window.remove(number)
+        window.adapt(len(handled) + len(stashed), is_slow=is_slow)
+        self.has_pipes = has_pipes is True
+        for number in asks.keys() & handled if asks else ():  # their replies are deferred
+            asks[number].add_done_callback(partial(self._caller_done, number))
+        self.cell.note_room()
+
+    def _caller_done(self, number: int, _: object) -> None:
+        self.cell.system._on_loop(self._forget_ask, number)
+
+    def _forget_ask(self, number: int) -> None:
+        if self._asks.pop(number, None) is not None:
+            self.order(wire.FORGET, number)
+
+    def _on_reply(self, value: Any, number: int, is_slow: bool) -> None:
+        item = self.window.remove(number)
+        answer = self._asks.pop(number, None)
+        self.window.adapt(item is not None, is_slow=is_slow)
+        self.cell.note_room()
+        if answer is None or answer.done():
+            self.cell.system._late_answer(self.cell, None if item is None else item[0])
+        elif isinstance(value, BaseException):
+            reject(answer, value)
+        else:
+            answer.set_result(value)
+
+    def _on_reject(self, described: Any, number: int, is_slow: bool) -> None:
+        self._on_reply(rebuild(described), number, is_slow)
+
+    def _on_return(self, message: Any, source: int) -> None:
+        sender = self._conversation.sources.meanings[source] if source else None
+        if isinstance(message, CodecError):
+            self.cell.system.dead_letter(message, sender, self.cell, CODEC)
+        else:
+            self._returned.append((message, sender, None))
+
+    # --- watches ---
+
+    def notice(self, text: str, signal: Terminated) -> None:
+        """Send the end of a watched actor. It is kept until the instance has received it."""
+        self._notices[text] = signal
+        self.order(wire.NOTICE, text, signal.reason)
+
+    def _on_watch(self, _: None, text: str) -> None:
+        try:
+            self.cell.watch_address(text)
+        except InvalidAddress as error:
+            raise RemoteProtocolError(f"an invalid address: {error}") from error
+
+    def _on_unwatch(self, _: None, text: str) -> None:
+        self._notices.pop(text, None)
+        self.cell.unwatch_address(text)
+
+    # --- the end ---
+
+    def host_leaves(self) -> None:
+        """Move the actor, as the host shuts down. It refuses what it has not accepted."""
+        if self.is_accepted and not self._is_closed:
+            self._stop_if_leaving()
+            self.cell.host_leaves()
+
+    def _stop_if_leaving(self) -> None:
+        is_retiring = self._awaited is not None and not self._awaited.done()
+        if self.host.is_leaving and not self._has_instance and not is_retiring:
+            self.order(wire.STOP)
+
+    def _on_ended(self, _: None) -> None:
+        unread = self.window.take_all()
+        for number in unread:
+            self._asks.pop(number, None)
+        self._returned[:0] = unread.values()
+        self._close()
+        self._give_up(self.cell.unanswered_error(), STOPPED)
+
+    def host_lost(self) -> None:
+        """End the stay with the link. A host that had not accepted it costs no restart."""
+        if self._is_closed:
+            return
+        reason = f"the link to its host {self.host.node} is lost: {self._conversation.reason}"
+        error = NodeUnreachable(self.cell.address, reason)
+        self._close()
+        self._give_up(error, NODE_LOST)
+        if self.is_accepted:
+            self.cell.host_lost(NodeUnreachable(self.cell.address, reason))
+
+    def release(self) -> None:
+        """End the stay without waiting for the host."""
+        self.order(wire.RELEASE)
+        self._close()
+        self._give_up(self.cell.unanswered_error(), self.cell.stop_reason or STOPPED)
+
+    def _close(self) -> None:
+        """Leave the host, and put back what belongs to the next instance."""
+        cell = self.cell
+        self._is_closed = True
+        self.host.remove(self, cell.hosted_class)
+        cell.stay = None
+        items: list[Any] = self._returned
+        for signal in self._notices.values():
+            cell.note_watch(signal.ref)
+            items.append((signal, signal.ref, None, None))
+        if self._is_draining:
+            items.append((Drained(), None, None, None))
+        cell.put_back_all(items)
+        self._answer()
+
+    def _give_up(self, error: BaseException, reason: str) -> None:
+        """Fail the pending asks, and turn the other messages on the host into dead letters."""
+        answers = list(self._asks.values())
+        self._asks.clear()
+        for message, sender, answer in map(opened, self.window.take_all().values()):
+            if answer is None:
+                self.cell.system.dead_letter(message, sender, self.cell, reason)
+        for answer in answers:
+            reject(answer, error)
+
+
+# Each is called with the stay, the value, and the fields.
+REPORTS: Final[dict[int, Callable[..., None]]] = {
+    wire.ACCEPTED: Stay._on_accepted,
+    wire.REFUSED: Stay._on_refused,
+    wire.DONE: Stay._on_done,
+    wire.CHILDREN_READY: Stay._on_children_ready,
+    wire.FAILED_AT: Stay._on_failed_at,
+    wire.FAILED: Stay._on_failed,
+    wire.PROGRESS: Stay._on_progress,
+    wire.REPLY: Stay._on_reply,
+    wire.REJECT: Stay._on_reject,
+    wire.UNREADABLE: Stay._on_unreadable,
+    wire.WATCH: Stay._on_watch,
+    wire.UNWATCH: Stay._on_unwatch,
+    wire.RETURN: Stay._on_return,
+    wire.STOPPING: Stay._on_stopping,
+    wire.ENDED: Stay._on_ended,
+}
