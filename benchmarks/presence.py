@@ -18,6 +18,7 @@ PACKAGES = {
     "xoscar_local": "xoscar",
     "xoscar_remote": "xoscar",
     "ray_actors": "ray",
+    "ray_hosts": "ray",
     "holon_remote": "holon_actors",
     "holon_process": "holon_actors",
     "raw_zmq": "zmq",

@@ -105,11 +105,18 @@ def _with_ray(count: int, at_a_time: int) -> float:
 
 
 @contextmanager
-def _ray_running() -> Iterator[None]:
+def private_home() -> Iterator[None]:
+    """Give Ray a home directory of its own."""
     with tempfile.TemporaryDirectory() as home:
         # Without this file Ray queries the metadata services even if usage statistics are off.
         (Path(home) / "ray_bootstrap_config.yaml").write_text("{}")
         os.environ.update(PYTHONUSERBASE=site.getuserbase(), HOME=home)
+        yield
+
+
+@contextmanager
+def _ray_running() -> Iterator[None]:
+    with private_home():
         ray.init(
             "local",  # never a cluster that is already running
             num_cpus=WORKERS,
