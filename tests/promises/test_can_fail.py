@@ -167,7 +167,7 @@ def test_parents_that_end_before_their_children_are_noticed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def stop_children(cell: Any) -> None:
-        for child in _lifecycle._children(cell):
+        for child in tuple(cell.child_cells):
             _lifecycle.stop(child, "stopped")
 
     monkeypatch.setattr(_lifecycle, "stop_children", stop_children)

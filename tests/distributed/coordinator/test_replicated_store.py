@@ -209,7 +209,7 @@ def test_a_coordinator_whose_disk_fails_is_not_ready_and_ends_with_the_cause() -
     Simulation(1).run(scenario)
 
 
-def test_a_leader_whose_actor_fails_leaves_its_jobs_to_the_others(
+def test_a_leader_whose_actor_fails_finishes_its_jobs_and_stays_in_service(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def fail_once(_runner: JobRunner, **_options: bool) -> None:
@@ -224,10 +224,7 @@ def test_a_leader_whose_actor_fails_leaves_its_jobs_to_the_others(
             monkeypatch.setattr(JobRunner, "tick", fail_once)
             async with asyncio.timeout(60.0):
                 assert await job == 5.0
-            assert not leader.ready
-            with pytest.raises(RuntimeError, match="a bug"):
-                await leader.serve_forever()
-            await leader.stop()
+            assert leader.ready
 
     Simulation(1).run(scenario)
 
