@@ -102,6 +102,7 @@ nav:
           - how-to/cpu-bound-work.md
           - how-to/spread-a-map.md
           - how-to/add-a-machine.md
+          - how-to/spread-actors.md
           - how-to/replicate-coordinators.md
           - how-to/consume-kafka-or-redis.md
       - Test:
@@ -150,6 +151,7 @@ nav:
       - Actors and clusters:
           - Actors: actors.md
           - Nodes and membership: nodes.md
+          - remote-children.md
           - Coordinators and workers: cluster.md
           - Dask and Ray: dask-and-ray.md
           - Service mesh: mesh.md

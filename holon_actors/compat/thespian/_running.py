@@ -23,6 +23,7 @@ from holon_actors.compat.thespian._shared_state import SharedState
 from holon_actors.compat.thespian.actor import Actor
 from holon_actors.compat.thespian.address import ActorAddress
 from holon_actors.compat.thespian.errors import (
+    INSTEAD_OF_CONVENTIONS,
     ActorSystemRequestTimeout,
     ActorSystemStartupFailure,
     UnsupportedByHolon,
@@ -219,5 +220,5 @@ def _refuse_convention(capabilities: dict[str, Any]) -> None:
     if host not in here or int(port or _ADMIN_PORT) != capabilities.get("Admin Port", _ADMIN_PORT):
         raise UnsupportedByHolon(
             f"a convention with the system at {place}",
-            "use holon_actors.ActorSystem(bind=...) and its cluster.join",
+            INSTEAD_OF_CONVENTIONS,
         )

@@ -9,7 +9,11 @@ from typing import Any, NoReturn, Protocol, TypeVar
 
 from holon_actors.actors import ActorRef
 from holon_actors.compat.thespian.address import ActorAddress
-from holon_actors.compat.thespian.errors import InvalidActorAddress, UnsupportedByHolon
+from holon_actors.compat.thespian.errors import (
+    INSTEAD_OF_CONVENTIONS,
+    InvalidActorAddress,
+    UnsupportedByHolon,
+)
 
 __all__ = ["Actor", "ActorTypeDispatcher", "Context", "refuse_sources", "requireCapability"]
 
@@ -131,9 +135,7 @@ class Actor:
 
     def preRegisterRemoteSystem(self, remoteAddress: Any, remoteCapabilities: Any) -> None:
         """Raise `UnsupportedByHolon`."""
-        raise UnsupportedByHolon(
-            "a convention of systems", "use holon_actors.ActorSystem(bind=...) and its cluster.join"
-        )
+        raise UnsupportedByHolon("a convention of systems", INSTEAD_OF_CONVENTIONS)
 
     def deRegisterRemoteSystem(self, remoteAddress: Any) -> None:
         """Do nothing, as no remote system can have been registered."""

@@ -72,6 +72,12 @@ class InvalidActorSpecification(ActorSystemException, ValueError):
         super().__init__(f"createActor({_name_of(specification)}){because}")
 
 
+INSTEAD_OF_CONVENTIONS = (
+    "add hosts with `holon node FILE --join`, and spawn holon_actors.Actor classes with"
+    ' dispatcher=Remote(requires=...): see "Spread actors over machines" in the manual'
+)
+
+
 @wire_named("holon_actors.compat.thespian.errors.UnsupportedByHolon")
 class UnsupportedByHolon(ActorSystemException, NotImplementedError):
     """A feature of Thespian that this package does not have. The message says what to use
