@@ -16,7 +16,7 @@ from holon_actors.actors.kernel._holding import is_held
 from holon_actors.actors.kernel._inspect import current_message, oldest_arrival, since
 from holon_actors.actors.kernel._state import State
 
-__all__ = ["SORTS", "Picker", "row_of", "walk"]
+__all__ = ["SORTS", "Picker", "row_of", "state_of", "walk"]
 
 # Sort keys. The largest value comes first.
 SORTS: dict[str, Callable[[Cell, float], float]] = {
@@ -85,9 +85,9 @@ def row_of(cell: Cell, now: float) -> ActorRow:
     message: Any = current_message(cell)
     oldest = oldest_arrival(cell)
     return ActorRow(
-        path=cell.path,
+        path=cell.local_path,
         kind=cell.actor_class.__name__,
-        state="paused" if is_held(cell) and cell.state is State.RUNNING else cell.state.value,
+        state=state_of(cell),
         mailbox_depth=cell.depth,
         processed=cell.processed,
         restarts=cell.restarts,
@@ -95,4 +95,12 @@ def row_of(cell: Cell, now: float) -> ActorRow:
         current_age=None if message is None else max(0.0, now - since(cell)),
         oldest_age=None if oldest is None else max(0.0, now - oldest),
         children=len(cell.child_cells),
+        node=cell.node,
     )
+
+
+def state_of(cell: Cell) -> str:
+    """Return the state of an actor as the tools show it."""
+    if cell.state is State.RUNNING:
+        return "paused" if is_held(cell) else "running"
+    return cell.state_name

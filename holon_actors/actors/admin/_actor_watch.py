@@ -14,16 +14,14 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.admin._actor_list import walk
+from holon_actors.actors.admin._actor_list import state_of, walk
 from holon_actors.actors.admin._detail import class_name_of
 from holon_actors.actors.admin._processes import ProcessRows
 from holon_actors.actors.admin.change_table import ChangeTable
 from holon_actors.actors.admin.messages import ActorRow
 from holon_actors.actors.admin.watch_messages import ActorChanges, GetActorChanges
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._holding import is_held
 from holon_actors.actors.kernel._inspect import current_message, oldest_arrival, since
-from holon_actors.actors.kernel._state import State
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
@@ -108,7 +106,7 @@ class ActorWatch:
                 lists[kind] = found.get(f"{kind.__module__}.{kind.__qualname__}")
             paths = lists[kind]
             if paths is not None:
-                paths.append(cell.path)
+                paths.append(cell.local_path)
         return found
 
     def close(self) -> None:
@@ -186,11 +184,9 @@ def _with_parents(cell: Cell) -> list[Cell]:
 
 def _put(table: ChangeTable, cell: Cell) -> None:
     restarts = cell.restarts
-    state = cell.state._value_  # `value` takes three times as long
-    if is_held(cell) and cell.state is State.RUNNING:
-        state = "paused"
+    state, host = state_of(cell), _host(cell.node)
     if cell.current_item is None and not cell.depth:  # as most actors are
-        idle = (state, 0, cell.processed, restarts, "", None, None)
+        idle = (state, 0, cell.processed, restarts, "", None, None, *host)
         table.put(cell.uid, idle, lambda: _fixed(table, cell))
         return
     message: Any = current_message(cell)
@@ -203,8 +199,13 @@ def _put(table: ChangeTable, cell: Cell) -> None:
         "" if message is None else type(message).__name__,
         None if message is None else round(since(cell), 3),
         None if oldest is None else round(oldest, 3),
+        *host,
     )
     table.put(cell.uid, values, lambda: _fixed(table, cell))
+
+
+def _host(node: str | None) -> tuple[str, ...]:
+    return () if node is None else (node,)
 
 
 def _put_inside(table: ChangeTable, process: Cell, rows: list[ActorRow], at: float) -> None:
@@ -217,7 +218,7 @@ def _put_inside(table: ChangeTable, process: Cell, rows: list[ActorRow], at: flo
         ages = (row.current_age, row.oldest_age)
         times = (None if age is None else round(at - age, 3) for age in ages)
         counts = (row.mailbox_depth, row.processed, row.restarts)
-        values = (row.state, *counts, row.current_message or "", *times)
+        values = (row.state, *counts, row.current_message or "", *times, *_host(row.node))
         table.put(fixed, values, partial(tuple, fixed))
 
 

@@ -45,11 +45,13 @@ def class_name_of(cell: Cell) -> str:
 
     For an actor in a process of its own, only the plain class name is known here.
     """
-    cls = cell.actor_class
+    cls = getattr(cell, "hosted_class", cell.actor_class)  # of a remote child, not of its proxy
     return cls.__name__ if hasattr(cell, "pid") else f"{cls.__module__}.{cls.__qualname__}"
 
 
 def _dispatcher_of(cell: Cell) -> str:
+    if hasattr(cell, "hosted_class"):
+        return "remote"
     if isinstance(cell, ThreadCell):
         return "thread"
     return "process" if hasattr(cell, "pid") else "loop"

@@ -128,7 +128,7 @@ class QueryHandler:
         cell = dispatcher.current
         message = None if cell is None else current_message(cell)
         return LoopBlocked(
-            path="" if cell is None else cell.path,
+            path="" if cell is None else cell.local_path,
             message="" if message is None else type(message).__name__,
             seconds=max(0.0, system.clock() - dispatcher.now),
             stack=_stacks.of_loop(dispatcher._thread),

@@ -117,6 +117,7 @@ class ActorRow:
     current_age: float | None
     oldest_age: float | None
     children: int
+    node: str | None = None
 
 
 @message(name="holon.admin.ActorPage")

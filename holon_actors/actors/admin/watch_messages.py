@@ -42,7 +42,7 @@ class ActorChanges:
     - `added`: number, number of the parent (0 for none), name, class with its module.
     - `changed`: number, state, unread messages, handled messages, restarts, class of the message
       that is being handled ("" for none), when its handler began, when the oldest unread message
-      came. Without such a message the last two are None.
+      came. Without such a message these two are None. A remote child with a host has that last.
     - `removed`: numbers only.
 
     The part of `table` before the last dot is the same for all tables of a system, and of no other.

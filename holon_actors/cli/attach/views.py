@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import asdict
 from typing import Any
 
@@ -26,6 +26,7 @@ __all__ = [
     "record_text",
     "row_cells",
     "stack_text",
+    "table_cells",
     "tree_text",
 ]
 
@@ -74,6 +75,13 @@ def row_cells(row: ActorRow) -> dict[str, Any]:
     }
 
 
+def table_cells(rows: Sequence[ActorRow]) -> list[dict[str, Any]]:
+    """Return actors as the rows of a table, with the column `node` if one of them has a host."""
+    if all(row.node is None for row in rows):
+        return [row_cells(row) for row in rows]
+    return [row_cells(row) | {"node": row.node or ""} for row in rows]
+
+
 def tree_text(rows: Iterable[ActorRow]) -> str:
     """Draw rows as a tree. Parents have to come before their children."""
     below: dict[str, list[ActorRow]] = {}
@@ -112,6 +120,8 @@ def printable_tree(prefix: str, joint: str, row: ActorRow) -> str:
     facts = [row.kind]
     if row.state != "running":
         facts.append(row.state)
+    if row.node is not None:
+        facts.append(f"on {row.node}")
     if row.mailbox_depth:
         facts.append(f"{row.mailbox_depth} unread")
     if row.current_message is not None:
@@ -140,6 +150,7 @@ def detail_text(detail: ActorDetail) -> str:
         "class": detail.class_name,
         "state": row.state,
         "dispatcher": detail.dispatcher,
+        "node": row.node or "",
         "process": detail.pid or "",
         "mailbox": f"{detail.mailbox}, {row.mailbox_depth} unread",
         "oldest unread": age_text(row.oldest_age),

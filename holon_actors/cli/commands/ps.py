@@ -11,7 +11,13 @@ from holon_actors.cli.attach.connection import Access, Attached, check_complete
 from holon_actors.cli.attach.options import access_options, is_chosen, sort_option, words_argument
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
-from holon_actors.cli.attach.views import as_data, blocked_text, detail_text, row_cells, stack_text
+from holon_actors.cli.attach.views import (
+    as_data,
+    blocked_text,
+    detail_text,
+    stack_text,
+    table_cells,
+)
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.reporting import visible
 from holon_actors.cli.output.table import table_text
@@ -121,8 +127,9 @@ def _show(
             click.echo(visible(f"{detail.row.path} handling {detail.row.current_message}"))
             click.echo(stack_text(detail.stack))
     if rows or not details:
-        cells = [row_cells(row) for row in rows]
-        click.echo(table_text(cells, of="actors", width=terminal_width()))
+        click.echo(
+            table_text(table_cells(rows), of="actors", width=terminal_width(), whole=["node"])
+        )
 
 
 def _data(

@@ -12,7 +12,7 @@ from holon_actors.cli.attach.connection import Access, Attached
 from holon_actors.cli.attach.options import access_options, sort_option, words_argument
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
-from holon_actors.cli.attach.views import as_data, row_cells
+from holon_actors.cli.attach.views import as_data, table_cells
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import interval_option
 from holon_actors.cli.output.table import table_text
@@ -89,7 +89,7 @@ async def _print_looks(
         if as_json:
             click.echo(dump_json([as_data(row) for row in page.rows]))
         else:
-            click.echo(table_text([row_cells(row) for row in page.rows], of="actors"))
+            click.echo(table_text(table_cells(page.rows), of="actors"))
         sys.stdout.flush()
         if left > 1:
             await asyncio.sleep(interval_s)

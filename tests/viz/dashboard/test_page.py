@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from holon_actors import Actor, ActorSystem, Engine, __version__, flow
+from holon_actors import Actor, ActorSystem, Engine, Remote, __version__, flow, remotable
 from holon_actors.distributed import Consensus, Coordinator, Worker
 from holon_actors.mesh import MeshNode
 from holon_actors.viz import Dashboard
@@ -312,3 +312,25 @@ async def test_the_pictures_of_the_manual_can_be_taken_anew(tmp_path: Path) -> N
     for path in await take_pictures(tmp_path, history_s=0):
         assert (FOLDER / path.name).exists()
         assert path.stat().st_size > 30_000  # an empty page has a sixth of it
+
+
+@remotable
+class Hosted(Actor):
+    """Runs on another node."""
+
+
+async def test_a_remote_child_shows_that_it_waits_and_then_its_host() -> None:
+    node = {"bind": "tcp://127.0.0.1:0", "heartbeat": 30}
+    async with (
+        ActorSystem("home", **node) as home,
+        ActorSystem("host", **node) as host,
+        Dashboard(home) as dashboard,
+        opened() as page,
+    ):
+        home.spawn(Hosted, name="far", dispatcher=Remote())
+        await page.goto(dashboard.address)
+        await sees(page, "/user/far is waiting for a host")
+        await host.cluster.join(f"tcp://{home.endpoint}", 30)
+        await sees(page, f"Hosted on tcp://{host.endpoint}", ".tree")
+        await page.locator(".tree .row", has_text="far").click()
+        await page.locator("dd", has_text=f"tcp://{host.endpoint}").wait_for()

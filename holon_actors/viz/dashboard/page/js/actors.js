@@ -53,6 +53,7 @@ export class Actors {
       handling: "",
       since: null,
       oldest: null,
+      node: null,
     };
     this.rows.set(number, row);
     if (!parent) this.roots.push(row);
@@ -72,7 +73,8 @@ export class Actors {
     for (const row of this.moving) row.rate = 0;
     this.moving = [];
     let handledNow = 0;
-    for (const [number, state, unread, handled, restarts, handling, since, oldest] of changed) {
+    for (const values of changed) {
+      const [number, state, unread, handled, restarts, handling, since, oldest, node] = values;
       const row = this.rows.get(number);
       // Of an actor that is new here it is not known when it handled its messages.
       const more = row.handled === null ? 0 : handled - row.handled;
@@ -88,6 +90,7 @@ export class Actors {
       row.handling = handling;
       row.since = since;
       row.oldest = oldest;
+      row.node = node ?? null;
     }
     this.rate = passed > 0 ? handledNow / passed : 0;
     this.unread = 0;

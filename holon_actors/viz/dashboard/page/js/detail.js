@@ -78,6 +78,7 @@ function facts(found) {
   const all = {
     State: row.state,
     Class: found.class_name,
+    Node: row.node,
     Handling: row.current_message && `${row.current_message} for ${duration(row.current_age)}`,
     Unread: row.mailbox_depth && count(row.mailbox_depth),
     "Oldest unread": row.oldest_age && duration(row.oldest_age),

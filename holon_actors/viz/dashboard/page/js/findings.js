@@ -52,11 +52,13 @@ function ofActors(actors, blocking) {
   const behind = [];
   const down = [];
   const paused = [];
+  const unplaced = [];
   for (const row of actors.rows.values()) {
     const atMessage = row.since === null ? 0 : now - row.since;
     const waiting = row.oldest === null ? 0 : now - row.oldest;
     if (row.path === blocking) continue;
     if (row.state === "paused") paused.push([row, row.unread]);
+    else if (row.state === "waiting") unplaced.push([row, row.unread]);
     else if (row.state === "failed" || row.state === "restarting") down.push([row, 0]);
     else if (atMessage > STUCK_S && (row.unread || !isInternal(row))) stuck.push([row, atMessage]);
     else if (waiting > WAITING_S) behind.push([row, waiting]);
@@ -65,6 +67,10 @@ function ofActors(actors, blocking) {
     ...gathered(down, "bad", "not running", (row) => [`${row.path} is ${row.state}`, row.label]),
     ...gathered(paused, "warn", "paused", (row) => [
       `${row.path} is paused`,
+      plural(row.unread, "unread message"),
+    ]),
+    ...gathered(unplaced, "warn", "waiting for a host", (row) => [
+      `${row.path} is waiting for a host`,
       plural(row.unread, "unread message"),
     ]),
     ...gathered(stuck, "bad", "stuck on a message", (row, age) => [

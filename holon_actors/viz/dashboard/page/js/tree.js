@@ -186,20 +186,21 @@ export class Tree {
     );
     const inside = parent && !open ? h("span", { class: "count" }, count(row.children.size)) : null;
     const state = row.state === "running" ? null : h("span", { class: "tag bad" }, row.state);
+    const host = row.node ? ` on ${row.node}` : "";
     const indent = flat ? 0 : (row.level - 1) * 18;
     return h(
       "span",
       {
         role: "gridcell",
         class: "name",
-        title: `${row.path}\n${row.kind}`,
+        title: `${row.path}\n${row.kind}${host}`,
         style: { "padding-left": `${indent}px` },
       },
       caret,
       h("span", { class: "text" }, shortened(flat ? row.path : row.name)),
       inside,
       state,
-      row.parent ? h("span", { class: "kind" }, row.label) : null,
+      row.parent ? h("span", { class: "kind" }, row.label + host) : null,
     );
   }
 }
