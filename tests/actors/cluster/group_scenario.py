@@ -9,8 +9,9 @@ from holon_actors import Actor, ClusterUnreachable, GroupJoined, GroupLeft
 
 NODES = ("a", "b", "c", "d")
 GROUPS = ("red", "green")
-SETTLE_S = 60
+SETTLE_S = 40
 LOSS_S = 3
+PAUSES_S = (0, 0, 0, 0.001, 0.001, 0.01, 0.05, 0.1, 0.3, 0.3, 2, 2, 9)
 
 
 class Idle(Actor):
@@ -102,7 +103,10 @@ class World:
             self.doubtful.add((name, group, address))
 
     async def remove_actor(self, name):
-        if entry := self.pick("entry", set().union(*self.made.values())):
+        any_entry = self.sim.draw("of another node", 4) == 3
+        if entry := self.pick(
+            "entry", set().union(*self.made.values()) if any_entry else self.made[name]
+        ):
             system = self.systems[name]
             system.cluster.groups.leave(entry[0], system.ref(entry[1]))
             self.made[name].discard(entry)
@@ -147,7 +151,7 @@ class World:
         others = set(self.sim.nodes) - {name}
         if others:
             self.sim.network.partition({name}, others)
-            await asyncio.sleep(3 * LOSS_S)
+            await asyncio.sleep(LOSS_S + 2)
             stale = view_of(self.systems[name]) - self.made[name]
             assert not stale, f"{name} is cut off, and still lists {sorted(stale)}"
 
@@ -163,7 +167,7 @@ class World:
         steps += (self.start_node, self.heal) * 2
         name = self.pick("node", self.running())
         await (steps[self.sim.draw("step", len(steps))] if name else self.heal)(name)
-        await asyncio.sleep((0, 0.001, 0.3, 2, 12)[self.sim.draw("pause", 5)])
+        await asyncio.sleep(PAUSES_S[self.sim.draw("pause", len(PAUSES_S))])
 
     # --- the end ---
 
@@ -186,11 +190,10 @@ class World:
 
     async def settle(self):
         await self.heal()
-        await asyncio.sleep(LOSS_S)
         inside = sorted(set(self.systems) - self.outside)
         for name in inside[1:]:  # a join during the faults may have formed a second cluster
-            await self.systems[name].cluster.join(f"sim://{inside[0]}", timeout=30)
-        await asyncio.sleep(SETTLE_S / 4)
+            await self.systems[name].cluster.join(f"sim://{inside[0]}", timeout=SETTLE_S)
+        await asyncio.sleep(LOSS_S)
         for _ in range(SETTLE_S):
             if self.disagreement() is None:
                 break
@@ -203,6 +206,7 @@ async def scenario(sim):
     world = World(sim)
     for name in NODES[: 2 + sim.draw("nodes", 3)]:
         await world.start(name)
-    for _ in range(1 + sim.draw("steps", 30)):
+        await world.add_new_actor(name)
+    for _ in range(1 + sim.draw("steps", 20)):
         await world.step()
     await world.settle()
