@@ -30,6 +30,7 @@ __all__ = [
     "is_remotable",
     "note_same_module",
     "remotable",
+    "remotable_classes",
     "spawn_for_peer",
     "spawn_on",
 ]
@@ -104,11 +105,12 @@ def _ordered(system: ActorSystem, order: Any) -> Any:
 
 def _find(name: str) -> type[Actor] | None:
     # The latest class of each name, if a module was loaded twice.
-    classes = {_remote_name(cls): cls for cls in _remotable_classes()}
+    classes = {_remote_name(cls): cls for cls in remotable_classes()}
     return next(filter(None, map(classes.get, (name, *other_spellings(name)))), None)
 
 
-def _remotable_classes() -> Iterator[type[Actor]]:
+def remotable_classes() -> Iterator[type[Actor]]:
+    """Yield the classes of this process that are marked `@remotable`."""
     # Only classes that exist already: a peer must not cause an import.
     pending: list[type[Actor]] = [Actor]
     while pending:
@@ -127,7 +129,7 @@ def find_hosted(name: str) -> type[Actor] | None:
     """Return the `@remotable` class that has a `hosted_name` on another node, or None. Its file may
     be the main script on either node, and a module on the other.
     """
-    cls = _find(name) or in_same_file(name, _remotable_classes())
+    cls = _find(name) or in_same_file(name, remotable_classes())
     if cls is not None:
         module = name.removesuffix(f".{cls.__qualname__}").partition("(")[0]
         note_same_module(module, cls)

@@ -1,9 +1,9 @@
-"""`holon node`: serve the flows of a file to the mesh."""
+"""`holon node`: serve the flows of a file to the mesh, and host its actors for other nodes."""
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, nullcontext
 from dataclasses import replace
 from pathlib import PurePath
 from typing import TYPE_CHECKING, Any
@@ -11,14 +11,17 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holon_actors.actors import ActorSystem, InvalidAddress
+from holon_actors.actors.remote.endpoints import findable_endpoint
 from holon_actors.cli.input.loading import autouse_resources
 from holon_actors.cli.options.cluster import naming_key_options
 from holon_actors.cli.options.command_group import DetailedCommand
-from holon_actors.cli.options.configuration import strongest
+from holon_actors.cli.options.configuration import option, strongest
 from holon_actors.cli.options.durable import StoreSettings, engine_options, settings_of
 from holon_actors.cli.options.idempotency_store import store_of
 from holon_actors.cli.options.mesh import curve_of, discovery_of, node_options
-from holon_actors.cli.servers.served_flows import flows_or_none, warn_without_store
+from holon_actors.cli.options.workers import label_option
+from holon_actors.cli.servers.actor_host import ActorHost, in_cluster
+from holon_actors.cli.servers.served_flows import flows_and_actors, warn_without_store
 from holon_actors.cli.servers.serving import (
     Announcement,
     ServingOptions,
@@ -46,7 +49,32 @@ __all__ = [
 ]
 
 
-@click.command(name="node", cls=DetailedCommand, epilog="JSON of `node`: as for `holon serve`.")
+_EPILOG = """
+Other nodes can run the `@remotable` classes that FILE defines or imports here, with
+`dispatcher=Remote(...)` or `spawn_remote`. Such a file needs no flow. It may be the script that
+spawns the actors, if it does that under `if __name__ == "__main__"`. After SIGTERM, each actor of
+`Remote` finishes its current message within --drain-timeout, and restarts on another host.
+
+The node retries --join until a seed responds, and joins a restarted seed again if that has the same
+system name. It ignores HOLON_JOIN, which names coordinators.
+
+JSON of `node`: as for `holon serve`, and `actors` and `labels` if it has any.
+"""
+
+
+def _seeds(_context: click.Context, _option: click.Parameter, values: Any) -> tuple[str, ...]:
+    seeds = tuple(seed.strip() for value in values for seed in value.split(",") if seed.strip())
+    if values and not seeds:
+        raise click.BadParameter("give the address of a seed, such as tcp://10.0.0.1:7400")
+    try:
+        for seed in seeds:
+            findable_endpoint(seed)
+    except InvalidAddress as error:
+        raise click.BadParameter(str(error)) from error
+    return seeds
+
+
+@click.command(name="node", cls=DetailedCommand, epilog=_EPILOG)
 @click.argument("target", metavar="FILE[:FLOW]")
 @click.option(
     "--port",
@@ -54,11 +82,22 @@ __all__ = [
     metavar="PORT",
     help="Loopback port to listen on; 0 picks a free port.",
 )
+@option(
+    "--join",
+    "seeds",
+    multiple=True,
+    callback=_seeds,
+    envvar="HOLON_NODE_JOIN",
+    metavar="ADDRESSES",
+    help="Seeds of the cluster to join (repeatable, or comma-separated). With keys, add ?peer=NAME "
+    "to each.",
+)
+@label_option(option, "actors")
 @node_options
 @engine_options
 @serving_options
 def command(target: str, **options: Any) -> None:
-    """Serve the flows of a file as a mesh node.
+    """Serve the flows of a file as a mesh node, and host its actors.
 
     Prints its address once it accepts calls, and runs until SIGTERM or Ctrl-C. Exits with 0 once
     the calls in flight have finished, or with 1 if some had to be cancelled.
@@ -93,6 +132,7 @@ def make_node(
     discovery_key: str | None,
     max_concurrency: int,
     drain_delay: float | None,
+    labels: tuple[str, ...] = (),
     engine: Engine | None = None,
     store: IdempotencyStore | None = None,
     durable: DurableEngine | None = None,
@@ -121,6 +161,7 @@ def make_node(
         idempotency_store=store,
         store=durable,
     )
+    node.system.labels = frozenset(labels)
     if durable is not None and (durable._entities.types or key or insecure):
         durable._given_system = node.system
     return node
@@ -163,6 +204,7 @@ def serve_node(
     *,
     port_option: str = "--port",
     uvloop: bool = False,
+    seeds: tuple[str, ...] = (),
     **options: Any,
 ) -> None:
     """Run a node until a signal comes. `port_option` is what the command calls its port."""
@@ -170,25 +212,28 @@ def serve_node(
     where = strongest(click.get_current_context(), "port", "bind")
     if len(where) != 1:
         raise click.UsageError(f"specify either {port_option} or --bind")
-    flows = flows_or_none(target, has_store=settings is not None)
+    flows, actors = flows_and_actors(target, has_store=settings is not None)
     names = sorted({flow.meta.name for flow in flows})
     service = service_name(target, options["name"])
     members = options.pop("store_members")
     durable = durable_engine(target, flows, settings)
 
     @asynccontextmanager
-    async def make() -> AsyncIterator[MeshNode]:
+    async def make() -> AsyncIterator[ActorHost]:
         async with (
             kept_answers(target, members, options) as store,
             make_node(target, flows, store=store, durable=durable, **options) as node,
+            in_cluster(node.system, seeds) if seeds else nullcontext(),
         ):
-            yield node
+            yield ActorHost(node)
 
-    def describe(node: MeshNode) -> Announcement:
+    def describe(host: ActorHost) -> Announcement:
+        node = host.node
         fields = {"node": node.describe()["node"], "instance": node.instance}
-        types = entity_types(durable)
-        hosted = {"entities": types} if types else {}
-        also = f"; entities: {', '.join(types)}" if types else ""
+        labels = sorted(node.system.labels)
+        lists = {"entities": entity_types(durable), "actors": actors, "labels": labels}
+        hosted = {kind: each for kind, each in lists.items() if each}
+        also = "".join(f"; {kind}: {', '.join(each)}" for kind, each in hosted.items())
         return Announcement(
             f"{service} serves {', '.join(names) or 'no flows'} at {node.endpoint}{also}",
             {**fields, "address": node.endpoint, "flows": names, **hosted},

@@ -67,8 +67,10 @@ _SIZE_MAX = 1_000_000
 
 
 def option(flag: str, *names: str, **settings: Any) -> Callable[[F], F]:
-    """Add an option, as `click.option` does, that may also stand in the environment."""
-    variable = VARIABLES.get(flag)
+    """Add an option, as `click.option` does, that may also stand in the environment. `envvar`
+    replaces the usual variable of a flag that means something else in this command.
+    """
+    variable = settings.pop("envvar", VARIABLES.get(flag))
     shown = variable is not None
     return click.option(flag, *names, cls=_Option, envvar=variable, show_envvar=shown, **settings)
 
@@ -146,6 +148,8 @@ def _read_config(ctx: click.Context, _parameter: click.Parameter, path: str | No
             raise InputRejected(where, f"[{command}] has a table for {key!r}, which takes a value")
         if isinstance(value, list) and not parameter.multiple:
             value = ",".join(map(str, value))
+        elif parameter.multiple and not isinstance(value, list):
+            value = [value]
         values[parameter.name] = value
     ctx.default_map = {**(ctx.default_map or {}), **values}
 

@@ -12,21 +12,14 @@ import click
 from holon_actors.cli.options.params import DURATION
 from holon_actors.flows import ISOLATIONS
 
-__all__ = ["uvloop_option", "wait_for_workers_option", "worker_options"]
+__all__ = ["label_option", "uvloop_option", "wait_for_workers_option", "worker_options"]
 
 F = TypeVar("F", bound=Callable[..., Any])
 
 
 def worker_options(option: Callable[..., Callable[[F], F]]) -> Callable[[F], F]:
     """Add `--label`, passed on as `labels`, `--isolation` and `--max-tasks`."""
-    label = option(
-        "--label",
-        "labels",
-        multiple=True,
-        callback=_labels,
-        metavar="LABEL",
-        help="A label that flows can require, such as gpu (repeatable, or comma-separated).",
-    )
+    label: Callable[[F], F] = label_option(option, "flows")
     isolation = option(
         "--isolation",
         type=click.Choice(ISOLATIONS),
@@ -40,6 +33,12 @@ def worker_options(option: Callable[..., Callable[[F], F]]) -> Callable[[F], F]:
         help="Replace a process after it has run N tasks, to free what they leak.",
     )
     return lambda function: label(isolation(max_tasks(function)))
+
+
+def label_option(option: Callable[..., Callable[[F], F]], required_by: str) -> Callable[[F], F]:
+    """Add `--label`, passed on as `labels`."""
+    text = f"A label that {required_by} can require, such as gpu (repeatable, or comma-separated)."
+    return option("--label", "labels", multiple=True, callback=_labels, metavar="LABEL", help=text)
 
 
 def _labels(_context: click.Context, _option: click.Parameter, values: Any) -> tuple[str, ...]:

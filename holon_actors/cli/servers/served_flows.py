@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import nullcontext, suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from holon_actors.actors.remote.spawning import remotable_classes
 from holon_actors.cli.input.loading import (
     load_all,
     load_callable,
@@ -30,6 +31,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "flow_to_call",
+    "flows_and_actors",
     "flows_and_authenticator",
     "flows_of_packages",
     "flows_of_worker",
@@ -63,6 +65,22 @@ def flows_or_none(target: str, *, has_store: bool) -> list[Flow[Any, Any]]:
     if not has_store:
         raise ConfigError(f"{target} has no flows, and its entities or schedules require --store")
     return []
+
+
+def flows_and_actors(target: str, *, has_store: bool) -> tuple[list[Flow[Any, Any]], list[str]]:
+    """Return `flows_or_none`, and the names of the `@remotable` classes that the file defines or
+    imports. With such classes it needs no flow. Raises as `flows_or_none`.
+    """
+    before = set(remotable_classes())
+    public = {id(value) for value in load_public(target).values()}
+    found = (cls for cls in remotable_classes() if cls not in before or id(cls) in public)
+    actors = sorted({cls.__name__ for cls in found})
+    if not actors:
+        return flows_or_none(target, has_store=has_store), []
+    try:
+        return flows_to_serve(target), actors
+    except NoFlows:
+        return [], actors
 
 
 def flows_and_authenticator(

@@ -1,0 +1,94 @@
+"""What `holon node` does for the actors of other nodes: it stays in their cluster, and moves them
+away when it drains.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Awaitable, Sequence
+from contextlib import asynccontextmanager, suppress
+from typing import NoReturn
+
+from holon_actors.actors import ActorSystem, ClusterUnreachable, NodeUnreachable
+from holon_actors.actors.remote.endpoints import endpoint_url
+from holon_actors.mesh import MeshNode
+
+__all__ = ["ActorHost", "in_cluster"]
+
+_JOIN_BEATS = 3  # the timeout of a join
+
+_logger = logging.getLogger("holon_actors")
+
+
+class ActorHost:
+    """A mesh node as a `Server` whose drain includes the actors that it hosts."""
+
+    def __init__(self, node: MeshNode) -> None:
+        self.node = node
+
+    @property
+    def why_not_ready(self) -> str | None:
+        """See `Lifecycle`."""
+        return self.node.why_not_ready
+
+    @property
+    def systems(self) -> tuple[ActorSystem, ...]:
+        """See `Lifecycle`."""
+        return self.node.systems
+
+    def metrics(self) -> str | Awaitable[str]:
+        """Return the node's metrics."""
+        return self.node.metrics()
+
+    async def serve_forever(self) -> NoReturn:
+        """See `Lifecycle`."""
+        await self.node.serve_forever()
+
+    async def drain(self, timeout: float) -> int:
+        """Drain the calls, and let the actors restart elsewhere after their current messages.
+        Returns the number of calls and actors that were cancelled after `timeout` seconds.
+        """
+        leaving = self.node.system._placement.leave(timeout)
+        calls, killed = await asyncio.gather(self.node.drain(timeout), leaving)
+        if killed:
+            _logger.warning("actors killed at the drain timeout: %s", ", ".join(killed))
+        return calls + len(killed)
+
+
+@asynccontextmanager
+async def in_cluster(system: ActorSystem, seeds: Sequence[str]) -> AsyncIterator[None]:
+    """Keep a system in the cluster of `seeds` during the block, which starts after one attempt to
+    join. The seeds may start later, and restart.
+    """
+    try:
+        await system.cluster.join(seeds, _JOIN_BEATS * system.heartbeat)
+    except ClusterUnreachable as error:
+        _logger.warning("%s; retrying", error)
+    following = [asyncio.create_task(_follow(system, seed)) for seed in seeds]
+    try:
+        yield
+    finally:
+        for task in following:
+            task.cancel()
+        await asyncio.wait(following)
+
+
+async def _follow(system: ActorSystem, seed: str) -> None:
+    """Join a seed whenever it runs and is no member. The cluster brings back only a seed that has
+    called `join` itself, which a program that only waits for hosts has no reason to do. A system
+    with another name than the first one there has only got the seed's address.
+    """
+    name, timeout_s = None, _JOIN_BEATS * system.heartbeat
+    while True:
+        with suppress(NodeUnreachable, ClusterUnreachable):
+            peer = await system.connect(seed, timeout_s)
+            name = name or peer.name
+            is_member = any(
+                member.address == endpoint_url(peer.endpoint)
+                and member.incarnation >= peer.incarnation
+                for member in system.cluster.members
+            )
+            if peer.name == name and not is_member:
+                await system.cluster.join(seed, timeout_s)
+        await asyncio.sleep(system.heartbeat)
