@@ -161,7 +161,8 @@ def make_node(
         idempotency_store=store,
         store=durable,
     )
-    node.system.labels = frozenset(labels)
+    if labels:
+        node.system.labels = frozenset(labels)
     if durable is not None and (durable._entities.types or key or insecure):
         durable._given_system = node.system
     return node
