@@ -85,6 +85,7 @@ if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when th
         OneForOne as OneForOne,
         Peer as Peer,
         PipeFailed as PipeFailed,
+        PerNode as PerNode,
         PoolRef as PoolRef,
         Priority as Priority,
         ProcessDied as ProcessDied,

@@ -65,7 +65,7 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel.groups import GroupJoined, GroupLeft, Groups
     from holon_actors.actors.kernel.mailbox import Bounded, Mailbox, Priority, Unbounded
     from holon_actors.actors.kernel.message import Request, message, register_message
-    from holon_actors.actors.kernel.pools import PoolRef
+    from holon_actors.actors.kernel.pools import PerNode, PoolRef
     from holon_actors.actors.kernel.ref import ActorRef
     from holon_actors.actors.kernel.reply import DeferredReply
     from holon_actors.actors.kernel.signals import (
@@ -156,6 +156,7 @@ __all__ = [
     "OneForAll",
     "OneForOne",
     "Peer",
+    "PerNode",
     "PipeFailed",
     "PoolRef",
     "Priority",

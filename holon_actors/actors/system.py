@@ -30,7 +30,7 @@ from holon_actors.actors.kernel.component import ALWAYS_RESTART
 from holon_actors.actors.kernel.events import Events
 from holon_actors.actors.kernel.groups import Groups
 from holon_actors.actors.kernel.mailbox import Mailbox, Unbounded
-from holon_actors.actors.kernel.pools import PoolRef, spawn_pool
+from holon_actors.actors.kernel.pools import PerNode, PoolRef, spawn_pool
 from holon_actors.actors.kernel.ref import ActorRef, DeadRef
 from holon_actors.actors.kernel.routing import Routing
 from holon_actors.actors.kernel.snapshot import ActorSnapshot, SystemStatistics, take_snapshot
@@ -177,7 +177,7 @@ class ActorSystem(SystemBase):
         self,
         cls: type[Actor],
         *args: Any,
-        size: int = 4,
+        size: int | PerNode = 4,
         routing: Routing = "round-robin",
         key: Callable[[Any], Any] | None = None,
         name: str | None = None,
@@ -190,8 +190,9 @@ class ActorSystem(SystemBase):
 
         `routing` chooses the worker for a message. "consistent-hash" needs `key(message)`.
         "broadcast" sends to all workers, and an ask returns the list of their replies.
-        `supervision` applies to the workers. The pool terminates with its last worker. Raises the
-        errors of `spawn`.
+        `supervision` applies to the workers. The pool terminates with its last worker. With
+        `size=PerNode(n)` and `dispatcher=Remote(...)`, each eligible host gets `n` workers. Raises
+        the errors of `spawn`.
         """
         self._bind()
 
@@ -213,7 +214,7 @@ class ActorSystem(SystemBase):
 
         return self._from_loop(make)
 
-    def _resize_pool(self, pool: PoolRef[Any], size: int) -> None:
+    def _resize_pool(self, pool: PoolRef[Any], size: int | PerNode) -> None:
         """For an actor in a process, which must not block until the workers have stopped."""
         pool.resize(size)
 

@@ -123,7 +123,7 @@ class PoolRef(ActorRef[M]):
         """The number of workers, without those that have stopped or are being removed."""
         return self.ref.size
 
-    def resize(self, size: int) -> None:
+    def resize(self, size: int | actors.PerNode) -> None:
         """Add or remove workers, and wait until the removed ones have handled their messages. See
         `holon_actors.PoolRef.resize`.
         """

@@ -93,7 +93,7 @@ def test_a_message_that_is_handled_again_after_its_failure_is_found(monkeypatch)
 
 
 def test_a_resize_that_stops_a_busy_worker_is_found(monkeypatch):
-    monkeypatch.setattr(pools._Worker, "is_idle", lambda worker, now: True)
+    monkeypatch.setattr(pools.Worker, "is_idle", lambda worker, now: True)
     parts = {"actions": ["sleep"], "disturbances": ["tell", "tell", "tell", "resize"]}
     assert_reported("the pool has lost", tree=only_a_pool, **parts)
 
@@ -102,7 +102,7 @@ def test_a_worker_that_stops_at_its_restart_limit_is_found(monkeypatch):
     def stop_at_the_limit(pool, child, decision):
         return FailureDecision(Directive.STOP) if decision.is_over_limit else decision
 
-    monkeypatch.setattr(pools._PoolCell, "_review", stop_at_the_limit)
+    monkeypatch.setattr(pools.PoolCell, "_review", stop_at_the_limit)
     parts = {"actions": ["sleep", "slow failure"], "disturbances": ["tell"]}
     assert_reported("the pool has lost", tree=only_a_pool, **parts)
 

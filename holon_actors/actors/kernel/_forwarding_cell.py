@@ -7,7 +7,7 @@ turns. Its instance is a proxy, whose hooks start and end the real one.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from typing import Any
@@ -15,7 +15,7 @@ from typing import Any
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel import _lifecycle, _steps
 from holon_actors.actors.kernel._cell_base import CellBase
-from holon_actors.actors.kernel._enqueue import spill, take_unread
+from holon_actors.actors.kernel._enqueue import spill
 from holon_actors.actors.kernel._gate import BUSY, CLOSED, CONTROL, ELSEWHERE, SIGNALS
 from holon_actors.actors.kernel._proxy_cell import ProxyCell
 from holon_actors.actors.kernel._rare import Phase
@@ -50,6 +50,11 @@ class ForwardingCell(ProxyCell):
     @property
     def room(self) -> int:
         """The number of messages that may be passed on now."""
+        raise NotImplementedError
+
+    @property
+    def in_flight(self) -> Iterable[Any]:
+        """The items that were passed on, and are neither handled nor stashed."""
         raise NotImplementedError
 
     def _pass_on(self, items: Iterator[Any]) -> None:
@@ -143,11 +148,6 @@ class ForwardingCell(ProxyCell):
     def leave_reply(self) -> None:
         """Keep the end of the proxy's handler from replying to the current ask."""
         self._replied = self._current[2] is not None
-
-    def take_messages(self) -> list[Any]:
-        """Take the unread messages away from an actor that has just ended."""
-        _, queue = take_unread(self)
-        return [item for item in queue or () if not is_marker(item)]
 
     def stop_if_drained(self) -> None:
         """Carry out `stop(drain=True)` without a real instance, if no message comes before it."""

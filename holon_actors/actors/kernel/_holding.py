@@ -14,7 +14,7 @@ from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._enqueue import spill
 from holon_actors.actors.kernel._gate import BUSY, CONTROL, HELD, PAUSED, SIGNALS, WAITING
 from holon_actors.actors.kernel._threads import ThreadCell
-from holon_actors.actors.kernel.envelopes import is_marker, is_own_message, opened
+from holon_actors.actors.kernel.envelopes import is_marker, is_own_message, is_pooled, opened
 from holon_actors.actors.kernel.pools import PoolRef
 
 __all__ = ["can_step", "handle_next", "hold", "is_held", "let_go", "mailboxes_of"]
@@ -39,12 +39,18 @@ def let_go(cell: Cell) -> None:
 
 
 def mailboxes_of(cell: Cell) -> list[Cell]:
-    """Return the cells that get the messages for an actor: itself, or the workers of a pool."""
-    return [*cell.child_cells] if isinstance(cell, PoolRef) else [cell]
+    """Return the cells that have the messages for an actor: itself, or the workers of a pool. A
+    pool that waits for a host has them itself.
+    """
+    if not isinstance(cell, PoolRef):
+        return [cell]
+    return [cell, *cell.child_cells] if cell.depth else [*cell.child_cells]
 
 
 def can_step(cell: Cell) -> bool:
     """Return whether a held actor is at no message and at no step of its lifecycle."""
+    if isinstance(cell, PoolRef) and cell.depth:
+        return False  # no worker could take the message
     return not cell._gate & (BUSY | CONTROL | PAUSED | WAITING)
 
 
@@ -80,5 +86,5 @@ def _begin(cell: Cell, item: Any) -> None:
     if isinstance(cell, ThreadCell):
         cell._run_in_thread(partial(cell._handle_one, item), cell._batch_done)
         return
-    cell._dispatcher.run_now(cell, opened(item))
+    cell._dispatcher.run_now(cell, item if is_pooled(item) else opened(item))
     cell._processed -= 1  # `run_now` counts, too, and signals do not count

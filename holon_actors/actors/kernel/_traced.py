@@ -74,7 +74,7 @@ class TracedCell(Cell):
 
     def _post(self, envelope: Envelope) -> None:
         trace = current_trace.get()
-        if trace is not None and trace.sampled and self._has_queue():
+        if trace is not None and trace.sampled and len(envelope) == 3 and self._has_queue():
             envelope = (*envelope, trace)  # type: ignore[assignment]  # see the module
         super()._post(envelope)
 

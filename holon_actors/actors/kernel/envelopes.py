@@ -5,6 +5,9 @@ messages before it have been handled. An envelope is a tuple of three. Three kin
 are tuples of four, and differ in their last part: None for a marker, an `OwnSource` for an *own
 message* from a timer or a pipe of the actor, and the trace for a message that belongs to one (see
 `_traced`). `_handling.deliver` takes any item.
+
+A *pooled* item is a message that a pool with `PerNode` may move to another worker. It is a tuple of
+five: the envelope, the trace or None, and its number in the order of arrival at the pool.
 """
 
 from __future__ import annotations
@@ -17,6 +20,7 @@ __all__ = [
     "enveloped",
     "is_marker",
     "is_own_message",
+    "is_pooled",
     "is_traced",
     "opened",
 ]
@@ -57,6 +61,11 @@ class OwnSource:
 def is_own_message(item: Any) -> bool:
     """Return whether an item of a queue comes from a timer or a pipe of its actor."""
     return type(item) is tuple and len(item) == 4 and type(item[3]) is OwnSource
+
+
+def is_pooled(item: Any) -> bool:
+    """Return whether an item of a queue was sent to the pool of its actor, see the module."""
+    return type(item) is tuple and len(item) == 5
 
 
 def is_traced(item: Any) -> bool:

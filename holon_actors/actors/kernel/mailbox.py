@@ -34,6 +34,7 @@ __all__ = [
     "Unbounded",
     "capacity_of",
     "extract",
+    "in_any_order",
     "make_queue",
     "put_marker",
     "put_own",
@@ -60,6 +61,13 @@ def put_own(queue: Queue, item: Any) -> None:
 def extract(queue: Queue, is_wanted: Callable[[Any], bool]) -> list[Any]:
     """Remove and return the wanted items of a queue, see `QueueBase.extract`."""
     return queue.extract(is_wanted) if isinstance(queue, QueueBase) else _extract(queue, is_wanted)
+
+
+def in_any_order(queue: Queue) -> Iterable[Any]:
+    """Return a copy of the items, without the time that it takes to sort those with priorities."""
+    if isinstance(queue, PriorityQueue):
+        return (ranked.item for ranked in queue._heap.copy())
+    return tuple(queue)
 
 
 def _extract(queue: Queue, is_wanted: Callable[[Any], bool]) -> list[Any]:

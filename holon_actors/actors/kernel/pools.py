@@ -8,6 +8,8 @@ worker for as long as it has messages:
   workers have exceeded theirs.
 - A restart of the pool restarts its workers, which keep their mailboxes.
 - A worker that `resize` removes gets no further message, and stops when it has nothing left to do.
+
+A pool with `size=PerNode(n)` adds to this that messages move (`_node_pool`).
 """
 
 from __future__ import annotations
@@ -17,7 +19,8 @@ import math
 import threading
 from collections.abc import Awaitable, Callable, Generator
 from concurrent.futures import Future
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from functools import partial
 from itertools import count, islice
 from numbers import Integral
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -27,6 +30,7 @@ from holon_actors.actors.kernel import _lifecycle, _spawn
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._gate import EXITS, HELD
 from holon_actors.actors.kernel._shutdown_limit import DEFAULT_S
+from holon_actors.actors.kernel._spawn import Options
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._thread_asks import AskFuture, gathered
 from holon_actors.actors.kernel.actor import Actor
@@ -36,18 +40,52 @@ from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.routing import make_router
 from holon_actors.actors.kernel.supervision import Directive, FailureDecision, Strategy
 from holon_actors.errors import ConfigError
+from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
     from holon_actors.actors.placement.spec import Remote
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["PoolRef", "spawn_pool"]
+__all__ = ["IDLE_CHECK_S", "PerNode", "PoolCell", "PoolRef", "Worker", "spawn_pool"]
 
 M_contra = TypeVar("M_contra", contravariant=True)
 
-_IDLE_CHECK_S = 0.02  # between two checks of the workers that `resize` has removed
+IDLE_CHECK_S = 0.02  # between two checks of the workers that `resize` has removed
 _IDLE_CHECK_MAX_S = 1.0  # for one that stays busy
 _START_RETRY_S = 1.0  # for a worker that keeps failing to start while others run
+
+
+@wire_named("holon.PerNode")
+@dataclass(frozen=True)
+class PerNode:
+    """The size of a pool that follows its hosts: `count` workers on each eligible one.
+
+    Use it as `system.spawn_pool(Worker, size=PerNode(2), dispatcher=Remote())`. `pool.size` is the
+    current total, and `resize` takes another `PerNode`.
+
+    A host that joins takes its share of the unread messages. With "consistent-hash" it takes its
+    share of the keys instead, for new messages, and with "broadcast" it gets only new messages.
+
+    The workers of a host that is lost or shuts down end, which is no failure. Their unread messages
+    go to the other workers, even if their mailboxes are full, and those of one key stay in order.
+    Broadcasts and messages to a worker's own reference become dead letters instead. So do the
+    messages in flight on a lost host, where an ask raises `NodeUnreachable`.
+
+    `mailbox` applies to each worker. Without a host the pool waits, and keeps its messages in one
+    such mailbox of its own. `stop(drain=True)` then waits too, unless there are no messages.
+
+    Raises `ConfigError` if `count` is not an integer of at least 1.
+    """
+
+    count: int
+
+    def __post_init__(self) -> None:
+        if not _is_count(self.count):
+            raise ConfigError(f"PerNode({self.count!r}): must be an integer of at least 1")
+
+
+def _is_count(size: object) -> bool:
+    return isinstance(size, Integral) and int(size) >= 1
 
 
 class PoolRef(ActorRef[M_contra]):
@@ -60,20 +98,21 @@ class PoolRef(ActorRef[M_contra]):
         """The number of workers, without those that have stopped or are being removed."""
         raise NotImplementedError
 
-    def resize(self, size: int) -> Awaitable[None]:
+    def resize(self, size: int | PerNode) -> Awaitable[None]:
         """Add or remove workers, without losing a message. Any thread may call this.
 
         A removed worker gets no further message, and stops when it has handled those that it has.
         Await the result to wait for that. With "consistent-hash", some keys move to another worker,
         which may start on a key before the previous worker has finished with it.
 
-        Raises `ConfigError` if `size` is below 1, `ActorStopped` if the pool has stopped, and the
-        errors of `spawn`.
+        `size` is a `PerNode` if the pool was spawned with one, and else a number. Raises
+        `ConfigError` if it is of the other kind or below 1, `ActorStopped` if the pool has stopped,
+        and the errors of `spawn`.
         """
         raise NotImplementedError
 
 
-class _Worker:
+class Worker:
     """A worker, with its name and load for `routing`."""
 
     __slots__ = ("cell", "name", "over_limit_at", "removed_at", "senders")
@@ -107,10 +146,10 @@ class _Removal:
     def __await__(self) -> Generator[Any, None, None]:
         for cell in self._cells:
             while self._is_removed(cell):  # a later `resize` may have taken it back
-                yield from asyncio.sleep(_IDLE_CHECK_S).__await__()
+                yield from asyncio.sleep(IDLE_CHECK_S).__await__()
 
 
-class _PoolCell(Cell, PoolRef[Any]):
+class PoolCell(Cell, PoolRef[Any]):
     """The reference of a pool, which passes each message to the workers chosen by the routing."""
 
     __slots__ = (
@@ -119,26 +158,30 @@ class _PoolCell(Cell, PoolRef[Any]):
         "_idle_check",
         "_lock",
         "_members",
+        "_options",
         "_removed",
         "_route",
+        "_routing",
         "_size",
-        "_spawn_worker",
+        "_spawn_cell",
         "_unable",
         "_workers",
     )
 
-    _route: Callable[[tuple[_Worker, ...], Any], tuple[_Worker, ...]]
-    _spawn_worker: Callable[[str | None, bool], Cell]
+    _route: Callable[[tuple[Worker, ...], Any], tuple[Worker, ...]]
+    _routing: str
+    _options: Options  # of the workers
+    _spawn_cell: Callable[[Options], Cell]
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
         self._draining = False  # ends with its last worker
         self._error: BaseException | None = None  # the last failure that has cost a worker
         self._size = 0  # as requested
-        self._members: dict[Cell, _Worker] = {}
-        self._removed: dict[Cell, _Worker] = {}  # by `resize`, and not yet stopped
+        self._members: dict[Cell, Worker] = {}
+        self._removed: dict[Cell, Worker] = {}  # by `resize`, and not yet stopped
         self._unable: dict[Cell, None] = {}  # members that keep failing to start
-        self._workers: tuple[_Worker, ...] = ()  # the members that get messages
+        self._workers: tuple[Worker, ...] = ()  # the members that get messages
         self._idle_check: asyncio.TimerHandle | None = None
         # Held from the choice of a worker until it has the message, as any thread may send one.
         self._lock = threading.RLock()
@@ -206,7 +249,7 @@ class _PoolCell(Cell, PoolRef[Any]):
         error = self._error if self._failure is None else self._failure
         return ActorStopped(self.address, self._reason or STOPPED, error)
 
-    def _pick(self, workers: tuple[_Worker, ...], message: Any) -> tuple[_Worker, ...]:
+    def _pick(self, workers: tuple[Worker, ...], message: Any) -> tuple[Worker, ...]:
         try:
             return self._route(workers, message)
         except EXITS:
@@ -228,23 +271,32 @@ class _PoolCell(Cell, PoolRef[Any]):
     def size(self) -> int:
         return len(self._members)
 
-    def resize(self, size: int) -> Awaitable[None]:
-        _check_size("resize", size)
-        return self.system._from_loop(self._resize, size)
+    def resize(self, size: int | PerNode) -> Awaitable[None]:
+        return self.system._from_loop(self._resize, self._checked_size("resize", size))
+
+    def _checked_size(self, where: str, size: Any) -> int:
+        if isinstance(size, PerNode):
+            raise ConfigError(f"{where}(size={size!r}): a pool of a fixed size takes a number")
+        if not _is_count(size):
+            raise ConfigError(f"{where}(size={size!r}): must be at least 1")
+        return int(size)
 
     def _resize(self, size: int) -> _Removal:
         if self._reason is not None or self._draining:
             raise self._nobody_left()
         self._size = size
         now = self.system.clock()
-        while len(self._members) > size:
-            cell, worker = self._members.popitem()
+        for cell in self._surplus():
+            worker = self._removed[cell] = self._members.pop(cell)
             worker.removed_at = now
-            self._removed[cell] = worker
         self._fill()
         if self._removed:
             self._check_removed_later()
         return self._removal()
+
+    def _surplus(self) -> list[Cell]:
+        """Return the members that exceed the requested size."""
+        return list(self._members)[self._size :][::-1]
 
     def _removal(self) -> _Removal:
         children = (self._children or {}).values()
@@ -266,22 +318,35 @@ class _PoolCell(Cell, PoolRef[Any]):
                 worker = removed.get(name)
                 if worker is None:
                     is_free = self._child(name) is None  # else a worker of that name still stops
-                    worker = _Worker(
-                        self._spawn_worker(name if is_free else None, is_deferred), name
+                    options = replace(
+                        self._options, name=name if is_free else None, is_deferred=is_deferred
                     )
-                self._removed.pop(worker.cell, None)
-                worker.removed_at = math.inf
-                if worker.cell._reason is None:
-                    self._members[worker.cell] = worker
+                    worker = Worker(self._spawn_worker(options), name)
+                self._admit(worker)
         finally:
             self._update_routing()
+
+    def _spawn_worker(self, options: Options) -> Cell:
+        cell = self._spawn_cell(options)
+        cell._gate |= self._gate & HELD
+        if not options.is_deferred:
+            return _spawn.constructed(cell)
+        _lifecycle.restart([cell])
+        return cell
+
+    def _admit(self, worker: Worker) -> None:
+        """Make a member of a worker that is new, or that `resize` has removed."""
+        self._removed.pop(worker.cell, None)
+        worker.removed_at = math.inf
+        if worker.cell._reason is None:
+            self._members[worker.cell] = worker
 
     def _check_removed_later(self) -> None:
         system = self.system
         if self._idle_check is not None:
             self._idle_check.cancel()
         waited_s = system.clock() - max(worker.removed_at for worker in self._removed.values())
-        delay_s = min(max(waited_s / 10, _IDLE_CHECK_S), _IDLE_CHECK_MAX_S)
+        delay_s = min(max(waited_s / 10, IDLE_CHECK_S), _IDLE_CHECK_MAX_S)
         self._idle_check = system.loop.call_later(
             delay_s, self._stop_idle_removed, context=system._context.copy()
         )
@@ -345,10 +410,13 @@ class _PoolCell(Cell, PoolRef[Any]):
             self._idle_check.cancel()
             self._idle_check = None
         if not (self._members or self._removed) and self._reason is None:
-            if self._error is None or self._draining:
-                _lifecycle.stop(self, STOPPED)
-            else:
-                _lifecycle.stop_failed(self, self._error)
+            self._last_worker_stops(child)
+
+    def _last_worker_stops(self, child: Cell) -> None:
+        if self._error is None or self._draining:
+            _lifecycle.stop(self, STOPPED)
+        else:
+            _lifecycle.stop_failed(self, self._error)
 
     def stop(self, *, drain: bool = False) -> None:
         if not drain:
@@ -367,33 +435,26 @@ class _PoolCell(Cell, PoolRef[Any]):
 class _Pool(Actor):
     """The parent of the workers."""
 
-    _cell: _PoolCell
+    _cell: PoolCell
 
     def __init__(
         self,
         cls: type[Actor],
         args: tuple[Any, ...],
         kwargs: dict[str, Any],
-        size: int,
+        *,
+        size: int | PerNode,
+        routing: str,
         route: Any,
-        options: _spawn.Options,
+        options: Options,
     ) -> None:
         pool = self._cell
         if pool._size:  # it restarts
             return
-
-        def spawn_worker(name: str | None, is_deferred: bool) -> Cell:
-            named = replace(options, name=name, is_deferred=is_deferred)
-            worker = _spawn.spawn(pool, cls, args, kwargs or None, named)
-            worker._gate |= pool._gate & HELD
-            if not is_deferred:
-                return _spawn.constructed(worker)
-            _lifecycle.restart([worker])
-            return worker
-
-        pool._route = route
-        pool._spawn_worker = spawn_worker
-        pool._size = size
+        pool._spawn_cell = partial(_spawn.spawn, pool, cls, args, kwargs or None)
+        pool._options = options
+        pool._routing, pool._route = routing, route
+        pool._size = pool._checked_size("spawn_pool", size)
         pool._fill()
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
@@ -404,11 +465,6 @@ class _Pool(Actor):
         self._cell._restart_workers(error)
 
 
-def _check_size(where: str, size: object) -> None:
-    if not isinstance(size, Integral) or int(size) < 1:
-        raise ConfigError(f"{where}(size={size!r}): must be at least 1")
-
-
 def spawn_pool(
     system: ActorSystem,
     parent: Cell,
@@ -416,7 +472,7 @@ def spawn_pool(
     args: tuple[Any, ...],
     kwargs: dict[str, Any],
     *,
-    size: int,
+    size: int | PerNode,
     routing: str,
     key: Callable[[Any], Any] | None,
     name: str | None,
@@ -425,10 +481,18 @@ def spawn_pool(
     supervision: Strategy | None,
 ) -> PoolRef[Any]:
     """Make a pool. `ActorSystem.spawn_pool` describes the arguments."""
-    _check_size("spawn_pool", size)
+    kind: Callable[..., Cell] = PoolCell
+    if isinstance(size, PerNode):
+        if not hasattr(dispatcher, "_pool_kind"):
+            raise ConfigError(f"spawn_pool(size={size!r}) needs dispatcher=Remote(...)")
+        _spawn.check_class(cls)
+        kind = dispatcher._pool_kind(system, cls, (list(args), kwargs))
     route = make_router(routing, key, system.rng)
-    workers = _spawn.Options(mailbox=mailbox, dispatcher=dispatcher)
-    pool = _spawn.Options(name=name, supervision=supervision, cell=_PoolCell)
-    cell = _spawn.spawn(parent, _Pool, (cls, args, kwargs, size, route, workers), None, pool)
-    assert isinstance(cell, _PoolCell)
+    workers = Options(mailbox=mailbox, dispatcher=dispatcher)
+    pool = Options(name=name, supervision=supervision, cell=kind)
+    if isinstance(size, PerNode):
+        pool = replace(pool, mailbox=mailbox)
+    settings = {"size": size, "routing": routing, "route": route, "options": workers}
+    cell = _spawn.spawn(parent, _Pool, (cls, args, kwargs), settings, pool)
+    assert isinstance(cell, PoolCell)
     return cell

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -35,12 +35,12 @@ __all__ = ["Pin", "RemoteCell", "check_remote"]
 
 
 class Pin(NamedTuple):
-    """Ties a cell to one host. When that is lost or shuts down, the cell stops without a failure,
-    and `hand_back` gets it with the unread items of its mailbox, which are then no dead letters.
+    """Ties a cell to one host. When that is lost or shuts down, the cell stops without a failure.
+    `on_end` gets the cell when it has ended for any reason, and may take its unread messages.
     """
 
     host: HostLink
-    hand_back: Callable[[RemoteCell, list[Any]], None]
+    on_end: Callable[[RemoteCell], None]
 
 
 def check_remote(
@@ -222,14 +222,18 @@ class RemoteCell(ForwardingCell):
         if self.stay is not None:
             self.stay.release()
         self._hosts.release(self)
-        if self.pin is not None and self.pin.host.is_gone:
-            self.pin.hand_back(self, self.take_messages())
+        if self.pin is not None:
+            self.pin.on_end(self)
 
     # --- messages ---
 
     @property
     def room(self) -> int:
         return 0 if self.stay is None else self.stay.room
+
+    @property
+    def in_flight(self) -> Iterable[Any]:
+        return () if self.stay is None else self.stay.window.in_flight.values()
 
     def _pass_on(self, items: Iterator[Any]) -> None:
         assert self.stay is not None

@@ -67,11 +67,12 @@ class Sender:
         return number
 
     def _send_one(self, number: int, item: Any) -> None:
-        message, sender, answer, *trace = item if type(item) is tuple else (item, None, None)
+        message, sender, answer, *rest = item if type(item) is tuple else (item, None, None)
         outbound = self._outbound
         source = 0 if sender is None else outbound.source(sender)
         header = (PLACED, wire.TELL if answer is None else wire.ASK, self._stay, number, source)
-        sent = in_trace(self._conversation, header, trace[0]) if trace else header
+        trace = rest[0] if rest else None
+        sent = header if trace is None else in_trace(self._conversation, header, trace)
         try:
             if answer is None:
                 outbound.add_own(sent, message)
@@ -82,7 +83,7 @@ class Sender:
 
     def _run_kind(self, item: Any) -> RunKind | None:
         if type(item) is tuple:
-            if item[2] is not None or len(item) > 3:
+            if item[2] is not None or (len(item) > 3 and item[3]):
                 return None
             item = item[0]
         try:
@@ -103,7 +104,7 @@ class Sender:
             fields += taken or (None,)
             item = None if len(run) == kind.most else next(items, None)
             if type(item) is tuple:
-                if item[1] is not sender or item[2] is not None or len(item) > 3:
+                if item[1] is not sender or item[2] is not None or (len(item) > 3 and item[3]):
                     break
                 message = item[0]
             elif sender is None:

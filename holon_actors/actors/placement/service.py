@@ -13,11 +13,12 @@ from holon_actors.actors.kernel import _lifecycle
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._guest_cell import GuestCell
 from holon_actors.actors.placement import wire
-from holon_actors.actors.placement.cell import Pin, RemoteCell
+from holon_actors.actors.placement.cell import Pin, RemoteCell, check_remote
 from holon_actors.actors.placement.decisions import Loads
 from holon_actors.actors.placement.guests import Guests
 from holon_actors.actors.placement.host_link import HostLink
 from holon_actors.actors.placement.hosts import Hosts
+from holon_actors.actors.placement.pool import RemotePoolCell
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.actor import Actor
@@ -87,6 +88,15 @@ class Placement:
     def cell_kind(self, spec: Remote, pin: Pin | None = None) -> Callable[..., Cell]:
         """Return what makes the cell of a remote child, for `Options.cell`."""
         return partial(_mixed(RemoteCell, self._system._platform.cell_kind("loop")), spec, pin)
+
+    def pool_kind(
+        self, spec: Remote, cls: type[Actor], arguments: tuple[Any, Any]
+    ) -> Callable[..., Cell]:
+        """Return what makes the cell of a pool with `PerNode`. Raises now what the spawn of a
+        worker would raise later.
+        """
+        check_remote(self._system, spec, cls, arguments)
+        return partial(RemotePoolCell, spec, cls)
 
     def hosts(self, spec: Remote, cls: type[Actor], user: object) -> Hosts:
         """Return the eligible hosts for a class. They are kept up to date until each `user` has

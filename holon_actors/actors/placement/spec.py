@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.remote.endpoints import findable_endpoint
 from holon_actors.actors.remote.settings import checked_labels
@@ -13,6 +13,7 @@ from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
+    from holon_actors.actors.kernel.actor import Actor
     from holon_actors.actors.system import ActorSystem
 
 __all__ = ["Remote"]
@@ -73,3 +74,9 @@ class Remote:
     def _cell_kind(self, system: ActorSystem) -> Callable[..., Cell]:
         """Return what makes the cell, for `spawn`."""
         return system._placement.cell_kind(self)
+
+    def _pool_kind(
+        self, system: ActorSystem, cls: type[Actor], arguments: tuple[Any, Any]
+    ) -> Callable[..., Cell]:
+        """Return what makes the cell of a pool with `PerNode`, for `spawn_pool`."""
+        return system._placement.pool_kind(self, cls, arguments)

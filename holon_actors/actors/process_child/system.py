@@ -31,7 +31,7 @@ from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.envelopes import OwnSource
 from holon_actors.actors.kernel.events import ActorFailed
 from holon_actors.actors.kernel.mailbox import Unbounded
-from holon_actors.actors.kernel.pools import PoolRef
+from holon_actors.actors.kernel.pools import PerNode, PoolRef
 from holon_actors.actors.kernel.reasons import CODEC
 from holon_actors.actors.kernel.ref import ActorRef, DeadRef
 from holon_actors.actors.kernel.signals import Signal, Terminated
@@ -277,7 +277,7 @@ class _ParentPool(ParentRef, PoolRef[Any]):
         size: int = self.system.call("_pool_size", self)
         return size
 
-    def resize(self, size: int) -> Awaitable[None]:
+    def resize(self, size: int | PerNode) -> Awaitable[None]:
         self.system.call("_resize_pool", self, size)
         return _PoolRemoval(self)
 
