@@ -7,6 +7,7 @@ import sys
 
 import click
 import pytest
+from holon_transports.endpoints import TcpEndpoint
 
 from holon_actors.cli.commands import node
 from tests.support.ports import free_ports
@@ -80,7 +81,7 @@ def start_boss(start_holon, seed):
 @pytest.fixture
 def start_host(start_holon):
     def start(*args):
-        host = start_holon("node", "app.py", "--port", 0, "--heartbeat", "2s", "--json", *args)
+        host = start_holon("node", "app.py", "--heartbeat", "2s", "--json", *args)
         return host, json.loads(host.stdout.readline() or pytest.fail(host.stderr.read()))
 
     return start
@@ -179,6 +180,16 @@ def test_a_file_without_flows_and_actors_is_rejected(holon, write):
     ended = holon("node", write("empty.py", "x = 1"), "--port", 0)
     assert ended.code != 0
     assert "no flows" in ended.err
+
+
+@pytest.mark.parametrize(
+    ("options", "saying"), [((), "requires --security"), (("--insecure",), "--port or --bind")]
+)
+def test_a_seed_on_another_machine_needs_keys_and_an_address(holon, monkeypatch, options, saying):
+    monkeypatch.setattr(TcpEndpoint, "is_local", False)
+    ended = holon("node", "app.py", "--join", "tcp://127.0.0.1:1", *options)
+    assert ended.code == 2
+    assert saying in ended.err
 
 
 def values(*args):

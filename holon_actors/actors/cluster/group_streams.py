@@ -204,7 +204,7 @@ def _takes_groups(agent: RemoteRef) -> bool:
     return peer is not None and GROUPS in peer.capabilities
 
 
-def _is_valid(received: GroupMessage) -> bool:
+def _is_valid(received: object) -> bool:
     match received:
         case GroupSnapshot(int(), int(), tuple(entries)):
             return all(map(is_entry, entries))

@@ -39,7 +39,7 @@ class ClusterGroups(Groups):
 
     def join(self, name: str, ref: ActorRef[Any]) -> None:
         """Make `ref` a member. Raises `ConfigError` if `name` or `ref` cannot be sent."""
-        if not (isinstance(ref, ActorRef) and is_entry((name, str(ref.address)))):
+        if not is_entry((name, str(getattr(ref, "address", "")))):
             raise ConfigError(
                 f"cluster.groups.join({name!r}, {ref!r}): takes a string and an actor's reference"
             )

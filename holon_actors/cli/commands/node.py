@@ -9,6 +9,8 @@ from pathlib import PurePath
 from typing import TYPE_CHECKING, Any
 
 import click
+from holon_transports import InvalidEndpoint
+from holon_transports.endpoints import check_protected, parse_endpoint
 
 from holon_actors.actors import ActorSystem, InvalidAddress
 from holon_actors.actors.remote.endpoints import findable_endpoint
@@ -68,8 +70,9 @@ def _seeds(_context: click.Context, _option: click.Parameter, values: Any) -> tu
         raise click.BadParameter("give the address of a seed, such as tcp://10.0.0.1:7400")
     try:
         for seed in seeds:
+            parse_endpoint(seed)
             findable_endpoint(seed)
-    except InvalidAddress as error:
+    except (InvalidEndpoint, InvalidAddress) as error:
         raise click.BadParameter(str(error)) from error
     return seeds
 
@@ -80,7 +83,7 @@ def _seeds(_context: click.Context, _option: click.Parameter, values: Any) -> tu
     "--port",
     type=click.IntRange(0, 65_535),
     metavar="PORT",
-    help="Loopback port to listen on; 0 picks a free port.",
+    help="Loopback port to listen on; 0 picks a free port, as does --join with local seeds.",
 )
 @option(
     "--join",
@@ -141,7 +144,7 @@ def make_node(
     where = strongest(click.get_current_context(), "port", "bind")
     node = MeshNode(
         service_name(target, name),
-        port=port if "port" in where else None,
+        port=None if "bind" in where else port,
         bind=bind if "bind" in where else None,
         instance=instance,
         flows=flows,
@@ -211,7 +214,13 @@ def serve_node(
     """Run a node until a signal comes. `port_option` is what the command calls its port."""
     serving = ServingOptions.taken_from(options)
     where = strongest(click.get_current_context(), "port", "bind")
-    if len(where) != 1:
+    with naming_key_options():
+        for seed in seeds:
+            is_protected = bool(options["key"] or options["insecure"])
+            check_protected(seed, parse_endpoint(seed), protected=is_protected)
+    if not where and seeds and all(parse_endpoint(seed).is_local for seed in seeds):
+        options["port"] = 0
+    elif len(where) != 1:
         raise click.UsageError(f"specify either {port_option} or --bind")
     flows, actors = flows_and_actors(target, has_store=settings is not None)
     names = sorted({flow.meta.name for flow in flows})
