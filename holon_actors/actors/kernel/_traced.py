@@ -21,7 +21,7 @@ from holon_actors.actors.kernel._gate import BATCH
 from holon_actors.actors.kernel._handling import call_handler, open_item
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._termination import reject_late
-from holon_actors.actors.kernel.envelopes import Envelope, is_marker, is_traced, opened
+from holon_actors.actors.kernel.envelopes import Envelope, is_marker, is_pooled, is_traced, opened
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.telemetry.tracer import Tracer
 from holon_actors.trace_context import TraceContext, current_trace
@@ -74,7 +74,7 @@ class TracedCell(Cell):
 
     def _post(self, envelope: Envelope) -> None:
         trace = current_trace.get()
-        if trace is not None and trace.sampled and len(envelope) == 3 and self._has_queue():
+        if trace is not None and trace.sampled and not is_pooled(envelope) and self._has_queue():
             envelope = (*envelope, trace)  # type: ignore[assignment]  # see the module
         super()._post(envelope)
 
