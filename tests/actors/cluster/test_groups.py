@@ -6,7 +6,7 @@ import gc
 
 import pytest
 
-from holon_actors import ConfigError, GroupJoined, GroupLeft, LinkSettings
+from holon_actors import ConfigError, GroupJoined, GroupLeft, LinkSettings, Remote, remotable
 from holon_actors.actors.cluster.group_streams import GroupStreams
 from holon_actors.actors.cluster.group_table import (
     GroupChange,
@@ -290,3 +290,27 @@ def test_a_lost_stream_is_asked_for_until_its_sender_is_no_member():
     table.set_members(1, {"other": 8})
     table.ask_for_lost()
     assert not table.has_lost_streams
+
+
+@remotable
+class Printer(Idle):
+    def started(self):
+        self.system.cluster.groups.join("red", self.ref)
+
+
+@simulated
+async def test_a_remote_child_is_a_member_on_whichever_host_it_runs(sim):
+    a, b, c = await cluster_of(sim, "abc")
+    printer = a.spawn(Printer, dispatcher=Remote())
+    for system in (a, b, c):
+        await lists(system, printer)
+    (first,) = [each.node for each in a.snapshot() if each.node]
+    lost, other = (b, c) if first == "sim://b" else (c, b)
+    sim.crash(lost.name)
+    await asyncio.sleep(10)
+    for system in (a, other):
+        assert system.cluster.groups.members("red") == [printer]
+        assert await system.cluster.groups.members("red")[0].ask(1) == 1
+    printer.stop()
+    await lists(a)
+    await lists(other)
