@@ -203,7 +203,7 @@ class RemoteCell(ForwardingCell):
     def host_leaves(self) -> None:
         """Move away from a host that shuts down."""
         if self.pin is None:
-            self.restart_for(ActorStopped(self.address, "shutdown"))
+            self.restart_for(ActorStopped(self.address, wire.MOVE))
         else:
             _lifecycle.stop(self, STOPPED)
 

@@ -72,6 +72,20 @@ class Window:
         self.in_flight[number] = item
         return number
 
+    def add_all(self, items: Sequence[Any]) -> int:
+        """Add messages, and return the number of the first."""
+        first = self.last + 1
+        self.last += len(items)
+        self.in_flight.update(enumerate(items, first))
+        return first
+
+    def remove_all(self, numbers: Iterable[int]) -> None:
+        """Remove messages that are handled."""
+        pop = self.in_flight.pop
+        for number in numbers:
+            if pop(number, None) is None:
+                self.stashed.pop(number, None)
+
     def remove(self, number: int) -> Any:
         """Remove a message and return it, or None if it is not here."""
         item = self.in_flight.pop(number, None)

@@ -26,7 +26,7 @@ from holon_actors.actors.kernel.supervision import Directive
 from holon_actors.actors.placement import wire
 from holon_actors.actors.placement.decisions import SLOW_S
 from holon_actors.actors.remote.envelopes import PLACED
-from holon_actors.actors.remote.error_codec import describe, rebuild
+from holon_actors.actors.remote.error_codec import describe
 from holon_actors.trace_context import current_trace
 
 if TYPE_CHECKING:
@@ -114,8 +114,8 @@ class Guest:
 
     # --- instances ---
 
-    def _on_start(self, described: Any, serial: int) -> None:
-        cause = None if described is None else rebuild(described)
+    def _on_start(self, packed: Any, serial: int) -> None:
+        cause = None if packed is None else wire.unpacked_cause(packed, self.ref)
 
         def start() -> None:
             self._start_serial = serial
@@ -123,8 +123,9 @@ class Guest:
 
         self._when_retired(cause, start)
 
-    def _on_retire(self, described: Any, serial: int) -> None:
-        self._when_retired(rebuild(described), partial(self._report, wire.DONE, serial, False))
+    def _on_retire(self, packed: Any, serial: int) -> None:
+        cause = wire.unpacked_cause(packed, self.ref)
+        self._when_retired(cause, partial(self._report, wire.DONE, serial, False))
 
     def _when_retired(self, cause: BaseException | None, step: Callable[[], None]) -> None:
         cell = self.cell
@@ -211,12 +212,14 @@ class Guest:
     def progressed(self) -> None:
         """See `Home`. The reply to an ask has reported it as handled."""
         inbox = self.cell.inbox
+        has_pipes = self.cell._has_pipes()
+        if not (inbox.handled or inbox.stashed) and has_pipes == self._has_pipes:
+            return
         handled = _take_all(inbox.handled)  # first: a message is stashed before it is handled
         stashed = _take_all(inbox.stashed)
         if self._answers:
             handled = [number for number in handled if self._note_handled(number)]
         is_slow, inbox.longest_s = inbox.longest_s >= SLOW_S, 0.0
-        has_pipes = self.cell._has_pipes()
         if handled or stashed or is_slow or has_pipes != self._has_pipes:
             self._has_pipes = has_pipes
             self._report(wire.PROGRESS, is_slow, has_pipes, value=[handled, stashed])
@@ -234,11 +237,16 @@ class Guest:
 
     def reply(self, answer: _Answer, kind: int, value: Any) -> None:
         """Send the outcome of an ask. Raises `CodecError`."""
-        inbox, conversation = self.cell.inbox, self._conversation
+        cell, conversation = self.cell, self._conversation
+        inbox = cell.inbox
         running_s = conversation.clock() - inbox.began if inbox.current else 0.0
         is_slow = running_s >= SLOW_S or inbox.longest_s >= SLOW_S
         if not self._is_released:
             conversation.outbound.add_own((PLACED, kind, self._stay, answer.number, is_slow), value)
+        is_on_loop = cell.dispatcher.current is cell and not cell.is_busy
+        if is_on_loop and inbox.current == answer.number and not cell.has_replied:
+            inbox.current = 0  # its handler has returned, so nothing is left to report
+            answer.is_handled = True
         if answer.is_handled:
             self._answers.pop(answer.number, None)
         answer.finish()

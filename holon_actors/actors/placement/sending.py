@@ -96,13 +96,13 @@ class Sender:
         that was taken from `items`.
         """
         message, sender = item[:2] if type(item) is tuple else (item, None)
-        cls, take, add = type(message), kind.take, self._window.add
-        first, run, fields, following = self._window.last + 1, [], [], None
+        cls, take, most = type(message), kind.take, kind.most
+        run: list[Any] = []
+        fields: list[Any] = []
         while (taken := take(message)) is not None:
-            add(item)
             run.append(item)
             fields += taken or (None,)
-            item = None if len(run) == kind.most else next(items, None)
+            item = None if len(run) == most else next(items, None)
             if type(item) is tuple:
                 if item[1] is not sender or item[2] is not None or (len(item) > 3 and item[3]):
                     break
@@ -113,8 +113,8 @@ class Sender:
                 break
             if type(message) is not cls:
                 break
-        if item is not None:
-            following = self._add(item), item
+        first = self._window.add_all(run)
+        following = None if item is None else (self._add(item), item)
         if run:
             source = 0 if sender is None else self._outbound.source(sender)
             try:

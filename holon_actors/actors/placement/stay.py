@@ -25,7 +25,7 @@ from holon_actors.actors.placement import wire
 from holon_actors.actors.placement.decisions import Window
 from holon_actors.actors.placement.sending import Sender
 from holon_actors.actors.remote.envelopes import PLACED
-from holon_actors.actors.remote.error_codec import describe, rebuild
+from holon_actors.actors.remote.error_codec import rebuild
 from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.spawning import hosted_name
 
@@ -76,7 +76,8 @@ class Stay:
         self._serial += 1
         self._has_instance = True
         self.window.adapt(0, is_slow=True)  # nothing is known of its handlers
-        self.order(wire.START, self._serial, value=None if cause is None else describe(cause))
+        packed = None if cause is None else wire.packed_cause(cause, self.cell)
+        self.order(wire.START, self._serial, value=packed)
         error = await self._next_answer()
         if error is not None:
             raise error
@@ -86,7 +87,7 @@ class Stay:
         """End the instance for a restart."""
         if self.is_accepted:
             self._serial += 1
-            self.order(wire.RETIRE, self._serial, value=describe(error))
+            self.order(wire.RETIRE, self._serial, value=wire.packed_cause(error, self.cell))
             self._has_instance = False
             try:
                 await self._wait_within_limit()
@@ -217,8 +218,7 @@ class Stay:
         handled, stashed = numbers
         window, asks = self.window, self._asks
         window.stash(stashed)
-        for number in handled:
-            window.remove(number)
+        window.remove_all(handled)
         window.adapt(len(handled) + len(stashed), is_slow=is_slow)
         self.has_pipes = has_pipes is True
         for number in asks.keys() & handled if asks else ():  # their replies are deferred

@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from holon_transports import CodecError
 
+from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.supervision import (
     Backoff,
@@ -21,11 +22,12 @@ from holon_actors.actors.kernel.supervision import (
     RestForOne,
     Strategy,
 )
+from holon_actors.actors.remote.error_codec import describe, rebuild
 
 # Orders, from home to the host.
 QUERY: Final = 0  # name of a class. Answered by OFFER, and again when the class appears.
 OPEN: Final = 1  # name of the class; an `Opening`. Answered by ACCEPTED or REFUSED.
-START: Final = 2  # serial; the error of a restart, or None. Answered by DONE or FAILED.
+START: Final = 2  # serial; the `packed_cause` of a restart, or None. Answered by DONE or FAILED.
 TELL: Final = 3  # number, sender; the message
 ASK: Final = 4  # number, sender; the message
 RUN: Final = 5  # number of the first, sender; consecutive tells of one class
@@ -33,7 +35,7 @@ FORGET: Final = 6  # number of an ask whose caller no longer waits
 NOTICE: Final = 7  # address of a watched actor that has ended, reason
 DRAIN: Final = 8  # stop behind the messages so far
 RESUME: Final = 9
-RETIRE: Final = 10  # serial; the error. Answered by DONE.
+RETIRE: Final = 10  # serial; the `packed_cause`. Answered by DONE.
 STOP: Final = 11  # answered by ENDED
 KILL: Final = 12  # answered by ENDED
 EXPIRE: Final = 13  # the time for the stop or the restart is over
@@ -61,6 +63,8 @@ RETURN: Final = 46  # sender; an unread message from the host itself, which shut
 STOPPING: Final = 47  # whether it was killed. The guest stops without an order.
 ENDED: Final = 48  # the messages that are not reported as handled are unread
 
+MOVE: Final = "shutdown"  # the reason in the `ActorStopped` that the hooks get for a move
+
 _STRATEGIES: Final = {cls.__name__: cls for cls in (OneForOne, OneForAll, RestForOne)}
 
 
@@ -76,6 +80,19 @@ class Opening(NamedTuple):
     shutdown_s: float
     stash_capacity: int | None
     watched: list[str]  # the addresses that earlier instances have watched
+
+
+def packed_cause(error: BaseException, ref: ActorRef[Any]) -> Any:
+    """Return the error for which an actor restarts. That of a move is short, as a host may hand
+    back thousands of actors within its timeout.
+    """
+    is_move = type(error) is ActorStopped and (error.reason, error.address) == (MOVE, ref.address)
+    return MOVE if is_move else describe(error)
+
+
+def unpacked_cause(packed: Any, ref: ActorRef[Any]) -> BaseException:
+    """Undo `packed_cause`."""
+    return ActorStopped(ref.address, MOVE) if packed == MOVE else rebuild(packed)
 
 
 def packed_strategy(strategy: Strategy) -> list[Any]:

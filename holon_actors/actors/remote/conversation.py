@@ -419,7 +419,8 @@ class Conversation:
         for asker in list(self.askers.values()):
             asker.drop()
         if self.placement is not None:
-            self.placement.close()
+            placement, self.placement = self.placement, None  # old references keep `self`
+            placement.close()
         self.watches.close()
         self.take_steps()
         self.targets.meanings.clear()
