@@ -26,7 +26,8 @@ engine = blocking.DurableEngine(sys.argv[1])
 PARTS = (
     "actors.cluster",
     "actors.kernel.actor",
-    "actors.remote",
+    "actors.remote.node",
+    "actors.remote.session",
     "actors.system",
     "cli",
     "distributed",

@@ -26,7 +26,7 @@ def test_the_depth_of_each_call_is_that_of_the_table():
 @pytest.mark.system
 @pytest.mark.parametrize("version", PYTHONS)
 def test_the_table_and_random_compensations_hold_on_each_python(version):
-    assert output(interpreter(version, needs="holon_actors.durable"), PROGRAM) == "[]\n"
+    assert output(interpreter(version, needs="holon_actors.testing"), PROGRAM) == "[]\n"
 
 
 async def test_an_engine_warns_if_it_cannot_find_handlers(monkeypatch, caplog):
