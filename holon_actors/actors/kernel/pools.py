@@ -69,7 +69,8 @@ class PerNode:
     The workers of a host that is lost or shuts down end, which is no failure. Their unread messages
     go to the other workers, even if their mailboxes are full, and those of one key stay in order.
     Broadcasts and messages to a worker's own reference become dead letters instead. So do the
-    messages in flight on a lost host, where an ask raises `NodeUnreachable`.
+    messages in flight on a lost host, where an ask raises `NodeUnreachable`. A host that is only
+    busy, or that leaves the cluster and keeps running, keeps its workers.
 
     `mailbox` applies to each worker. Without a host the pool waits, and keeps its messages in one
     such mailbox of its own. `stop(drain=True)` then waits too, unless there are no messages.

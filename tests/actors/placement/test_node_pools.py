@@ -14,6 +14,7 @@ from holon_transports import CodecError
 from holon_actors import (
     Actor,
     ActorFailed,
+    ActorLimitReached,
     ActorStopped,
     ActorSystem,
     AskTimeout,
@@ -422,6 +423,59 @@ async def test_the_pool_ends_with_a_last_worker_that_stops_by_itself(scene):
     assert pool.size == 1
     await pool.ask("quit")
     await eventually(lambda: scene.actors() == [])
+
+
+@simulated
+async def test_a_frozen_host_gets_new_workers_when_it_returns(scene):
+    pool = await scene.pool_on("ab", 0.2)
+    scene.sim.pause("a")
+    tell_all(pool, range(100))
+    await scene.accounts_for(range(100))
+    assert (by_host(), pool.size) == ({"b": 96}, 2)
+    scene.sim.resume("a")
+    await eventually(lambda: len(scene.workers("a")) == 2, within=60)
+    await scene.accounts_for(range(100))
+
+
+@simulated
+async def test_another_node_can_use_and_drain_the_pool(scene):
+    pool = await scene.pool_on("ab", 0.2, routing="broadcast", mailbox=Bounded(2))
+    from_afar = scene.sim.node("caller").ref(pool.address)
+    assert sorted(await from_afar.ask("asked")) == [*"aabb"]
+    for number in range(20):
+        await from_afar.send(number)
+    from_afar.stop(drain=True)
+    await eventually(lambda: scene.actors() == [], within=60)
+    assert (len(HANDLED), scene.letters) == (84, [])
+
+
+@simulated
+async def test_a_host_that_exceeds_the_limit_of_actors_is_reported(scene):
+    pool = await scene.pool_on("a")
+    scene.home.max_actors = 4
+    await scene.join("b")
+    await eventually(lambda: scene.failures)
+    assert [type(failed.error) for failed in scene.failures] == [ActorLimitReached]
+    assert (pool.size, {await pool.ask(n) for n in range(3)}) == (3, {"a", "b"})
+
+
+# --- a number as size ---
+
+
+@simulated
+async def test_a_fixed_number_of_workers_is_spread_and_keeps_its_mailboxes(scene):
+    await scene.join("a", "b")
+    await asyncio.sleep(1)
+    pool = scene.home.spawn_pool(Work, 0.2, size=2, dispatcher=Remote())
+    await eventually(lambda: len(scene.workers()) == 2)
+    await pool.resize(4)
+    await eventually(lambda: len(scene.workers("a")) == len(scene.workers("b")) == 2)
+    await asyncio.sleep(1)
+    tell_all(pool, range(80))
+    scene.sim.crash("a")
+    await scene.accounts_for(range(80))
+    assert (len(scene.workers("b")), len(scene.letters)) == (4, 4)
+    assert len({(number % 4, worker) for number, _, worker in HANDLED}) == 4
 
 
 # --- no host ---
