@@ -101,6 +101,7 @@ def _traced_kind(kind: type[Cell]) -> type[Cell] | None:
 
 
 def _attach(cell: Cell) -> None:
-    traced = _traced_kind(type(cell))
+    kind: type = type(cell)
+    traced = _traced_kind(kind)
     if traced is not None and not cell.actor_class.__module__.startswith(_OWN_MODULES):
         cell.__class__ = traced

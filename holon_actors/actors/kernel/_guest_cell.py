@@ -14,7 +14,7 @@ from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
 from itertools import count, repeat
-from typing import Any, Protocol
+from typing import Any, Protocol, cast
 
 from holon_actors.actors.kernel import _lifecycle
 from holon_actors.actors.kernel._cell import Cell
@@ -32,6 +32,8 @@ from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Drained, Signal, Terminated
 
 __all__ = ["GuestCell", "Home", "Inbox"]
+
+_popleft = deque.popleft
 
 
 class Home(Protocol):
@@ -74,8 +76,22 @@ class Inbox(deque[Any], QueueBase):
     take messages while the event loop reads `handled` and `stashed`.
     """
 
+    __slots__ = (
+        "_clock",
+        "_on_news",
+        "began",
+        "capacity",
+        "current",
+        "handled",
+        "is_announced",
+        "longest_s",
+        "numbers",
+        "stashed",
+    )
+
     def __init__(self, clock: Callable[[], float], on_news: Callable[[], None]) -> None:
         super().__init__()
+        self.capacity = None
         self.numbers: dict[int, int] = {}  # by the id of an item that is unread or stashed
         self.handled: deque[int] = deque()
         self.stashed: deque[int] = deque()
@@ -87,7 +103,7 @@ class Inbox(deque[Any], QueueBase):
         self._on_news = on_news
 
     def popleft(self) -> Any:
-        item = deque.popleft(self)
+        item = _popleft(self)
         now = self._clock()
         if self.current:
             self.handled.append(self.current)
@@ -117,6 +133,8 @@ class Inbox(deque[Any], QueueBase):
 
 class _Stash(list[Any]):
     """The stash of a guest, which keeps the numbers of its messages."""
+
+    __slots__ = ("_inbox",)
 
     def __init__(self, inbox: Inbox) -> None:
         super().__init__()
@@ -165,34 +183,42 @@ class GuestCell(Cell):
 
     # --- as a reference, which outlives this cell if the actor moves ---
 
+    @property
+    def _recipient(self) -> ActorRef[Any]:
+        return cast("ActorRef[Any]", super()) if self.is_alive else self.home.ref
+
     def tell(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
-        (super() if self.is_alive else self.home.ref).tell(message, sender)
+        self._recipient.tell(message, sender)
 
     async def ask(
         self, message: Any, timeout: float | None = None, *, sender: ActorRef[Any] | None = None
     ) -> Any:
-        target = super() if self.is_alive else self.home.ref
-        return await target.ask(message, timeout, sender=sender)
+        return await self._recipient.ask(message, timeout, sender=sender)
 
     def ask_future(
         self, message: Any, timeout: float | None = None, *, sender: ActorRef[Any] | None = None
     ) -> Future[Any]:
-        target = super() if self.is_alive else self.home.ref
-        return target.ask_future(message, timeout, sender=sender)
+        return self._recipient.ask_future(message, timeout, sender=sender)
 
     def _ask_blocking(
         self, message: Any, timeout: float | None, sender: ActorRef[Any] | None
     ) -> Any:
-        return (super() if self.is_alive else self.home.ref)._ask_blocking(message, timeout, sender)
+        return self._recipient._ask_blocking(message, timeout, sender)
 
     async def send(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
-        await (super() if self.is_alive else self.home.ref).send(message, sender)
+        await self._recipient.send(message, sender)
 
     def stop(self, *, drain: bool = False) -> None:
-        (self.home.ref if drain or self.has_stopped else super()).stop(drain=drain)
+        if drain or self.has_stopped:
+            self.home.ref.stop(drain=drain)
+        else:
+            super().stop()
 
     def kill(self) -> None:
-        (self.home.ref if self.has_stopped else super()).kill()
+        if self.has_stopped:
+            self.home.ref.kill()
+        else:
+            super().kill()
 
     def _add_watcher(self, watcher: Cell) -> None:
         self.home.ref._add_watcher(watcher)
@@ -222,6 +248,16 @@ class GuestCell(Cell):
         self.inbox.extend(items)
         self._schedule()
 
+    def finish_by_reply(self, number: int) -> bool:
+        """Return whether the reply to an ask is the result of a handler that has just returned on
+        the event loop. Its message is then not noted as handled, as the reply reports that.
+        """
+        is_on_loop = self._dispatcher.current is self and not self._gate & BUSY
+        if is_on_loop and self.inbox.current == number and not self._replied:
+            self.inbox.current = 0
+            return True
+        return False
+
     def drain(self) -> None:
         """Stop behind the unread messages."""
         self._mark(Drained())
@@ -242,7 +278,7 @@ class GuestCell(Cell):
 
     def _after_messages(self) -> None:
         super()._after_messages()
-        if not self._gate & BUSY:
+        if self.inbox.current and not self._gate & BUSY:
             self.inbox.finish()
         self.home.progressed()
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Hashable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 __all__ = ["SLOW_S", "WINDOW_MAX", "WINDOW_MIN", "Loads", "Window"]
@@ -19,13 +19,13 @@ class Loads:
     """The numbers of actors that one system has on each host."""
 
     def __init__(self) -> None:
-        self._by_host: dict[str, Counter[Hashable]] = {}
+        self._by_host: dict[str, Counter[type]] = {}
 
-    def add(self, host: str, kind: Hashable) -> None:
+    def add(self, host: str, kind: type) -> None:
         """Count an actor of a class."""
         self._by_host.setdefault(host, Counter())[kind] += 1
 
-    def remove(self, host: str, kind: Hashable) -> None:
+    def remove(self, host: str, kind: type) -> None:
         """Undo `add`."""
         counts = self._by_host[host]
         counts[kind] -= 1
@@ -34,7 +34,7 @@ class Loads:
         if not counts:
             del self._by_host[host]
 
-    def choose(self, hosts: Sequence[str], kind: Hashable) -> str:
+    def choose(self, hosts: Sequence[str], kind: type) -> str:
         """Return the host with the fewest actors of a class. Among equals it is that with the
         fewest of all classes, and then the first.
         """
@@ -99,7 +99,10 @@ class Window:
 
     def adapt(self, handled: int, *, is_slow: bool) -> None:
         """Change the limit after some messages. `is_slow`: one of them took `SLOW_S` or more."""
-        self.limit = WINDOW_MIN if is_slow else min(self.limit + handled, WINDOW_MAX)
+        if is_slow:
+            self.limit = WINDOW_MIN
+        elif self.limit < WINDOW_MAX:
+            self.limit = min(self.limit + handled, WINDOW_MAX)
 
     def take_all(self) -> dict[int, Any]:
         """Remove and return all messages, oldest first."""

@@ -6,6 +6,7 @@ import math
 from collections import deque
 from collections.abc import Callable
 from functools import partial
+from itertools import repeat, starmap
 from typing import TYPE_CHECKING, Any, Final
 
 from holon_transports import CodecError
@@ -76,10 +77,15 @@ class Guest:
     """See the module. It is the `Home` of its `GuestCell`. Raises the errors of `spawn`."""
 
     def __init__(
-        self, guests: Guests, stay: int, cls: type[Actor], kind: type[Cell], opening: wire.Opening
+        self,
+        guests: Guests,
+        stay: int,
+        cls: type[Actor],
+        kind: Callable[..., Cell],
+        opening: wire.Opening,
     ) -> None:
         self.ref, self.parent = opening.ref, opening.parent
-        if not (isinstance(self.ref, ActorRef) and isinstance(self.parent, ActorRef)):
+        if not all(isinstance(ref, ActorRef) for ref in opening[:2]):
             raise CodecError("a guest without an address")
         self.shutdown_s = float(opening.shutdown_s)
         self.stash_capacity = opening.stash_capacity
@@ -94,7 +100,7 @@ class Guest:
         self._start_serial = 0  # of the present instance
         self._on_retired: Callable[[], None] | None = None
         self._has_pipes = False  # as last reported
-        self._is_told_to_end = False
+        self._is_told_to_end = self._is_stopping = False
         self._is_released = False  # home no longer listens
         options = _spawn.Options(
             supervision=wire.unpacked_strategy(opening.supervision),
@@ -184,9 +190,9 @@ class Guest:
         self._take(message, number, source, _Answer(self, number))
 
     def _take(self, message: Any, number: int, source: int, answer: _Answer | None) -> None:
-        cell = self.cell
-        if not cell.is_alive:
+        if self._is_stopping:
             return  # home still has the message
+        cell = self.cell
         if isinstance(message, CodecError):
             self._conversation.node.log.unread(cell, message)
             self._report(wire.UNREADABLE, number, value=describe(message))
@@ -200,7 +206,7 @@ class Guest:
 
     def _on_run(self, run: tuple[list[Any], bool], first: int, source: int) -> None:
         messages, is_whole = run
-        if is_whole and self.cell.is_alive:
+        if is_whole and not self._is_stopping:
             self.cell.take_all(first, messages, self._sources[source] if source else None)
         else:
             for number, message in enumerate(messages, first):
@@ -243,11 +249,7 @@ class Guest:
         is_slow = running_s >= SLOW_S or inbox.longest_s >= SLOW_S
         if not self._is_released:
             conversation.outbound.add_own((PLACED, kind, self._stay, answer.number, is_slow), value)
-        is_on_loop = cell.dispatcher.current is cell and not cell.is_busy
-        if is_on_loop and inbox.current == answer.number and not cell.has_replied:
-            inbox.current = 0  # its handler has returned, so nothing is left to report
-            answer.is_handled = True
-        if answer.is_handled:
+        if cell.finish_by_reply(answer.number) or answer.is_handled:
             self._answers.pop(answer.number, None)
         answer.finish()
 
@@ -302,6 +304,7 @@ class Guest:
 
     def stopping(self) -> None:
         """See `Home`."""
+        self._is_stopping = True
         self.progressed()
         if not self._is_told_to_end:
             self._report(wire.STOPPING, self.cell.stop_reason == KILLED)
@@ -339,7 +342,7 @@ class Guest:
 
 def _take_all(numbers: deque[int]) -> list[int]:
     """Empty a deque to which another thread may append."""
-    return [numbers.popleft() for _ in range(len(numbers))] if numbers else []
+    return list(starmap(numbers.popleft, repeat((), len(numbers)))) if numbers else []
 
 
 # Each is called with the guest, the value, and the fields.

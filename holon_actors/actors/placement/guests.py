@@ -10,7 +10,6 @@ import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.placement import wire
 from holon_actors.actors.placement.guest import ORDERS, Guest
 from holon_actors.actors.remote.envelopes import PLACED
@@ -31,7 +30,7 @@ class Guests:
     """See the module. `kind_of` returns the class of cells for a dispatcher."""
 
     def __init__(
-        self, conversation: Conversation, kind_of: Callable[[str], type[Cell]], *, is_leaving: bool
+        self, conversation: Conversation, kind_of: Callable[[str], Any], *, is_leaving: bool
     ) -> None:
         self.conversation = conversation
         self.is_leaving = is_leaving

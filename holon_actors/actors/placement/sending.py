@@ -44,21 +44,20 @@ class Sender:
 
     def send(self, items: Iterator[Any]) -> None:
         """Send items of a mailbox, until the link is full or lost."""
-        item = next(items, None)
-        while item is not None:
-            following = None
-            kind = self._run_kind(item)
-            if kind is None:
-                self._send_one(self._add(item), item)
+        conversation, outbound = self._conversation, self._outbound
+        for item in items:
+            if type(item) is tuple and item[2] is not None:
+                number = self._window.add(item)
+                self._asks[number] = item[2]
+                self._send_one(number, item)
+            elif (kind := self._run_kind(item)) is None:
+                self._send_one(self._window.add(item), item)
             else:
                 following = self._send_run(kind, item, items)
-            if self._conversation.over:
+                if following is not None and not conversation.over:
+                    self._send_one(*following)
+            if conversation.over or not outbound.has_room:
                 return
-            if following is not None:
-                self._send_one(*following)
-            if self._conversation.over or not self._outbound.has_room:
-                return
-            item = next(items, None)
 
     def _add(self, item: Any) -> int:
         number = self._window.add(item)
@@ -83,7 +82,7 @@ class Sender:
 
     def _run_kind(self, item: Any) -> RunKind | None:
         if type(item) is tuple:
-            if item[2] is not None or (len(item) > 3 and item[3]):
+            if len(item) > 3 and item[3]:
                 return None
             item = item[0]
         try:

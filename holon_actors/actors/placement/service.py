@@ -30,7 +30,7 @@ __all__ = ["Placement"]
 
 
 @cache
-def _mixed(mixin: type[Cell], kind: type[Cell]) -> type[Cell]:
+def _mixed(mixin: type, kind: type) -> Callable[..., Cell]:
     """Return the class of cells that adds `mixin` to one of the platform's kinds."""
     return type(mixin.__name__, (mixin, kind), {"mixed_into": kind})
 
@@ -87,7 +87,7 @@ class Placement:
 
     def cell_kind(self, spec: Remote, pin: Pin | None = None) -> Callable[..., Cell]:
         """Return what makes the cell of a remote child, for `Options.cell`."""
-        return partial(_mixed(RemoteCell, self._system._platform.cell_kind("loop")), spec, pin)
+        return partial(self._kind(RemoteCell, "loop"), spec, pin)
 
     def pool_kind(
         self, spec: Remote, cls: type[Actor], arguments: tuple[Any, Any]
@@ -112,9 +112,13 @@ class Placement:
 
     # --- as a host ---
 
-    def guest_kind(self, dispatcher: str) -> type[Cell]:
+    def guest_kind(self, dispatcher: str) -> Callable[..., Cell]:
         """Return the class of cells for guests. Raises `ConfigError`."""
-        return _mixed(GuestCell, self._system._platform.cell_kind(dispatcher))
+        return self._kind(GuestCell, dispatcher)
+
+    def _kind(self, mixin: type, dispatcher: str) -> Callable[..., Cell]:
+        kind: type = self._system._platform.cell_kind(dispatcher)
+        return _mixed(mixin, kind)
 
     async def leave(self, timeout_s: float) -> list[str]:
         """Have all guests moved, as the system shuts down. Those that are still here after the

@@ -106,7 +106,7 @@ def test_a_host_runs_only_marked_classes_that_it_has(monkeypatch: pytest.MonkeyP
         scene = Scene(sim)
         home = await scene.start("a")
         JOURNAL.clear()
-        monkeypatch.setattr(spawning, "_remotable_classes", lambda: iter(()))  # as on the host
+        monkeypatch.setattr(spawning, "remotable_classes", lambda: iter(()))  # as on the host
         ref = home.spawn(Worker, dispatcher=Remote())
         await asyncio.sleep(30)
         assert (scene.snapshot(ref).state, JOURNAL) == ("waiting", [])
