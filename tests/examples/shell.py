@@ -49,6 +49,7 @@ _NOT_THERE_YET = (3, 4)  # no such system or actor; nobody there
 _STARTS_S = 30.0
 _KILL = {"kill $!": signal.SIGTERM, "kill -9 $!": signal.SIGKILL}
 _PORT = re.compile(r"(?:(?<=127\.0\.0\.1:)|(?<=--port ))[1-9]\d*")
+_JOINED = re.compile(r"^(holon .*)--join \S+")  # others listen there
 _SHELL = re.compile(r"[|<>;&$*]")
 
 
@@ -172,7 +173,7 @@ class Shell:
             )
         self._beside.append(process)
         self._waits_until = time.monotonic() + _STARTS_S
-        for port in _PORT.findall(line):
+        for port in _PORT.findall(_JOINED.sub(r"\1", line)):
             self._wait_listening(process, int(port))
 
     def _wait_listening(self, process: subprocess.Popen[bytes], port: int) -> None:
