@@ -32,8 +32,10 @@ from holon_actors import (
     blocking,
     remotable,
 )
+from holon_actors.actors.admin import PauseActor, ReadMailbox, ResumeActor, StepActor
 from holon_actors.actors.kernel import _holding
 from holon_actors.testing import Simulation, eventually
+from tests.actors.test_tracing import Sender, tracing
 from tests.support.soak import runs
 from tests.support.waiting import until
 
@@ -652,6 +654,35 @@ async def test_one_warning_names_what_a_waiting_pool_needs(caplog):
         await until(lambda: caplog.messages)
     (warning,) = caplog.messages
     assert "Work wait for a host that has this class and the labels gpu" in warning
+
+
+async def test_a_message_keeps_its_trace_while_it_waits_for_a_host():
+    HANDLED.clear()
+    async with ActorSystem("home") as home:
+        pool = home.spawn_pool(Work, size=PerNode(1), dispatcher=Remote("inproc://a"))
+        with tracing(home) as sent:
+            await home.spawn(Sender, pool).ask([1, 2, 3])
+            async with ActorSystem("a", bind="inproc://a") as host:
+                with tracing(host) as received:
+                    await until(lambda: len(received) == 3)
+    assert handled() == [1, 2, 3]
+    assert {span.trace_id for span in received} == {sent[0].trace_id}
+
+
+async def test_an_attached_client_reads_and_steps_a_paused_pool():
+    HANDLED.clear()
+    async with ActorSystem("a", bind="inproc://a"), ActorSystem("home", attach=True) as home:
+        pool = home.spawn_pool(Work, size=PerNode(2), dispatcher=Remote("inproc://a"), name="pool")
+        await pool.ask("first", 30)
+        admin = home.lookup("/system/admin")
+        await admin.ask(PauseActor("/user/pool"), 50)
+        asks = asyncio.gather(*(pool.ask(number, 30) for number in range(6)))
+        await until(lambda: sum(each.mailbox_depth for each in home.snapshot()) == 6)
+        assert (await admin.ask(ReadMailbox("/user/pool"), 50)).total == 6
+        assert (await admin.ask(StepActor("/user/pool"), 50)).left == 5
+        await until(lambda: len(HANDLED) == 2)
+        await admin.ask(ResumeActor("/user/pool"), 50)
+        assert await asks == ["a"] * 6
 
 
 async def test_threads_lose_no_message_while_hosts_shut_down():
