@@ -1,0 +1,146 @@
+"""The actors of a tree that spans nodes. They report what they do to the referee."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import Any, ClassVar
+
+from holon_actors import (
+    Actor,
+    ActorRef,
+    Child,
+    Directive,
+    MailboxFull,
+    Supervisor,
+    Terminated,
+    remotable,
+)
+from tests.actors.trees.remote_plans import RemotePlan
+from tests.actors.trees.remote_referee import GROUP, Job, RemoteReferee
+
+SLOW_S = 0.2
+SHUTDOWN_S = 3.0
+HARMLESS = ["nothing", "nothing", "quick", "slow", "stash", "defer", "watch"]
+HARMLESS += ["tell self", "tell child"]
+HARMFUL = ["stop itself", "hang", "fail in started", "fail in constructor"]
+HARMFUL += [directive.value for directive in Directive]
+
+
+def spawn(parent: Any, plan: RemotePlan) -> ActorRef[Any]:
+    if plan.kind != "pool":
+        return parent.spawn(_class_of(plan), plan.path, **_options(plan))
+    (worker,) = plan.children
+    options = _options(worker) | {"name": plan.name, "supervision": plan.strategy}
+    key = (lambda job: job.number % 5) if plan.routing == "consistent-hash" else None
+    return parent.spawn_pool(
+        Member, worker.path, size=plan.size, routing=plan.routing, key=key, **options
+    )
+
+
+def _class_of(plan: RemotePlan) -> type[Actor]:
+    return ObservedSupervisor if plan.kind == "supervisor" else Member
+
+
+def _options(plan: RemotePlan) -> dict[str, Any]:
+    options = {"name": plan.name, "mailbox": plan.mailbox, "supervision": plan.strategy}
+    return options if plan.remote is None else options | {"dispatcher": plan.remote}
+
+
+class Observed:
+    """Arguments are serialized, so an actor finds its referee here, and its plan by its path."""
+
+    referee: ClassVar[RemoteReferee]
+
+
+@remotable
+class ObservedSupervisor(Supervisor, Observed):
+    def __init__(self, path: str) -> None:
+        plan = self.referee.plans[path]
+        children = [
+            Child(_class_of(child), child.path, restart=child.restart, **_options(child))
+            for child in plan.children
+        ]
+        super().__init__(children, plan.strategy)
+        self.instance = self.referee.built(self, plan)
+
+    def restarting(self, error: BaseException, message: Any) -> None:
+        self.referee.last_hook(self.instance, "restarting")
+
+    def stopped(self) -> None:
+        self.referee.last_hook(self.instance, "stopped")
+
+
+@remotable
+class Member(Actor, Observed, shutdown=SHUTDOWN_S):
+    def __init__(self, path: str) -> None:
+        self.instance = self.referee.built(self, self.referee.plans[path])
+        self.spawned: list[ActorRef[Any]] = []
+        self.deferred: list[tuple[Any, int]] = []
+        self.fail_if_due("fail in constructor")
+
+    def fail_if_due(self, way: str) -> None:
+        if self.referee.false_starts.get(self.instance.actor) == way:
+            del self.referee.false_starts[self.instance.actor]
+            if way == "fail in constructor":
+                self.referee.last_hook(self.instance, "none")
+            raise ValueError(Directive.RESTART.value)
+
+    def started(self) -> None:
+        self.system.cluster.groups.join(GROUP, self.ref)
+        self.spawned = [spawn(self, plan) for plan in self.instance.plan.children]
+        self.fail_if_due("fail in started")
+
+    async def restarting(self, error: BaseException, message: Any) -> None:
+        self.referee.last_hook(self.instance, "restarting")
+        await asyncio.sleep(self.referee.hook_s)
+
+    async def stopped(self) -> None:
+        self.referee.last_hook(self.instance, "stopped")
+        await asyncio.sleep(self.referee.hook_s)
+
+    def receive(self, message: Any, sender: Any) -> Any:
+        if isinstance(message, Terminated):
+            self.referee.notices.add((self.instance.actor, str(message.ref.address)))
+        elif message == "release":
+            self.unstash_all()
+            while self.deferred:
+                reply, number = self.deferred.pop()
+                reply.send(number)
+        return self.handle(message) if isinstance(message, Job) else None
+
+    def handle(self, job: Job) -> Any:
+        record = self.referee.records[job.number]
+        if job.action == "stash" and not record.was_stashed:
+            record.was_stashed = True
+            with suppress(MailboxFull):
+                self.schedule(0.5, "release")
+                return self.stash()
+        self.referee.handled(record, self.instance)
+        match job.action:
+            case "quick" | "slow" | "hang":
+                return self.wait(job)
+            case "defer" if record.verb == "ask":
+                self.deferred.append((self.defer_reply(), job.number))
+                self.schedule(0.5, "release")
+            case "tell self":
+                self.tell_own(self.ref, self.instance.plan)
+            case "tell child" if self.spawned and self.instance.plan.children[0].kind == "plain":
+                self.tell_own(self.spawned[0], self.instance.plan.children[0])
+            case "stop itself":
+                self.stop()
+            case "watch" if record.watched is not None:
+                self.watch(self.system.ref(record.watched.address))
+            case "fail in started" | "fail in constructor":
+                self.referee.false_starts[self.instance.actor] = job.action
+                raise ValueError(Directive.RESTART.value)
+            case directive if directive in HARMFUL:
+                raise ValueError(directive)
+        return job.number
+
+    def tell_own(self, ref: ActorRef[Any], plan: RemotePlan) -> None:
+        self.tell(ref, self.referee.record("quick", ref, plan, "tell", is_from_host=True).job)
+
+    async def wait(self, job: Job) -> int:
+        await asyncio.sleep({"quick": 0.01, "slow": SLOW_S, "hang": 2 * SHUTDOWN_S}[job.action])
+        return job.number

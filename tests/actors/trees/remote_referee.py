@@ -1,0 +1,213 @@
+"""Records what happens to a tree that spans nodes, and checks the rules that hold at all times."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import Any
+
+from holon_actors import (
+    Actor,
+    ActorFailed,
+    ActorRef,
+    ActorSystem,
+    DeadLetter,
+    NodeUnreachable,
+    RestartsExhausted,
+    message,
+)
+from tests.actors.trees.remote_plans import RemotePlan
+
+GROUP = "members"  # that each instance joins on its host
+
+
+@message
+class Job:
+    number: int
+    action: str
+
+
+@dataclass(eq=False, repr=False)
+class Instance:
+    """What is known of one instance. `actor` is the address of its reference."""
+
+    actor: str
+    plan: RemotePlan
+    node: str
+    parent: Instance | None
+    built_at: float
+    last_hook: str | None = None  # or "crash", or "none" after a failed constructor
+    ended_at: float | None = None
+
+    def __repr__(self) -> str:
+        return f"<{self.actor} on {self.node} of {self.built_at:.3f} s>"
+
+
+@dataclass(eq=False)
+class Record:
+    """A message, and what has become of it."""
+
+    job: Job
+    target: ActorRef[Any]
+    plan: RemotePlan = field(repr=False)
+    verb: str  # "tell", "send" or "ask"
+    is_from_host: bool  # it may bypass the mailbox, and vanishes with its node
+    has_met_faults: bool
+    handlers: list[Instance] = field(default_factory=list)
+    losses: list[str] = field(default_factory=list)  # the reasons of dead letters and errors
+    watched: ActorRef[Any] | None = None  # by its handler
+    was_stashed: bool = False
+    is_awaited: bool = False
+
+    @property
+    def is_broadcast(self) -> bool:
+        return self.plan.routing == "broadcast"
+
+    @property
+    def is_lost(self) -> bool:
+        """A full mailbox has not accepted it, which is no loss."""
+        return bool(set(self.losses) - {"mailbox-full"})
+
+
+class RemoteReferee:
+    """Collects violations, as an exception in an actor would only restart it."""
+
+    def __init__(self, root: RemotePlan, hook_s: float) -> None:
+        self.plans = {plan.path: plan for plan in root.walk()}
+        self.now = asyncio.get_running_loop().time
+        self.violations: list[str] = []
+        self.instances: list[Instance] = []
+        self.records: list[Record] = []
+        self.handling_order: list[Record] = []
+        self.failures: list[ActorFailed] = []
+        self.false_starts: dict[str, str] = {}  # how the next instance of an actor fails
+        self.notices: set[tuple[str, str]] = set()  # of `Terminated`: watcher and watched
+        self.hook_s = hook_s  # the time of a last hook
+        self.round_began = 0  # the number of the round's first message
+        self.has_faults = False  # a node may be out of reach, so an old instance may linger
+
+    def require(self, holds: object, violation: str) -> None:
+        if not holds:
+            self.violations.append(f"at {self.now():.3f} s: {violation}")
+
+    def verdict(self) -> None:
+        assert not self.violations, "\n".join(self.violations[:5])
+
+    @property
+    def activity(self) -> int:
+        return len(self.instances) + len(self.handling_order) + len(self.failures)
+
+    def begin_round(self) -> None:
+        self.round_began, self.has_faults = len(self.records), False
+        self.false_starts.clear()
+
+    def expect_faults(self) -> None:
+        self.has_faults = True
+        for record in self.records:
+            record.has_met_faults |= not record.handlers or record.job.number >= self.round_began
+
+    def observe(self, system: ActorSystem) -> None:
+        system.events.subscribe(DeadLetter, self._dead_letter)
+        system.events.subscribe(ActorFailed, self._failed)
+
+    # --- instances ---
+
+    def living(self) -> list[Instance]:
+        return [each for each in self.instances if each.last_hook is None]
+
+    def built(self, actor: Actor, plan: RemotePlan) -> Instance:
+        address, node = str(actor.ref.address), actor.system.name
+        parents = [each for each in self.living() if each.actor == str(actor.parent.address)]
+        parents.sort(key=lambda each: each.node == actor.ref.address.system)
+        instance = Instance(address, plan, node, parents[-1] if parents else None, self.now())
+        if plan.remote is not None:
+            is_eligible = plan.allows(node) and node != actor.ref.address.system
+            self.require(is_eligible, f"{instance} is on a host that is not eligible")
+        if not self.has_faults:
+            twins = [each for each in self.living() if each.actor == address]
+            self.require(not twins, f"{instance} runs beside {twins}")
+            has_parent = parents or plan.parent.kind in ("root", "pool")
+            self.require(has_parent, f"{instance} has the unknown parent {actor.parent}")
+        self.instances.append(instance)
+        return instance
+
+    def last_hook(self, instance: Instance, name: str) -> None:
+        self.require(instance.last_hook is None, f"{instance} runs a second last hook")
+        instance.last_hook, instance.ended_at = name, self.now()
+        if name == "stopped" and not self.has_faults:
+            left = [each for each in self.living() if each.parent is instance]
+            self.require(not left, f"{instance} stops out of order, before its children {left}")
+
+    def crashed(self, node: str) -> None:
+        for instance in self.living():
+            if instance.node == node:
+                instance.last_hook, instance.ended_at = "crash", self.now()
+
+    def _failed(self, event: ActorFailed) -> None:
+        self.failures.append(event)
+        error = event.error
+        is_intended = isinstance(error, NodeUnreachable | RestartsExhausted) or (
+            type(error) is ValueError and len(str(error).split()) == 1
+        )
+        self.require(is_intended, f"internal error in {event.ref.path}: {error!r}")
+
+    # --- messages ---
+
+    def record(
+        self, action: str, target: ActorRef[Any], plan: RemotePlan, verb: str, *, is_from_host: bool
+    ) -> Record:
+        job = Job(len(self.records), action)
+        self.records.append(Record(job, target, plan, verb, is_from_host, self.has_faults))
+        return self.records[-1]
+
+    def handled(self, record: Record, instance: Instance) -> None:
+        earlier = [
+            each
+            for each in record.handlers
+            if not record.is_broadcast or each.actor == instance.actor
+        ]
+        self.require(not earlier, f"handled twice: {record}")
+        self.require(instance.last_hook is None, f"the old instance {instance} handles {record}")
+        record.handlers.append(instance)
+        self.handling_order.append(record)
+
+    def _dead_letter(self, event: DeadLetter) -> None:
+        if isinstance(event.message, Job):
+            self.records[event.message.number].losses.append(event.reason)
+
+    def missing_outcome(self, record: Record) -> str | None:
+        if record.is_awaited:
+            return f"no reply to {record}"
+        may_vanish = record.is_from_host and record.has_met_faults
+        if not (record.handlers or record.losses or may_vanish):
+            return f"neither handled nor a dead letter: {record}"
+        return None
+
+    def misses_notice(self, record: Record) -> bool:
+        """Return whether a message has made its actor watch another in vain."""
+        watcher, watched = record.target, record.watched
+        if watched is None or watched.is_alive or record.has_met_faults or not record.handlers:
+            return False
+        return watcher.is_alive and (str(watcher.address), str(watched.address)) not in self.notices
+
+    def check_outcomes(self, records: list[Record]) -> None:
+        """Only a fault leaves open whether a message that was given up is handled too."""
+        for record in records:
+            gap = self.missing_outcome(record)
+            self.require(gap is None, f"{gap}")
+            outcomes = len(record.handlers) + len(record.losses)
+            if not record.is_broadcast:
+                self.require(len(record.losses) < 2, f"given up twice: {record}")
+                may_be_both = record.has_met_faults or record.verb == "ask"
+                self.require(outcomes < 2 or may_be_both, f"handled and a dead letter: {record}")
+
+    def check_order(self) -> None:
+        """The messages of the mailbox keep their order, across all instances."""
+        newest: Counter[ActorRef[Any]] = Counter()
+        for record in self.handling_order:
+            is_exempt = record.was_stashed or record.is_from_host or record.losses
+            if not is_exempt and record.plan.kind != "pool" and record.verb != "send":
+                is_in_order = record.job.number >= newest[record.target]
+                self.require(is_in_order, f"handled out of order: {record}")
+                newest[record.target] = record.job.number
