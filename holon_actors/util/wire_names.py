@@ -7,6 +7,7 @@ module paths, as that version derived them from the module. New ones are `holon.
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterator
 from typing import TypeVar
 
@@ -14,6 +15,7 @@ __all__ = [
     "SOURCE_ROOTS",
     "former_names",
     "note_former_module",
+    "note_script",
     "other_spellings",
     "stable_name",
     "wire_named",
@@ -28,6 +30,8 @@ SOURCE_ROOTS = ("src", "lib", "python")
 
 # The present names of modules and packages, by a former one. It belongs to the process, as they do.
 _FORMER_MODULES: dict[str, str] = {}
+# The modules whose file is the main script of another node.
+_SCRIPTS: set[str] = set()
 
 
 def wire_named(name: str, *former: str) -> Callable[[C], C]:
@@ -62,6 +66,11 @@ def note_former_module(former: str, present: str) -> None:
     _FORMER_MODULES[former] = present
 
 
+def note_script(module: str) -> None:
+    """Note that another node runs the file of a module as its script, and calls it `__main__`."""
+    _SCRIPTS.add(module)
+
+
 def other_spellings(name: str) -> Iterator[str]:
     """Yield the names that a user's class may have here, if no class has the name `name`.
 
@@ -69,6 +78,10 @@ def other_spellings(name: str) -> Iterator[str]:
     programs that import it from the project's directory.
     """
     parts = name.split(".")
+    if parts[0] == "__main__" and len(parts) > 1:
+        defining = [module for module in tuple(_SCRIPTS) if _defines(module, parts[1])]
+        if len(defining) == 1:  # the name does not say which of several scripts has sent it
+            yield ".".join([*defining, *parts[1:]])
     for count in range(1, len(parts)):
         present = _FORMER_MODULES.get(".".join(parts[:count]))
         if present is not None:
@@ -76,3 +89,7 @@ def other_spellings(name: str) -> Iterator[str]:
         if parts[count - 1] in SOURCE_ROOTS and count < len(parts) - 1:
             yield ".".join(parts[count:])
     yield from (f"{root}.{name}" for root in SOURCE_ROOTS)
+
+
+def _defines(module: str, name: str) -> bool:
+    return getattr(getattr(sys.modules.get(module), name, None), "__module__", None) == module

@@ -16,7 +16,7 @@ from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote.endpoints import endpoint_text, named_peer
 from holon_actors.actors.remote.remote_ref import RemoteRef
 from holon_actors.errors import ConfigError
-from holon_actors.util.wire_names import note_former_module, other_spellings
+from holon_actors.util.wire_names import note_former_module, note_script, other_spellings
 
 if TYPE_CHECKING:
     from holon_actors.actors.remote.node import Node
@@ -140,5 +140,9 @@ def note_same_module(module: str, cls: type[Actor]) -> None:
     """Note that another node has the file of a class as `module`, so that the messages and errors
     of that file are found here too.
     """
-    if module != cls.__module__ and "__main__" in (module, cls.__module__):
+    if module == cls.__module__:
+        return
+    if module == "__main__":
+        note_script(cls.__module__)
+    elif cls.__module__ == "__main__":
         note_former_module(module, cls.__module__)

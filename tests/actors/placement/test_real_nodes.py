@@ -226,6 +226,28 @@ def test_a_class_of_a_script_is_found_in_the_same_file_only(tmp_path: Path) -> N
     assert "has not imported the class" in run("other").stderr
 
 
+TWO_SCRIPTS = """
+import app, other
+from holon_actors.actors.remote.spawning import find_hosted
+from holon_transports.codec.registry import REGISTRY
+
+for script in ("app", "other"):
+    print(find_hosted(f"__main__({script}).Echo"), REGISTRY.find("__main__.Ping"))
+"""
+
+
+@pytest.mark.system
+def test_a_host_does_not_guess_which_of_two_scripts_has_sent_a_message(tmp_path: Path) -> None:
+    for name in ("app.py", "other.py"):
+        (tmp_path / name).write_text(SCRIPT)
+    command = [sys.executable, "-c", TWO_SCRIPTS]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True)
+    assert done.stdout.splitlines() == [
+        "<class 'app.Echo'> <class 'app.Ping'>",
+        "<class 'other.Echo'> None",
+    ]
+
+
 @pytest.mark.system
 def test_nodes_without_remote_children_import_nothing_for_them() -> None:
     code = """
