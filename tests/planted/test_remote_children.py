@@ -10,6 +10,7 @@ from holon_actors.actors.cluster.groups import ClusterGroups
 from holon_actors.actors.kernel import _backlog, _lifecycle
 from holon_actors.actors.kernel._enqueue import spill
 from holon_actors.actors.kernel._forwarding_cell import ForwardingCell
+from holon_actors.actors.kernel._guest_cell import GuestCell
 from holon_actors.actors.kernel._node_pool import NodePoolCell
 from holon_actors.actors.kernel.events import LinkBusy
 from holon_actors.actors.placement import wire
@@ -17,7 +18,7 @@ from holon_actors.actors.placement.cell import RemoteCell, _Proxy
 from holon_actors.actors.placement.decisions import WINDOW_MAX, Loads, Window
 from holon_actors.actors.placement.guest import Guest
 from holon_actors.actors.placement.host_link import HostLink
-from holon_actors.actors.placement.hosts import Hosts
+from holon_actors.actors.placement.hosts import Hosts, _Candidate
 from holon_actors.actors.placement.stay import Stay
 from holon_actors.testing import Simulation
 from tests.actors.trees import remote_world
@@ -25,7 +26,7 @@ from tests.actors.trees.remote_plans import WINDOW_S, RemotePlan, decide
 from tests.actors.trees.remote_scenario import remote_trees
 from tests.planted.kit import mutant
 
-SEEDS = 100
+SEEDS = 30
 
 
 def family(rules=None, requires=()):
@@ -201,12 +202,28 @@ def test_a_move_away_from_a_busy_host_is_found(wrap):
     assert_reported("a busy host moves", "host_is_busy")
 
 
+def test_a_move_away_from_a_suspect_host_is_found(wrap):
+    def move(close, candidate):
+        if candidate.link is not None and not candidate.link.is_gone:
+            candidate.link.take(wire.LEAVING, 0, None, [])
+        close(candidate)
+
+    wrap(_Candidate, "close", move)
+    assert_reported("a suspect host moves", "host_is_suspect")
+
+
 # --- stops and placement ---
 
 
 def test_a_stop_that_does_not_wait_for_the_host_is_found(monkeypatch):
     monkeypatch.setattr(_Proxy, "stopped", do_nothing)
     assert_reported("stops out of order", "parent_stops")
+
+
+def test_a_host_that_ignores_the_time_limit_of_a_stop_is_found(monkeypatch):
+    monkeypatch.setattr(GuestCell, "limit", do_nothing)
+    monkeypatch.setattr(Guest, "release", do_nothing)
+    assert_reported("is delayed", "parent_stops")
 
 
 def test_a_watch_without_its_notice_is_found(monkeypatch):

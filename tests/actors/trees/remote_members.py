@@ -142,5 +142,5 @@ class Member(Actor, Observed, shutdown=SHUTDOWN_S):
         self.tell(ref, self.referee.record("quick", ref, plan, "tell", is_from_host=True).job)
 
     async def wait(self, job: Job) -> int:
-        await asyncio.sleep({"quick": 0.01, "slow": SLOW_S, "hang": 2 * SHUTDOWN_S}[job.action])
+        await asyncio.sleep({"quick": 0.01, "slow": SLOW_S, "hang": 5 * SHUTDOWN_S}[job.action])
         return job.number

@@ -98,6 +98,11 @@ class RemoteReferee:
     def activity(self) -> int:
         return len(self.instances) + len(self.handling_order) + len(self.failures)
 
+    @property
+    def exceeds_shutdown_time(self) -> bool:
+        """True if a handler of this round hangs, so that a parent may not wait for its children."""
+        return any(each.job.action == "hang" for each in self.records[self.round_began :])
+
     def begin_round(self) -> None:
         self.round_began, self.has_faults = len(self.records), False
         self.false_starts.clear()
@@ -135,7 +140,7 @@ class RemoteReferee:
     def last_hook(self, instance: Instance, name: str) -> None:
         self.require(instance.last_hook is None, f"{instance} runs a second last hook")
         instance.last_hook, instance.ended_at = name, self.now()
-        if name == "stopped" and not self.has_faults:
+        if name == "stopped" and not self.has_faults and not self.exceeds_shutdown_time:
             left = [each for each in self.living() if each.parent is instance]
             self.require(not left, f"{instance} stops out of order, before its children {left}")
 

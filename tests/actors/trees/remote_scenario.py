@@ -12,8 +12,12 @@ from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
 from random import Random
+from typing import Any
+from unittest.mock import patch
 
 from holon_actors import (
+    ActorFailed,
+    ActorRef,
     ActorStopped,
     Directive,
     NodeUnreachable,
@@ -21,7 +25,7 @@ from holon_actors import (
     PerNode,
     RestForOne,
 )
-from holon_actors.testing import Simulation
+from holon_actors.testing import Simulation, eventually
 from tests.actors.trees.remote_members import HARMFUL, HARMLESS, SHUTDOWN_S, SLOW_S, spawn
 from tests.actors.trees.remote_plans import (
     BACKOFF_S,
@@ -104,7 +108,7 @@ class Round:
         return self.referee.records[self.referee.round_began :]
 
     @property
-    def failures(self) -> list:
+    def failures(self) -> list[ActorFailed]:
         return self.referee.failures[self.earlier_failures :]
 
     async def traffic(self, actions: list[str] = HARMLESS) -> None:
@@ -260,7 +264,7 @@ class Round:
                 self.require(not ended, f"one loss counts more than once, or stops {ended}")
 
     @staticmethod
-    def is_restarted_by_another(family, other) -> bool:
+    def is_restarted_by_another(family: RemotePlan, other: RemotePlan) -> bool:
         """Return whether a failure among the children of `other` may end those of `family`."""
         is_below = other is not family and family.path.startswith(f"{other.path}/")
         may_escalate = other is not family and other.strategy.max_restarts == 0
@@ -319,6 +323,21 @@ class Round:
         await self.finish()
         self.require_no_change("a busy host")
 
+    async def host_is_suspect(self) -> None:
+        """Another host loses this one, which refutes nothing for a while."""
+        world, host = self.world, self.host
+        others = sorted(set(world.hosts) - {host})
+        if not others or any(each.plan.remote and not each.plan.is_at_home for each in self.before):
+            return
+        for other in others:
+            world.sim.network.cut(host, other)
+        with patch.object(world.hosts[host].cluster, "_send", lambda *_: None):
+            await eventually(lambda: world.state_of(host) == "suspect", within=10 * LOSS_S)
+            await self.traffic()
+            await asyncio.sleep(1.0)
+        await self.finish()
+        self.require_no_change("a suspect host")
+
     async def host_joins(self) -> None:
         world = self.world
         if not world.absent_hosts():
@@ -338,7 +357,7 @@ class Round:
         self.require(is_shared, f"{host} takes only {taken} of a backlog of {len(backlog)}")
 
     @staticmethod
-    def shares_backlog(pool, host: str) -> bool:
+    def shares_backlog(pool: RemotePlan, host: str) -> bool:
         (worker,) = pool.children
         is_shared = pool.routing not in ("consistent-hash", "broadcast") and not worker.mailbox
         return is_shared and worker.is_per_node and worker.allows(host)
@@ -357,6 +376,21 @@ class Round:
             is_least = loads[node] == min(loads[host] for host in world.hosts)
             self.require(is_least, f"{node} has not the fewest actors: {dict(loads)}")
 
+    async def pool_is_resized(self) -> None:
+        for ref, plan in self.world.targets():
+            for _ in range(self.rng.randint(1, 3) if plan.kind == "pool" else 0):
+                await self.traffic()
+                self.resize(ref, plan)
+        await self.finish()
+        self.require(not self.failures, f"a resize is a failure: {self.failures}")
+        self.require_no_loss("a resize")
+
+    def resize(self, pool: ActorRef[Any], plan: RemotePlan) -> None:
+        count = self.rng.randint(1, 3)
+        size = PerNode(count) if isinstance(plan.size, PerNode) else count
+        pool.resize(size)
+        plan.size = size
+
     async def parent_stops(self) -> None:
         tops = [ref for ref in self.refs.values() if ref.path.count("/") == 2]
         if not tops:
@@ -364,15 +398,22 @@ class Round:
         top = self.rng.choice(tops)
         below = [each for each in self.before if each.plan.path.startswith(top.path)]
         await self.traffic()
+        members = [each for each in below if each.plan.kind == "plain"]
+        if members and self.rng.randrange(3) == 0:
+            slow = self.rng.choice(members)
+            self.world.post("hang", self.world.home.ref(slow.actor), slow.plan)
+            await asyncio.sleep(SHUTDOWN_S / 3)
         top.stop()
         await self.traffic()
-        await asyncio.sleep(SHUTDOWN_S)
-        self.require(not top.is_alive, f"the stop of {top.path} is delayed")
+        await asyncio.sleep(3 * SHUTDOWN_S)
+        left = [each for each in below if each.last_hook is None]
+        self.require(not left and not top.is_alive, f"the stop of {top.path} is delayed: {left}")
         await self.world.rest()
         for instance in below:
             self.require(instance.last_hook == "stopped", f"{instance} misses its last hook")
             family = instance.plan.parent
-            for other in below if family.kind == "supervisor" else ():
+            is_ordered = family.kind == "supervisor" and not self.referee.exceeds_shutdown_time
+            for other in below if is_ordered else ():
                 if other.plan.parent is family and other.plan.name > instance.plan.name:
                     is_in_order = other.ended_at <= instance.ended_at
                     self.require(is_in_order, f"{instance} stops out of order, before {other}")
@@ -381,10 +422,12 @@ class Round:
 
     async def storm(self) -> None:
         self.referee.expect_faults()
-        self.world.has_stopped_workers = True
+        spares_actors = self.rng.randrange(3) == 0
+        self.world.has_stopped_workers |= not spares_actors
+        actions = HARMLESS if spares_actors else HARMLESS * 4 + HARMFUL
         for _ in range(self.rng.randint(1, 12)):
-            await self.traffic(HARMLESS * 4 + HARMFUL if self.rng.randrange(2) else HARMLESS)
-            if self.rng.randrange(3):
+            await self.traffic(self.rng.choice([actions, HARMLESS]))
+            if spares_actors or self.rng.randrange(3):
                 self.disturb_a_host()
             else:
                 self.disturb_an_actor()
@@ -422,15 +465,13 @@ class Round:
             return
         _, ref, plan = self.rng.choice(actors)
         if plan.kind == "pool" and self.rng.randrange(3):
-            count = self.rng.randint(1, 3)
             with suppress(ActorStopped):
-                size = PerNode(count) if isinstance(plan.size, PerNode) else count
-                ref.resize(size)
-                plan.size = size
+                self.resize(ref, plan)
         else:
             self.rng.choice([ref.stop, ref.kill, lambda: ref.stop(drain=True)])()
 
 
 MAIN_TRIALS = ["handler_raises", "host_is_lost", "host_shuts_down"]
-TRIALS = [*MAIN_TRIALS, "host_is_busy", "host_joins", "actor_is_spawned", "parent_stops"]
+TRIALS = [*MAIN_TRIALS, "host_is_busy", "host_is_suspect", "host_joins", "parent_stops"]
+TRIALS += ["actor_is_spawned", "pool_is_resized"]
 ROUNDS = [*TRIALS, *MAIN_TRIALS, *["storm"] * 5]

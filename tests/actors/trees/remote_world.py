@@ -40,6 +40,10 @@ class World:
     def eligible(self, plan: RemotePlan) -> list[str]:
         return [name for name in self.hosts if plan.allows(name)]
 
+    def state_of(self, name: str) -> str | None:
+        """Return the state of a member, as the home sees it."""
+        return next((each.state for each in self.home.cluster.members if each.name == name), None)
+
     def add_host(self, name: str) -> asyncio.Task[None]:
         """Start a host, and return the task in which it joins the cluster."""
         sim = self.sim
@@ -97,7 +101,9 @@ class World:
     def post(self, action: str, ref: ActorRef[Any], plan: RemotePlan, verb: str = "tell") -> Record:
         record = self.referee.record(action, ref, plan, verb, is_from_host=False)
         if action == "watch" and plan.kind == "plain":
-            record.watched = self.rng.choice([ref, *(other for _, other, _ in self.actors())])
+            # A restart drops the signals about an actor's own children.
+            others = [each for _, each, _ in self.actors() if not each.path.startswith(ref.path)]
+            record.watched = self.rng.choice(others) if others else None
         if verb == "tell":
             ref.tell(record.job)
         else:
