@@ -6,8 +6,6 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holon_transports.codec import Encoder
-
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel import _lifecycle
 from holon_actors.actors.kernel._forwarding_cell import ForwardingCell
@@ -37,16 +35,16 @@ __all__ = ["Pin", "RemoteCell", "check_remote"]
 class Pin(NamedTuple):
     """Ties a cell to one host. When that is lost or shuts down, the cell stops without a failure.
     `on_end` gets the cell when it has ended for any reason, and may take its unread messages.
+    `arguments` are those that its pool has packed.
     """
 
     host: HostLink
     on_end: Callable[[RemoteCell], None]
+    arguments: list[Any]
 
 
-def check_remote(
-    system: ActorSystem, spec: Remote, cls: type[Actor], arguments: tuple[Any, Any]
-) -> None:
-    """Raise `ConfigError` or `CodecError` if no host could make `cls(*args, **kwargs)`."""
+def check_remote(system: ActorSystem, spec: Remote, cls: type[Actor]) -> None:
+    """Raise `ConfigError` if no host could run the class."""
     where = f"spawn({cls.__name__}, dispatcher={spec!r})"
     if not is_remotable(cls):
         raise ConfigError(f"{where}: mark the class with @remotable, so that hosts may run it")
@@ -54,9 +52,6 @@ def check_remote(
         raise ConfigError(
             f"{where}: name the nodes in Remote(...), or give the system bind= and join a cluster"
         )
-    if any(arguments):
-        node = system._remote
-        Encoder(node.limits, reference=(ActorRef, node.addresses.text_of)).pack((), arguments)
 
 
 class _Proxy(Actor):
@@ -106,8 +101,10 @@ class RemoteCell(ForwardingCell):
         policy: Strategy,
     ) -> None:
         """Raises `ConfigError` or `CodecError`."""
-        self._arguments = (list(args), kwargs or {})
-        check_remote(system, spec, cls, self._arguments)
+        check_remote(system, spec, cls)
+        self._arguments = (
+            wire.packed_arguments(system, args, kwargs or {}) if pin is None else pin.arguments
+        )
         self._strategy = wire.packed_strategy(policy)
         self.spec, self.pin, self.hosted_class = spec, pin, cls
         self.stay: Stay | None = None
@@ -182,7 +179,7 @@ class RemoteCell(ForwardingCell):
         opening = wire.Opening(
             self,
             self._parent_ref(),
-            *self._arguments,
+            self._arguments,
             self.spec.dispatcher,
             self._strategy,
             shutdown_s(self),
@@ -191,7 +188,7 @@ class RemoteCell(ForwardingCell):
         )
         try:
             self.stay = Stay(self, host, opening)
-        except Exception:  # the arguments have changed since the spawn
+        except Exception:  # the arguments exceed the limits of this link
             self.lose_instance()
             raise
         return self.stay

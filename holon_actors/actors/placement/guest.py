@@ -108,7 +108,8 @@ class Guest:
             is_deferred=True,
             own_strategy=NEVER_RESTART,  # so that it restarts with no actor of this system
         )
-        cell = _spawn.spawn(system._user, cls, tuple(opening.args), opening.kwargs or None, options)
+        args, kwargs = wire.unpacked_arguments(conversation, opening.arguments)
+        cell = _spawn.spawn(system._user, cls, args, kwargs or None, options)
         assert isinstance(cell, GuestCell)
         self.cell = cell
         for ref in self._watched.values():

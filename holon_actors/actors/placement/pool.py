@@ -20,9 +20,10 @@ __all__ = ["RemotePoolCell"]
 class RemotePoolCell(NodePoolCell):
     """A pool whose workers of class `cls` are remote children, each tied to its host."""
 
-    def __init__(self, spec: Remote, cls: type[Actor], *args: Any) -> None:
+    def __init__(self, spec: Remote, cls: type[Actor], arguments: list[Any], *args: Any) -> None:
         super().__init__(*args)
         self._spec = spec
+        self._packed_arguments = arguments
         self._hosts = self.system._placement.hosts(spec, cls, self)
         self._hosts.listeners[self.note_hosts] = None
 
@@ -37,7 +38,8 @@ class RemotePoolCell(NodePoolCell):
         return hosts
 
     def _worker_kind(self, host: HostLink) -> Callable[..., Cell]:
-        return self.system._placement.cell_kind(self._spec, Pin(host, self.take_back))
+        pin = Pin(host, self.take_back, self._packed_arguments)
+        return self.system._placement.cell_kind(self._spec, pin)
 
     def _release_dispatcher(self) -> None:
         del self._hosts.listeners[self.note_hosts]

@@ -95,8 +95,8 @@ class Placement:
         """Return what makes the cell of a pool with `PerNode`. Raises now what the spawn of a
         worker would raise later.
         """
-        check_remote(self._system, spec, cls, arguments)
-        return partial(RemotePoolCell, spec, cls)
+        check_remote(self._system, spec, cls)
+        return partial(RemotePoolCell, spec, cls, wire.packed_arguments(self._system, *arguments))
 
     def hosts(self, spec: Remote, cls: type[Actor], user: object) -> Hosts:
         """Return the eligible hosts for a class. They are kept up to date until each `user` has

@@ -8,10 +8,12 @@ semicolon, the value. An envelope for a stay that has ended is ignored.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import astuple
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from holon_transports import CodecError
+from holon_transports.codec import Decoder, Encoder
 
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel.ref import ActorRef
@@ -23,6 +25,10 @@ from holon_actors.actors.kernel.supervision import (
     Strategy,
 )
 from holon_actors.actors.remote.error_codec import describe, rebuild
+
+if TYPE_CHECKING:
+    from holon_actors.actors.remote.conversation import Conversation
+    from holon_actors.actors.system import ActorSystem
 
 # Orders, from home to the host.
 QUERY: Final = 0  # name of a class. Answered by OFFER, and again when the class appears.
@@ -73,13 +79,36 @@ class Opening(NamedTuple):
 
     ref: ActorRef[Any]
     parent: ActorRef[Any]
-    args: list[Any]
-    kwargs: dict[str, Any]
+    arguments: list[Any]  # see `packed_arguments`
     dispatcher: str
     supervision: list[Any]  # see `packed_strategy`
     shutdown_s: float
     stash_capacity: int | None
     watched: list[str]  # the addresses that earlier instances have watched
+
+
+def packed_arguments(system: ActorSystem, args: Sequence[Any], kwargs: dict[str, Any]) -> list[Any]:
+    """Return the arguments of a constructor as a frame and its buffers, so that each host gets them
+    as they were at the spawn. Raises `CodecError`.
+    """
+    if not args and not kwargs:
+        return []
+    node = system._remote
+    encoder = Encoder(node.limits, reference=(ActorRef, node.addresses.text_of))
+    return [encoder.pack((), [list(args), kwargs]), *encoder.buffers]
+
+
+def unpacked_arguments(
+    conversation: Conversation, packed: list[Any]
+) -> tuple[tuple[Any, ...], dict[str, Any]]:
+    """Undo `packed_arguments`. Raises `CodecError`."""
+    if not packed:
+        return (), {}
+    frame, *buffers = packed
+    decoder = Decoder(conversation.decoder.limits, resolve=conversation.node.addresses.resolve)
+    [(class_id, payload)] = decoder.items(frame)
+    args, kwargs = decoder.value(class_id, payload, buffers)
+    return tuple(args), kwargs
 
 
 def packed_cause(error: BaseException, ref: ActorRef[Any]) -> Any:

@@ -16,7 +16,9 @@ from holon_actors import (
     Directive,
     InvalidAddress,
     OneForOne,
+    PerNode,
     Remote,
+    remotable,
 )
 from holon_actors.actors.remote import spawning
 from holon_actors.testing import Simulation
@@ -26,6 +28,15 @@ from tests.support import waiting
 
 class Unmarked(Worker):
     pass
+
+
+@remotable
+class Keeper(Actor):
+    def __init__(self, value: Any) -> None:
+        self.value = value
+
+    def receive(self, message: Any, sender: Any) -> Any:
+        return self.value
 
 
 @simulated
@@ -202,3 +213,18 @@ async def test_a_removed_worker_stays_for_its_stash(scene: Scene) -> None:
     removed.tell(Do("stash", argument=False))
     await removal
     assert (handled(), scene.letters) == ([1], [])
+
+
+@simulated
+async def test_each_host_gets_the_arguments_as_they_were_at_the_spawn(scene: Scene) -> None:
+    home = await scene.start("a")
+    settings = {"shards": [0], "large": bytearray(100_000)}
+    ref = home.spawn(Keeper, settings, dispatcher=Remote())
+    settings["shards"] = [1]
+    pool = home.spawn_pool(Keeper, value=settings, size=PerNode(1), dispatcher=Remote())
+    settings.clear()
+    expected = [{"shards": [shard], "large": bytearray(100_000)} for shard in (0, 1)]
+    assert [await ref.ask("value"), await pool.ask("value")] == expected
+    await scene.add("b")
+    await scene.hosts["a"].shutdown()
+    assert [await ref.ask("value"), await pool.ask("value")] == expected
