@@ -234,6 +234,8 @@ def _line(cell: Cell) -> Iterator[Cell]:
 
 def _restarts_with(cell: Cell, target: Cell) -> bool:
     """Return whether the restart of `target` also replaces or stops `cell`."""
+    if target.is_guest:  # the `OrderedRestart` is at its home
+        return target._lifecycle.phase is Phase.RETIRING and target._is_above(cell)
     restart = None if target._rare is None else target._rare.order.restart
     return restart is not None and any(
         each._rare is not None and each._rare.order.restart is restart for each in _line(cell)

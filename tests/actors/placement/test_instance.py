@@ -10,6 +10,7 @@ import pytest
 from holon_transports import CodecError
 
 from holon_actors import (
+    Actor,
     ActorFailed,
     AskTimeout,
     Backoff,
@@ -277,3 +278,28 @@ async def test_nothing_is_kept_of_lost_hosts(scene: Scene) -> None:
     await ref.ask(Work(1))
     assert alive(Stay) - before[0] <= 1
     assert alive(HostLink) - before[1] <= 2
+
+
+class Asker(Actor):
+    async def receive(self, seconds: float, sender: Any) -> None:
+        await asyncio.sleep(seconds)
+        await self.ask(self.parent, Do("count"), timeout=60)
+
+
+@remotable
+class ParentOfAsker(Worker):
+    async def do_fail_while_asked(self, seconds: float) -> None:
+        self.spawn(Asker).tell(seconds)
+        await asyncio.sleep(1.0)
+        raise ValueError("while asked")
+
+
+@simulated
+async def test_a_child_that_asks_its_parent_does_not_delay_the_restart(scene: Scene) -> None:
+    home = await scene.start("a")
+    for asks_after_s in (0.5, 1.5):  # before and after the failure
+        ref = home.spawn(ParentOfAsker, dispatcher=Remote())
+        began = scene.sim.time()
+        ref.tell(Do("fail_while_asked", asks_after_s))
+        assert await ref.ask(Work(1)) == "a"
+        assert scene.sim.time() - began < 2.0
