@@ -24,6 +24,18 @@ if TYPE_CHECKING:
 __all__ = ["ClusterGroups"]
 
 
+def _is_ordinary(ref: object) -> bool:
+    """Return whether this is a reference that can be watched, unlike a blocking one."""
+    return isinstance(ref, ActorRef)
+
+
+def _bad_call(method: str, name: object, ref: object) -> ConfigError:
+    return ConfigError(
+        f"cluster.groups.{method}({name!r}, {ref!r}): takes a string and an actor's reference"
+        " (of a blocking one, its `.ref`)"
+    )
+
+
 class ClusterGroups(Groups):
     """The groups of a cluster, as one of its members knows them."""
 
@@ -39,11 +51,15 @@ class ClusterGroups(Groups):
 
     def join(self, name: str, ref: ActorRef[Any]) -> None:
         """Make `ref` a member. Raises `ConfigError` if `name` or `ref` cannot be sent."""
-        if not is_entry((name, str(getattr(ref, "address", "")))):
-            raise ConfigError(
-                f"cluster.groups.join({name!r}, {ref!r}): takes a string and an actor's reference"
-            )
+        if not (_is_ordinary(ref) and is_entry((name, str(ref.address)))):
+            raise _bad_call("join", name, ref)
         super().join(str.__str__(name), ref)  # without its class, if it is of an enum
+
+    def subscribe(self, name: str, ref: ActorRef[Any]) -> None:
+        """See `Groups.subscribe`. Raises `ConfigError` if `ref` is not an ordinary reference."""
+        if not _is_ordinary(ref):
+            raise _bad_call("subscribe", name, ref)
+        super().subscribe(name, ref)
 
     @property
     def _streams(self) -> GroupStreams:

@@ -6,7 +6,16 @@ import gc
 
 import pytest
 
-from holon_actors import ConfigError, GroupJoined, GroupLeft, LinkSettings, Remote, remotable
+from holon_actors import (
+    Actor,
+    ConfigError,
+    GroupJoined,
+    GroupLeft,
+    LinkSettings,
+    Remote,
+    blocking,
+    remotable,
+)
 from holon_actors.actors.cluster.group_streams import GroupStreams
 from holon_actors.actors.cluster.group_table import (
     GroupChange,
@@ -158,6 +167,15 @@ async def test_a_name_is_a_string_or_an_enum_of_strings(sim):
     for name, ref in ((1, ada), ("\ud800", ada), ("red", "ada")):
         with pytest.raises(ConfigError, match="takes a string and an actor's reference"):
             a.cluster.groups.join(name, ref)
+
+
+def test_a_blocking_reference_is_rejected_and_not_listed():
+    with blocking.ActorSystem("a") as system:
+        ada, groups = system.spawn(Actor), system.cluster.groups
+        for method in (groups.join, groups.subscribe):
+            with pytest.raises(ConfigError, match="of a blocking one"):
+                method("red", ada)
+        assert groups.members("red") == []
 
 
 @simulated
