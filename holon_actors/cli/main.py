@@ -34,7 +34,7 @@ TOPICS = {
     },
     "Serve flows": {
         "serve": "Serve the flows of a file over HTTP, gRPC or the mesh.",
-        "node": "Serve the flows of a file as a mesh node.",
+        "node": "Serve the flows of a file as a mesh node, and host its actors.",
         "call": "Call a flow in the mesh and print its result.",
         "mesh": "Show the services of a mesh, with their health and latency.",
         "consume": "Run a flow on each message of a Kafka topic or Redis stream.",

@@ -44,7 +44,7 @@ there. It shows the Holon version of each system that responds within 2 seconds.
 
 JSON of `ls`, `tree`, `ps`, `top`: a list of actors with `path`, `kind`, `state`, `mailbox_depth`,
 `processed`, `restarts`, `current_message`, `current_age`, `oldest_age`, `children`, and `node`: the
-host of an actor with `dispatcher=Remote(...)`, or null. Without a host its `state` is `waiting`.
+host of an actor with `dispatcher=Remote(...)`, or null. Without a host its state is "waiting".
 
 JSON of `ls --systems`: a list of systems with `name`, `pid`, `endpoint`, `socket`, `version`.
 """
