@@ -11,7 +11,7 @@ _UNSUPERVISED = "holon, spawn_remote"
 def _child(name: str, title: str, size: int, most: float) -> Work:
     return Work(
         name=name,
-        title=f"remote child, CPU time per {title}",
+        title=f"remote child, CPU time: {title}",
         unit=MICROSECONDS,
         entrants=(
             Entrant(system=OURS, worker="holon_hosts", size=size),
@@ -41,13 +41,13 @@ def _pool(name: str, title: str, size: int, factor: float) -> Work:
 
 HOST_WORKS = (
     _child("child-ask", "sequential ask", 6_400, 1.3),
-    _child("child-ask-64", "ask of 64 in flight", 64_000, 1.5),
+    _child("child-ask-64", "64 asks at once", 64_000, 1.5),
     _child("child-tell", "tell", 256_000, 2.5),
     _pool("pool-ask", "no-op asks", 64_000, 2),
     _pool("pool-1ms", "1 ms of work", 6_400, 1),
     Work(
         name="host-killed",
-        title="from the kill of a host to the next reply",
+        title="from a host's kill to the next reply",
         unit=SECONDS,
         entrants=(
             Entrant(system=OURS, worker="holon_hosts", size=1),

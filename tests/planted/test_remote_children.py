@@ -27,6 +27,7 @@ from tests.actors.trees.remote_scenario import remote_trees
 from tests.planted.kit import mutant
 
 SEEDS = 30
+scenario = remote_trees
 
 
 def family(rules=None, requires=()):

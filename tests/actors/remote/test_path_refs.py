@@ -85,7 +85,7 @@ async def test_it_joins_a_group_again_only_while_an_actor_is_at_the_path() -> No
         a.groups.join("accounts", ref)
         await asyncio.sleep(1)
         assert a.groups.members("accounts") == []
-        assert not a.groups._remote._names
+        assert not a.groups._watcher._names
         b.spawn(Account, name="account")
         a.groups.join("accounts", ref)
         await asyncio.sleep(1)

@@ -183,7 +183,7 @@ def test_a_system_base_that_thespian_does_not_have_is_refused() -> None:
 def test_what_cannot_be_had_says_what_to_use_instead(simple: ActorSystem) -> None:
     with pytest.raises(UnsupportedByHolon, match="name its class in createActor"):
         simple.loadActorSource("actors.zip")
-    with pytest.raises(UnsupportedByHolon, match=r"cluster\.join"):
+    with pytest.raises(UnsupportedByHolon, match="holon node FILE --join"):
         ActorSystem(
             "multiprocTCPBase", {"Convention Address.IPv4": ("leader.example", 1900)}, None, True
         )
