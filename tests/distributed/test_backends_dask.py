@@ -173,3 +173,18 @@ async def test_a_coordinator_connects_again_and_leaves_nothing_at_the_scheduler(
     assert len(CALLS.workers) == 1
     await coordinator.stop()
     await until(lambda: not sessions and not cluster.scheduler.tasks)
+
+
+async def test_a_cancelled_job_does_not_take_the_result_of_another(
+    cluster: Any, coordinator: Coordinator
+) -> None:
+    """Dask's client fetches the results that are ready in one request."""
+    await two_workers(cluster)
+    client = coordinator._cluster._client
+    requests = client._gather_semaphore = asyncio.Semaphore(0)
+    cancelled, other = [await coordinator.submit(where, number) for number in range(2)]
+    await until(lambda: len(client._gather_keys or ()) == 2, 60.0)
+    await cancelled.cancel()
+    await until(lambda: len(coordinator._cluster._submitted) < 2, 60.0)
+    requests.release()
+    assert (await other).startswith("tcp://")

@@ -32,6 +32,7 @@ from holon_actors.distributed.backends.dask_moves import (
 )
 from holon_actors.distributed.backends.replies import reply_of
 from holon_actors.distributed.packed import Packed
+from holon_actors.util.asyncio_private import quiet_shield
 
 __all__ = ["DaskCluster"]
 
@@ -190,7 +191,9 @@ def _submit(client: Any, key: str, task: Task, worker: str | None) -> Any:
 
 async def _settled(client: Any, key: str, future: Any, submitted: _Submitted) -> Outcome | Move:
     """Wait for the outcome of a task, or until it has been recalled to be moved."""
-    result = asyncio.ensure_future(_result_of(future))
+    # Dask's client fetches several results in one request, which a cancellation would end for all.
+    # The wait ends when the future is released.
+    result = quiet_shield(_fetch(future))
     try:
         while True:
             both: list[asyncio.Future[Any]] = [result, submitted.step]
@@ -209,6 +212,12 @@ async def _settled(client: Any, key: str, future: Any, submitted: _Submitted) ->
             submitted.step = asyncio.Future()  # it has started meanwhile
     finally:
         result.cancel()
+
+
+def _fetch(future: Awaitable[Outcome | None]) -> asyncio.Task[Outcome | GiveUp]:
+    task = asyncio.ensure_future(_result_of(future))
+    task.add_done_callback(lambda _: task.cancelled() or task.exception())  # it may have no reader
+    return task
 
 
 async def _result_of(future: Awaitable[Outcome | None]) -> Outcome | GiveUp:
