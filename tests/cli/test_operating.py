@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import fcntl
+import io
 import json
 import os
 import resource
@@ -18,6 +19,7 @@ import psutil
 import pytest
 
 from holon_actors.cli.options.tokens import tokens_of
+from holon_actors.cli.servers.logs import notice
 from holon_actors.errors import ConfigError
 from holon_actors.serving.bearer_tokens import BearerTokens
 from tests.cli.conftest import START
@@ -140,6 +142,22 @@ async def test_a_reload_follows_a_switched_link_and_keeps_the_store(
     assert [path.parent.name for path in tmp_path.glob("r*/jobs.db")] == ["r1"]
     served.process.terminate()
     assert await asyncio.to_thread(served.process.wait, 60) == 0
+
+
+def test_a_notice_that_interrupts_a_write_to_stderr_is_not_lost(monkeypatch, tmp_path) -> None:
+    class Interrupted(io.FileIO):
+        def write(self, data):
+            count = super().write(data)
+            if bytes(data) == b"first\n":
+                notice("second")  # as a signal handler would
+            return count
+
+    raw = Interrupted(tmp_path / "stderr", "w")
+    stderr = io.TextIOWrapper(io.BufferedWriter(raw), line_buffering=True)
+    with stderr, monkeypatch.context() as patch:
+        patch.setattr("sys.stderr", stderr)
+        notice("first")
+    assert (tmp_path / "stderr").read_text() == "first\nsecond\n"
 
 
 def as_a_service() -> None:

@@ -7,6 +7,7 @@ gets. The setup starts when the options are read, so it also covers the import o
 from __future__ import annotations
 
 import logging
+import os
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -74,7 +75,10 @@ def notice(text: str) -> None:
     if handler is not None and isinstance(handler.formatter, JsonLines):
         text = json_line(logging.INFO, text)
     with suppress(OSError, ValueError, RuntimeError, AttributeError):
-        sys.stderr.write(f"{text}\n")
+        try:
+            sys.stderr.write(f"{text}\n")
+        except RuntimeError:  # in a signal handler that has interrupted a buffered write
+            os.write(sys.stderr.fileno(), f"{text}\n".encode(errors="backslashreplace"))
         sys.stderr.flush()
 
 
