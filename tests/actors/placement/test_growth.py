@@ -1,0 +1,78 @@
+"""The work for remote children grows with their number, and lost hosts leave nothing behind."""
+
+import asyncio
+import cProfile
+import gc
+from collections import Counter
+
+from holon_actors import OneForOne, PerNode, Remote
+from holon_actors.testing import Simulation
+from holon_actors.testing._kernel.recording import RunRecorder
+from tests.actors.placement.kit import JOURNAL, Scene, Work, Worker, until
+
+
+def calls_for(count):
+    """Return the function calls to start, move and stop so many children."""
+    profile = cProfile.Profile()
+
+    async def scenario(sim):
+        scene = Scene(sim)
+        home = await scene.start("a", "b")
+        with profile:
+            refs = [home.spawn(Worker, dispatcher=Remote()) for _ in range(count)]
+            await asyncio.gather(*(ref.ask(Work(0)) for ref in refs))
+            await scene.hosts["b"].shutdown()
+            assert set(await asyncio.gather(*(ref.ask(Work(1)) for ref in refs))) == {"a"}
+            for ref in refs:
+                ref.stop()
+            await asyncio.gather(*(ref.wait_stopped() for ref in refs))
+
+    Simulation(0).run(scenario)
+    JOURNAL.clear()
+    return sum(entry.callcount for entry in profile.getstats())
+
+
+def test_ten_times_the_children_cost_at_most_twelve_times_the_calls():
+    calls_for(2)  # for the imports
+    assert calls_for(1_000) <= 12 * calls_for(100)
+
+
+def kept_at_home(home):
+    """Count the objects of placement that belong to the system or its links."""
+    for each in gc.get_objects():
+        if type(each) is RunRecorder:  # the simulation's history of turns has stopped actors too
+            each.notes.clear()
+    gc.collect()
+    at_home = {"Hosts", "_Candidate", "HostLink", "Stay", "RemoteCell"}
+    counts = Counter()
+    for each in gc.get_objects():
+        if type(each).__name__ in at_home:
+            owner = getattr(each, "conversation", None) or getattr(each, "cell", each)
+            if home in (getattr(owner, "system", None), getattr(owner, "_system", None)):
+                counts[type(each).__name__] += 1
+    return counts
+
+
+def test_hosts_that_join_and_are_lost_leave_nothing_at_home():
+    async def scenario(sim):
+        scene = Scene(sim)
+        home = await scene.start(supervision=OneForOne(max_restarts=1_000))
+        child = home.spawn(Worker, dispatcher=Remote())
+        pool = home.spawn_pool(Worker, size=PerNode(2), dispatcher=Remote())
+        kept = {}
+        for number in range(1, 201):
+            name = f"host-{number}"
+            await scene.add(name)
+            assert [await ref.ask(Work(number)) for ref in (child, pool)] == [name, name]
+            if number in (20, 200):
+                scene.failures.clear()
+                scene.letters.clear()
+                kept[number] = kept_at_home(home)
+            sim.crash(name)
+            home.cluster.down(name)  # one of two members is no majority
+            await until(lambda: not pool.size)
+        assert kept[20]["Stay"] == 3
+        assert kept[200] == kept[20]
+
+    Simulation(0).run(scenario)
+    JOURNAL.clear()
