@@ -44,11 +44,10 @@ _OUTCOMES: dict[str, tuple[_Kind, Outcome]] = {
     Code.CANCELLED: ("lost", Outcome.FAILED),  # by the node, as it ended
     Code.FAILED: ("answered", Outcome.ERRED),
     Code.OUTCOME_UNKNOWN: ("answered", Outcome.ERRED),
-    # These are answered at once, and say nothing of how fast the node is.
-    Code.INVALID_INPUT: ("answered", Outcome.IGNORED),
-    Code.REJECTED: ("answered", Outcome.IGNORED),
-    Code.KEY_IN_USE: ("answered", Outcome.IGNORED),
-    Code.KEY_REUSED: ("answered", Outcome.IGNORED),
+    Code.INVALID_INPUT: ("answered", Outcome.REJECTED),
+    Code.REJECTED: ("answered", Outcome.REJECTED),
+    Code.KEY_IN_USE: ("answered", Outcome.REJECTED),
+    Code.KEY_REUSED: ("answered", Outcome.REJECTED),
 }
 
 

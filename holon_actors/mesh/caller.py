@@ -49,7 +49,7 @@ from holon_actors.runtime import WrongThread, time_remaining
 from holon_actors.runtime.nesting import current_execution
 from holon_actors.runtime.outcomes import mark_in_flow
 from holon_actors.serving import Code, OutcomeUnknown
-from holon_actors.serving.errors import KeyInUse, KeyReused, listed
+from holon_actors.serving.errors import KeyInUse, KeyReused, StoreUnavailable, listed
 from holon_actors.serving.stored_answers import key_of_caller
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_number
@@ -82,6 +82,19 @@ class Calling:
     json: str = ""  # see `serving.Call`
     named: bool = False  # as above
     limit_s: float = 0.0  # the seconds from the begin to the deadline
+
+    @property
+    def pinned_key(self) -> str | None:
+        """The idempotency key, if perhaps only one node knows it. Every node finds a job."""
+        is_job = self.found.durable == len(self.found.offers)
+        return None if is_job else self.key
+
+    def pick(self, now: float, tried: Sequence[str]) -> Pick | None:
+        """Ask the balancer for a node."""
+        balancer, may_probe = self.found.balancer, not self.at_most_once
+        if key := self.pinned_key:
+            return balancer.pick_pinned(now, key, self.hash_key, tried=tried, may_probe=may_probe)
+        return balancer.pick(now, self.hash_key, tried=tried, may_probe=may_probe)
 
     def key_for_node(self) -> str | None:
         """Return the idempotency key to send. A node of an older release ignores the caller, so it
@@ -204,10 +217,22 @@ class Caller:
                     if end.reason == Code.KEY_IN_USE and await self._wait_for_key(calling, end):
                         continue
                     return result_of(answered)
-                await self.check_retry(calling, pick, end)
+                if calling.pinned_key and _is_full(answered):
+                    await self._wait_for_room(calling, pick, end)
+                else:
+                    await self.check_retry(calling, pick, end)
         except Exception as error:
             calling.correct(error)
             raise
+
+    async def _wait_for_room(self, calling: Calling, pick: Pick, end: End) -> None:
+        """Wait for the overloaded node of an idempotency key, or raise `ServiceOverloaded`. On
+        another node, the call would be unknown to duplicates from other routers.
+        """
+        calling.urls.append(pick.endpoint.address)
+        again = len(calling.found.offers) > 1 and not end.is_final and self.may_repeat(calling)
+        if not (again and await self._wait_for_key(calling, end)):
+            self._give_up(calling, end)
 
     async def _wait_for_key(self, calling: Calling, end: End) -> bool:
         """Wait until the answer of a call with the same key may be there. Returns False if that is
@@ -242,14 +267,12 @@ class Caller:
         found = calling.found
         if calling.at_most_once:
             self._check_health(found, now)
-        pick = found.balancer.pick(
-            now, calling.hash_key, tried=calling.tried, may_probe=not calling.at_most_once
-        )
+        pick = calling.pick(now, calling.tried)
         if pick is None:  # all nodes have left since the call began, but others may have come
-            found = calling.found = self._find(calling.service, calling.version, now)
-            pick = found.balancer.pick(now, calling.hash_key, may_probe=not calling.at_most_once)
+            calling.found = self._find(calling.service, calling.version, now)
+            pick = calling.pick(now, ())
             assert pick is not None
-        if self._is_busy(pick.endpoint.instance):
+        if self._is_busy(pick.endpoint.instance) and not calling.pinned_key:
             pick = self._instead_of_busy(pick, calling, now)
         calling.sent_to = pick.endpoint.instance
         return pick
@@ -425,7 +448,7 @@ _BEFORE_A_RUN = (MeshError, FlowInputError, CodecError, SystemNotRunning)
 _CALL = wire_name(CallFlow)
 _OK = Code.OK.value
 _CODES = {code.value: code for code in Code}
-_GIVEN_UP = End("timed out", "given up", Outcome.IGNORED)
+_GIVEN_UP = End("timed out", "given up", Outcome.CANCELLED)
 
 
 async def _wait_for_link(ref: ActorRef[Any], left_s: float) -> End | None:
@@ -436,6 +459,13 @@ async def _wait_for_link(ref: ActorRef[Any], left_s: float) -> End | None:
     except TimeoutError:
         return End("timed out", "the link was full", Outcome.IGNORED)
     return None if is_up else End("not begun", "the link is down", Outcome.UNREACHABLE)
+
+
+def _is_full(answered: Answered | None) -> bool:
+    """True if a node is overloaded, and not cut off from a store that other nodes may reach."""
+    if answered is None or answered.code != Code.OVERLOADED.value:
+        return False
+    return answered.error is None or not isinstance(rebuild(answered.error), StoreUnavailable)
 
 
 def _unserializable(error: CodecError, flow: str, url: str) -> CodecError:

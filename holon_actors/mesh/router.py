@@ -122,9 +122,13 @@ class Router(SystemUser, Startable):
 
         `service` is the name of the flow, or `"calculator/add"` for the flow of one service.
         Without a `version`, any version is used. Calls with the same `hash_key` go to the same
-        node, as far as its load allows. Calls with the same `idempotency_key` run once: duplicates
-        wait for the first call's result. `timeout` is a duration; a calling flow propagates its
+        node, as far as its load allows. `timeout` is a duration; a calling flow propagates its
         remaining time.
+
+        Calls with the same `idempotency_key` (and `hash_key`, if any) go to one node while it is
+        healthy, whatever its load or zone, and run once there: duplicates get the first call's
+        result. Unless the nodes share a store, a duplicate can run again after that node fails or
+        stops. So can one from another router after nodes or weights change.
 
         A call that a node has not started is retried on another node. So is a call whose node was
         lost, unless the flow is not idempotent: then the call raises `OutcomeUnknown`.

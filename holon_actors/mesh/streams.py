@@ -85,7 +85,7 @@ class _Attempt:
         self._inbox = _Inbox()
         self.read = 0
         self._confirmed = 0
-        self.end = End("timed out", "given up", Outcome.IGNORED)
+        self.end = End("timed out", "given up", Outcome.CANCELLED)
         self.answered: Answered | None = None
 
     async def items(self) -> AsyncGenerator[Any, None]:
@@ -178,7 +178,10 @@ async def stream(
             finally:
                 now = caller.system.loop.time()
                 latency_s = (first_at or now) - pick.sent_at
-                calling.found.balancer.report(pick, attempt.end.outcome, now, latency_s)
+                outcome, pause_s = attempt.end.outcome, attempt.end.retry_after or 0.0
+                if outcome is Outcome.CANCELLED and attempt.read:  # the reader has what it needs
+                    outcome = Outcome.SUCCEEDED
+                calling.found.balancer.report(pick, outcome, now, latency_s, pause_s=pause_s)
             if _has_ended(attempt, calling, pick):
                 return
             await caller.check_retry(calling, pick, attempt.end)

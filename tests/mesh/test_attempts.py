@@ -17,11 +17,11 @@ COUNTS_AS = {
     Code.OVERLOADED: Outcome.REFUSED,
     Code.DRAINING: Outcome.REFUSED,
     # What the caller did wrong.
-    Code.INVALID_INPUT: Outcome.IGNORED,
+    Code.INVALID_INPUT: Outcome.REJECTED,
     Code.NOT_FOUND: Outcome.IGNORED,
-    Code.REJECTED: Outcome.IGNORED,
-    Code.KEY_IN_USE: Outcome.IGNORED,
-    Code.KEY_REUSED: Outcome.IGNORED,
+    Code.REJECTED: Outcome.REJECTED,
+    Code.KEY_IN_USE: Outcome.REJECTED,
+    Code.KEY_REUSED: Outcome.REJECTED,
 }
 
 

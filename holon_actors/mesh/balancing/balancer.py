@@ -2,7 +2,7 @@
 
 All endpoints of a service are in pools by priority and zone. The first pool is used of which at
 least half is usable. If there is none, too few would get all calls and fail next: then every
-endpoint is used, healthy or not.
+endpoint is used, healthy or not. Keys stay with the usable ones.
 
 An endpoint that fails rests (`breaker.py`). After that one call finds out whether it is back.
 """
@@ -10,19 +10,19 @@ An endpoint that fails rests (`breaker.py`). After that one call finds out wheth
 from __future__ import annotations
 
 from bisect import insort
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from heapq import heappop, heappush
 from itertools import count
-from math import ceil, inf, sqrt
+from math import inf, sqrt
 
 from holon_actors.mesh.balancing.breaker import BreakerState
 from holon_actors.mesh.balancing.endpoint import Endpoint, Outcome
-from holon_actors.mesh.balancing.hash_ring import HashRing
+from holon_actors.mesh.balancing.hash_ring import HashRing, fraction_of
 from holon_actors.mesh.balancing.member import Member
 from holon_actors.mesh.balancing.pick import Pick
-from holon_actors.mesh.balancing.pool import Pool
+from holon_actors.mesh.balancing.pool import Pool, draw_by_share
 from holon_actors.mesh.balancing.settings import BalancerSettings
 from holon_actors.mesh.balancing.strategies import STRATEGIES, StrategyName, check_strategy
 from holon_actors.util.random_source import UniformSource
@@ -30,6 +30,7 @@ from holon_actors.util.random_source import UniformSource
 __all__ = ["Balancer", "EndpointView"]
 
 _REDRAWS_MAX = 4
+_PINNED_MAX = 10_000  # idempotency keys whose endpoint is remembered
 _WEIGHT = 0.1  # of the last call in the usual latency
 
 _DEVIATIONS = 1.9
@@ -56,7 +57,6 @@ class Balancer:
     # A router may have thousands of balancers. What a choice takes is mostly the time in which the
     # memory brings what it looks at, so that is little.
     __slots__ = (
-        "_all",
         "_began",
         "_choose",
         "_compare_at",
@@ -64,6 +64,7 @@ class Balancer:
         "_due_at",
         "_members",
         "_numbers",
+        "_pinned",
         "_pool",
         "_pools",
         "_resting",
@@ -85,10 +86,10 @@ class Balancer:
         self._choose = STRATEGIES[strategy]()
         self._rng = rng
         self._members: dict[str, Member] = {}
-        self._all: list[Member] | None = None  # the same as a list, once one is drawn from it
         self._pools: list[Pool] = []
         self._pool: Pool | None = None  # None: no pool has enough usable members
-        self._rings: dict[Pool, HashRing] = {}  # of pools that a key was looked up in
+        self._rings: dict[tuple[int, ...], HashRing] = {}  # see `_ring`
+        self._pinned: OrderedDict[int, str] = OrderedDict()  # instances, by the hash of a key
         self._resting: list[tuple[float, int, Member]] = []  # a heap by the end of the rest
         self._due: deque[Member] = deque()  # one call each may find out whether they are back
         self._due_at = inf  # when the first rest ends; -inf while there are due members
@@ -107,14 +108,16 @@ class Balancer:
             self._began = now
             self._compare_at = now + self._settings.eject_interval
         # All are new at the begin, so none is given less than the others.
-        new = now - self._began >= self._settings.slow_start
+        new = now > self._began
         for instance in removed:
             self._remove(instance)
         for endpoint in added:
             known = self._members.get(endpoint.instance)
-            if known is None or known.endpoint != endpoint:
-                self._remove(endpoint.instance)
+            if known is None:
                 self._add(endpoint, now, new=new)
+            elif known.endpoint != endpoint:
+                self._remove(endpoint.instance)
+                self._add(endpoint, known.since, new=now < known.warm_at)  # no second slow start
         self._choose_pool()
 
     def lose(self, instance: str, now: float) -> None:
@@ -131,31 +134,28 @@ class Balancer:
             member.breaker.close()
             self._follow(member, changed=member.place < 0)
 
-    def _add(self, endpoint: Endpoint, now: float, *, new: bool) -> None:
+    def _add(self, endpoint: Endpoint, since: float, *, new: bool) -> None:
         pool = self._pool_of(endpoint)
-        member = Member(endpoint, pool, self._settings, now, new=new)
+        member = Member(endpoint, pool, self._settings, since, new=new)
         self._members[endpoint.instance] = member
-        self._all = None
         pool.size += 1
         pool.use(member)
-        if pool in self._rings:
-            self._rings[pool].add(member)
+        for rank in self._rings.keys() & (pool.rank, pool.rank[:1]):
+            self._rings[rank].add(member)
 
     def _remove(self, instance: str) -> None:
         member = self._members.pop(instance, None)
         if member is None:
             return
-        self._all = None
         member.removed = True
         pool = member.pool
         pool.leave_out(member)
         pool.size -= 1
         pool.in_flight -= member.in_flight
-        if pool in self._rings:
-            self._rings[pool].remove(member)
+        for rank in self._rings.keys() & (pool.rank, pool.rank[:1]):
+            self._rings[rank].remove(member)
         if not pool.size:
             self._pools.remove(pool)
-            self._rings.pop(pool, None)
 
     def _pool_of(self, endpoint: Endpoint) -> Pool:
         far = bool(self._settings.zone and endpoint.zone not in ("", self._settings.zone))
@@ -185,21 +185,56 @@ class Balancer:
         """
         if now >= self._due_at:
             self._wake(now)
-            probe = self._probe(now, tried, may_probe=may_probe)
+            avoided = tried if hash_key is None else {*tried, *self._due_without(hash_key)}
+            probe = self._probe(now, avoided, may_probe=may_probe)
             if probe is not None:
                 return probe
         pool = self._pool
         if pool is None:
-            member = self._any(tried)
+            if hash_key is not None and (usable := self.pick_except(now, hash_key, tried)):
+                return usable
+            member = self._any(now, hash_key, tried)
             if member is None:
                 return None
         elif hash_key is not None:
-            member = self._owner(pool, hash_key, tried)
+            member = self._owner(pool, now, hash_key, tried)
         elif tried:
             member = self._untried(pool, now, tried)
         else:
             member = self._choose(pool, now, self._rng)
         return self._picked(member, now, is_probe=False)
+
+    def pick_pinned(
+        self, now: float, key: str, hash_key: str | None, *, tried: Collection[str], may_probe: bool
+    ) -> Pick | None:
+        """Like `pick`, for a call with an idempotency key: choose the endpoint that had the key
+        last, or else its first healthy one. Load, zone and slow start do not count, because they
+        differ between routers. Without `may_probe`, a key also stays where its calls time out.
+        """
+        self._wake(now)
+        member = self._members.get(self._pinned.pop(hash(key), ""))
+        has_failed = (
+            member is not None and member.breaker.state == "open" and not _is_healthy(member)
+        )
+        if member is None or member.endpoint.instance in tried or (has_failed and may_probe):
+            place = key if hash_key is None else hash_key
+            healthy = (
+                each
+                for each in self._owners(place, tried)
+                if _is_healthy(each)
+                or (each.breaker.state == "due" and (may_probe or each.breaker.is_alive))
+            )
+            member = next(healthy, None) or self._any(now, place, tried)
+            if member is None:
+                return None
+        self._pinned[hash(key)] = member.endpoint.instance
+        if len(self._pinned) > _PINNED_MAX:
+            self._pinned.popitem(last=False)
+        is_probe = member.breaker.state == "due"
+        if is_probe:
+            self._due.remove(member)
+            member.breaker.begin_probe()
+        return self._picked(member, now, is_probe=is_probe)
 
     def pick_except(
         self, now: float, hash_key: str | None, avoided: Collection[str]
@@ -209,9 +244,10 @@ class Balancer:
         """
         for pool in self._pools:
             if any(each.endpoint.instance not in avoided for each in pool.usable):
-                member = None if hash_key is None else self._owner(pool, hash_key, avoided)
-                if member is None or member.endpoint.instance in avoided:
+                if hash_key is None:
                     member = self._untried(pool, now, avoided)
+                else:
+                    member = self._owner(pool, now, hash_key, avoided)
                 return self._picked(member, now, is_probe=False)
         return None
 
@@ -292,15 +328,19 @@ class Balancer:
         return Pick(member, now, is_probe)
 
     def _learn(self, member: Member, outcome: Outcome, latency_s: float, now: float) -> None:
-        member.calls += 1
-        if outcome is Outcome.SUCCEEDED:
+        has_result = outcome is Outcome.SUCCEEDED
+        if has_result:
+            member.calls += 1
             self._usual_s += _WEIGHT * (latency_s - self._usual_s) if self._usual_s else latency_s
+        elif outcome in (Outcome.CANCELLED, Outcome.REJECTED):  # no reason to eject it
+            latency_s = max(latency_s, self._usual_s)
         else:
             # An endpoint that fails at once would look like the fastest.
             erred = outcome is Outcome.ERRED
             latency_s = max(latency_s, self._usual_s if erred else self._settings.refusal_cost)
+            member.calls += 1
             member.failed += outcome is not Outcome.REFUSED
-        member.slowness = member.latency.observe(latency_s, now)
+        member.observe(latency_s, now, has_result=has_result)
 
     def _follow(self, member: Member, changed: bool) -> None:
         """Do what the breaker's new state asks for."""
@@ -362,35 +402,59 @@ class Balancer:
             member = self._choose(pool, now, self._rng)
             if member.endpoint.instance not in tried:
                 return member
-        others = (each for each in pool.usable if each.endpoint.instance not in tried)
-        return next(others, member)
+        others = [each for each in pool.usable if each.endpoint.instance not in tried]
+        return draw_by_share(others, now, self._rng) if others else member
 
-    def _any(self, tried: Collection[str]) -> Member | None:
-        """Return the less loaded of two endpoints, healthy or not."""
-        if self._all is None:
-            self._all = list(self._members.values())
-        members = self._all
-        if not members:
+    def _any(self, now: float, key: str | None, tried: Collection[str]) -> Member | None:
+        """Return an endpoint, healthy or not."""
+        if not self._members:
             return None
-        if tried:
-            members = [each for each in members if each.endpoint.instance not in tried] or members
-        first, second = (members[int(self._rng.random() * len(members))] for _ in range(2))
-        return second if second.in_flight < first.in_flight else first
+        if all(instance in tried for instance in self._members):
+            tried = ()
+        if key is not None:
+            return next(self._owners(key, tried))
+        members = [each for name, each in self._members.items() if name not in tried]
+        return draw_by_share(members, now, self._rng)
 
-    def _owner(self, pool: Pool, key: str, tried: Collection[str]) -> Member:
-        """Return the member that a key belongs to, or another one if it is full or resting."""
-        ring = self._rings.get(pool)
-        if ring is None:
-            ring = self._rings[pool] = HashRing()
-            for member in self._members.values():
-                if member.pool is pool:
-                    ring.add(member)
-        most = ceil(self._settings.load_factor * (pool.in_flight + 1) / len(pool.usable))
-        for member in ring.walk(key):
-            free = member.place >= 0 and member.in_flight < most
-            if free and member.endpoint.instance not in tried:
-                return member
-        return min(pool.usable, key=lambda member: member.in_flight)
+    def _ring(self, rank: tuple[int, ...]) -> HashRing:
+        """Return the ring of the pools whose rank starts like that."""
+        if rank not in self._rings:
+            self._rings[rank] = HashRing(
+                each for each in self._members.values() if each.pool.rank[: len(rank)] == rank
+            )
+        return self._rings[rank]
+
+    def _owners(self, key: str, tried: Collection[str]) -> Iterator[Member]:
+        """Yield the untried members in an order for the key that is the same in every zone."""
+        for pool in self._pools:
+            for member in self._ring(pool.rank[:1]).walk_all(key):
+                if member.endpoint.instance not in tried:
+                    yield member
+
+    def _owner(self, pool: Pool, now: float, key: str, tried: Collection[str]) -> Member:
+        """Return the member that a key belongs to, or another one if it is full or resting. A new
+        member takes over its keys one by one.
+        """
+        is_even = pool.is_even(now)
+        shares = len(pool.usable) if is_even else sum(each.share(now) for each in pool.usable)
+        most = self._settings.load_factor * (pool.in_flight + 1) / (shares or 1.0)
+        own = None
+        for member in self._ring(pool.rank).walk_all(key, () if is_even else _cold(pool, now, key)):
+            if member.place >= 0 and member.endpoint.instance not in tried:
+                own = own or member
+                has_room = member.in_flight < (most if is_even else most * member.share(now))
+                if has_room and member.may_relieve(own):
+                    return member
+        return own or min(pool.usable, key=lambda member: member.in_flight)
+
+    def _due_without(self, key: str) -> Iterator[str]:
+        """Yield the due instances that a key does not belong to, so its calls are no trial calls
+        for them. A pool that is not in use needs any call to recover.
+        """
+        for member in self._due:
+            is_used = not member.removed and self._pool in (None, member.pool)
+            if is_used and next(self._ring(member.pool.rank).walk(key)) is not member:
+                yield member.endpoint.instance
 
     def endpoints(self) -> Iterator[EndpointView]:
         """Yield the state of each endpoint, for display."""
@@ -415,6 +479,16 @@ class Balancer:
         for member in judged:
             if member.place >= 0 and member.ejections:
                 member.ejections -= 1
+
+
+def _cold(pool: Pool, now: float, key: str) -> set[Member]:
+    """Return the members that are too new for a key. The oldest one never is."""
+    least = fraction_of(key) * max(member.warmth(now) for member in pool.usable)
+    return {member for member in pool.usable if member.warmth(now) < least}
+
+
+def _is_healthy(member: Member) -> bool:
+    return member.place >= 0 or member.breaker.reason == "overloaded"
 
 
 def find_outliers(members: Collection[Member], settings: BalancerSettings) -> list[Member]:

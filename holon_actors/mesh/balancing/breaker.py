@@ -6,8 +6,8 @@
     due         probing   a call was sent to it: the only one
     probing     closed    that call succeeded
     probing     open      it failed; the next rest is twice as long
-    probing     due       it said nothing, for instance because its caller gave up; or it was no
-                          call, but a question for the endpoint's health, and that is well
+    probing     open      its caller cancelled it; the longer it had waited, the longer the rest
+    probing     due       it was not sent; or it was a health check, which the endpoint passed
     open, due   closed    a call succeeded that was sent there all the same, as too few were usable
 
 An overloaded endpoint rests for a shorter time than a broken one. What calls say that were sent
@@ -27,6 +27,7 @@ __all__ = ["Breaker", "BreakerState"]
 
 BreakerState = Literal["closed", "open", "due", "probing"]
 
+_WAITS = 10  # the rest after a cancelled probe, in multiples of the time that the probe took
 _SHORTEST = 0.8  # of a rest, as a share of its usual length; the longest is as much above it
 
 
@@ -88,7 +89,13 @@ class Breaker:
         if outcome is Outcome.IGNORED:
             if is_probe and self.state == "probing":
                 self.state = "due"
-        elif outcome in (Outcome.SUCCEEDED, Outcome.ERRED):
+        elif outcome in (Outcome.CANCELLED, Outcome.REJECTED) and not is_probe:
+            return
+        elif outcome is Outcome.CANCELLED:
+            if self.state == "probing":  # were it due at once, a hung endpoint would get every call
+                seconds = max(_WAITS * (now - sent_at), self._settings.refusal_rest)
+                self.rest(min(seconds, self._settings.rest_max), self.reason, now, rng)
+        elif outcome in (Outcome.SUCCEEDED, Outcome.ERRED, Outcome.REJECTED):
             self.close()
         elif self.state == "closed" or is_probe:
             if outcome is Outcome.REFUSED:

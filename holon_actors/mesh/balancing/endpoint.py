@@ -32,4 +32,6 @@ class Outcome(enum.Enum):
     FAILED = "failed"  # no answer in time, or the link broke after the call was sent
     UNREACHABLE = "unreachable"  # the call never got there
     REFUSED = "refused"  # the server is overloaded, and has not begun the call
-    IGNORED = "ignored"  # it says nothing: the caller gave up, or the input was wrong
+    REJECTED = "rejected"  # the server does not accept the input, which may be the caller's fault
+    CANCELLED = "cancelled"  # by the caller: the call would have taken longer than it did
+    IGNORED = "ignored"  # it shows nothing, for example because the call was not sent

@@ -9,13 +9,14 @@ is full goes to another part of the ring, not to the neighbour, which would be t
 from __future__ import annotations
 
 from bisect import bisect, bisect_left, insort
-from collections.abc import Iterator
+from collections.abc import Container, Iterable, Iterator
 from functools import lru_cache
 from hashlib import blake2b
+from math import log
 
 from holon_actors.mesh.balancing.member import Member
 
-__all__ = ["HashRing"]
+__all__ = ["HashRing", "fraction_of"]
 
 _POINTS = 160  # of an endpoint with weight 1: the fullest gets some 8 % more than the average
 _POINTS_MAX = 16 * _POINTS
@@ -26,43 +27,79 @@ _WALKS = 8
 class HashRing:
     """The points of a pool's members, usable or not."""
 
-    __slots__ = ("_hashes", "_owners")
+    __slots__ = ("_hashes", "_members", "_owners", "_scale")
 
-    def __init__(self) -> None:
-        self._hashes: list[int] = []
-        self._owners: dict[int, Member] = {}
+    def __init__(self, members: Iterable[Member] = ()) -> None:
+        self._members = dict.fromkeys(members)
+        self._build()
 
     def add(self, member: Member) -> None:
         """Add the points of a member."""
-        for point in _points(member):
+        self._members[member] = None
+        if self._scale != _scale_of(self._members):
+            self._build()
+        for point in self._points(member):
             if point not in self._owners:
                 insort(self._hashes, point)
                 self._owners[point] = member
 
     def remove(self, member: Member) -> None:
         """Remove the points of a member."""
-        for point in _points(member):
+        del self._members[member]
+        if self._scale != _scale_of(self._members):
+            self._build()
+        for point in self._points(member):
             if self._owners.get(point) is member:
                 del self._owners[point]
                 del self._hashes[bisect_left(self._hashes, point)]
 
-    def walk(self, key: str) -> Iterator[Member]:
+    def walk(self, key: str, without: Container[Member] = ()) -> Iterator[Member]:
         """Yield members for a key: its own, and then others, as other parts of the ring have them.
-        A member may come twice.
+        A member may come twice. The points of `without`, which must not be all, do not count.
         """
         hashes = self._hashes
         for walk in range(_WALKS):
             point = _point(f"{key}\0{walk}" if walk else key)
-            yield self._owners[hashes[bisect(hashes, point) % len(hashes)]]
+            place = bisect(hashes, point)
+            while (member := self._owners[hashes[place % len(hashes)]]) in without:
+                place += 1
+            yield member
+
+    def walk_all(self, key: str, without: Container[Member] = ()) -> Iterator[Member]:
+        """Like `walk`, but then yield all members, in the order of weighted rendezvous hashing."""
+        yield from self.walk(key, without)
+        yield from sorted(
+            self._members,
+            key=lambda each: each.weight / log(fraction_of(f"{key}\0{each.endpoint.instance}")),
+        )
+
+    def _build(self) -> None:
+        self._scale: float = _scale_of(self._members)
+        self._owners: dict[int, Member] = {
+            point: member for member in self._members for point in self._points(member)
+        }
+        self._hashes: list[int] = sorted(self._owners)
+
+    def _points(self, member: Member) -> tuple[int, ...]:
+        return _points_of(member.endpoint.instance, max(1, round(self._scale * member.weight)))
+
+
+def _scale_of(members: Iterable[Member]) -> float:
+    """Return the points per unit of weight. With equal weights, all releases have the same ring."""
+    weights = {member.weight for member in members}
+    heaviest = max(weights, default=0.0) or 1.0
+    if len(weights) > 1 and heaviest < 1:
+        return _POINTS / heaviest
+    return min(_POINTS, _POINTS_MAX / heaviest)
+
+
+def fraction_of(key: str) -> float:
+    """Return a number between 0 and 1 that is independent of the key's place on the ring."""
+    return (_point(key) % 2**24 + 0.5) / 2**24
 
 
 def _point(key: str) -> int:
     return int.from_bytes(blake2b(_bytes(key), digest_size=8).digest())
-
-
-def _points(member: Member) -> tuple[int, ...]:
-    count = min(_POINTS_MAX, max(1, round(_POINTS * member.weight)))
-    return _points_of(member.endpoint.instance, count)
 
 
 @lru_cache(maxsize=10_000)  # a node has the same points for each of its services

@@ -13,10 +13,10 @@ from __future__ import annotations
 from math import exp, inf, log
 from typing import Final
 
-__all__ = ["UNKNOWN", "PeakLatency"]
+__all__ = ["LEAST_S", "UNKNOWN", "PeakLatency"]
 
 UNKNOWN: Final = -inf  # the rank of an endpoint that has not answered yet
-_LEAST_S = 1e-9  # has a logarithm
+LEAST_S = 1e-9  # has a logarithm
 
 
 class PeakLatency:
@@ -38,7 +38,7 @@ class PeakLatency:
         value_s = self._value_s * kept
         if latency_s < value_s:
             latency_s = value_s + latency_s * (1 - kept)
-        self._value_s = max(latency_s, _LEAST_S)
+        self._value_s = max(latency_s, LEAST_S)
         self._at = now
         return log(self._value_s) + now / self._window_s
 

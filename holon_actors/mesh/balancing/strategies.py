@@ -7,7 +7,7 @@ and sends everybody to the same endpoint.
 from __future__ import annotations
 
 from collections.abc import Callable
-from math import log
+from math import exp, log, sqrt
 from typing import Final, Literal
 
 from holon_actors.errors import ConfigError
@@ -22,6 +22,8 @@ StrategyName = Literal["round-robin", "random", "least-loaded", "peak-ewma", "co
 Choose = Callable[[Pool, float, UniformSource], Member]
 
 _WAITED_FOR = 1e100  # more than any logarithm
+_SLOWER = 2.0  # a smaller factor between two latencies may be chance
+_KEPT_MIN = 0.1  # of its calls, by a slow endpoint: they show when it has recovered
 
 
 def _round_robin() -> Choose:
@@ -38,7 +40,11 @@ def _round_robin() -> Choose:
 
 
 def _least_loaded(pool: Pool, now: float, rng: UniformSource) -> Member:
-    first, second = pool.draw_two(now, rng)
+    if not pool.is_even(now):
+        return _weighted(pool, now, rng)
+    first, second = pool.draw_two(rng)
+    if not second.may_relieve(first):
+        return first
     if second.in_flight != first.in_flight:
         return second if second.in_flight < first.in_flight else first
     # A caller with few calls at a time sees nothing but ties: who was slow lately loses them.
@@ -46,8 +52,30 @@ def _least_loaded(pool: Pool, now: float, rng: UniformSource) -> Member:
 
 
 def _peak_ewma(pool: Pool, now: float, rng: UniformSource) -> Member:
-    first, second = pool.draw_two(now, rng)
+    if not pool.is_even(now):
+        return _weighted(pool, now, rng)
+    first, second = pool.draw_two(rng)
+    if not second.may_relieve(first):
+        return first
     return second if _cost(second) < _cost(first) else first
+
+
+def _weighted(pool: Pool, now: float, rng: UniformSource) -> Member:
+    """Draw a member by its share. It loses the call to a second one only if it is clearly more
+    loaded or slower. The draws are independent, so no member gets more than twice its share.
+    """
+    first, second = pool.draw(now, rng), pool.draw(now, rng)
+    share = first.share(now)
+    if not second.may_relieve(first) or not share:
+        return first
+    part = share / (share + second.share(now))
+    expected = part * (first.in_flight + second.in_flight)
+    if first.in_flight > expected + 1 + sqrt(expected * (1 - part)):
+        return second
+    if UNKNOWN in (first.pace, second.pace):
+        return first
+    kept = max(_KEPT_MIN, _SLOWER * exp(second.pace - first.pace))
+    return first if rng.random() < kept else second
 
 
 def _cost(member: Member) -> float:

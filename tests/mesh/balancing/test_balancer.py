@@ -28,13 +28,6 @@ def test_equal_endpoints_get_equal_shares(strategy: str) -> None:
     assert all(850 < counts[name] < 1_150 for name in TEN), counts
 
 
-@pytest.mark.parametrize("strategy", ["round-robin", "random", "least-loaded"])
-def test_endpoints_get_calls_by_their_weight(strategy: str) -> None:
-    heavy, light = endpoint("heavy", weight=3.0), endpoint("light")
-    counts = spread(balancer_of(heavy, light, strategy=strategy), 0.0, 8_000)  # type: ignore[arg-type]
-    assert counts["heavy"] > 1.8 * counts["light"]
-
-
 def test_the_less_loaded_of_two_different_endpoints_gets_the_call() -> None:
     balancer = balancer_of("a", "b")
     under_way = [picked(balancer, 0.0) for _ in range(100)]

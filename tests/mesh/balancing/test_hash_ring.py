@@ -49,7 +49,27 @@ def test_only_the_keys_of_a_removed_endpoint_move() -> None:
     assert moved == {key for key in KEYS if before[key] == "n3"}
     assert 100 < len(moved) < 300
     balancer.update([endpoint("n3")], [], 1.0)
-    assert homes(balancer, 1.0) == before
+    assert all(home in (before[key], after[key]) for key, home in homes(balancer, 6.0).items())
+    assert homes(balancer, 11.0) == before
+
+
+def test_keys_stay_in_place_while_most_endpoints_are_down_or_due_for_a_trial() -> None:
+    balancer = balancer_of(*TEN)
+    before = homes(balancer)
+    for name in TEN[2:]:
+        balancer.lose(name, 1.0)
+    after = homes(balancer, 1.1)
+    assert set(after.values()) == {*TEN[:2]}
+    assert homes(balancer, 1.2) == after
+    assert homes(balancer, 5.0) == before
+
+
+def test_the_ring_does_not_depend_on_the_order_of_changes() -> None:
+    light, heavy = endpoint("a", weight=20), endpoint("b", weight=80)
+    balancer = balancer_of(light, endpoint("c", weight=500), slow_start=0)
+    homes(balancer)
+    balancer.update([heavy], ["c"], 0.0)
+    assert homes(balancer) == homes(balancer_of(heavy, light))
 
 
 def test_keys_of_a_resting_endpoint_go_to_many_others_and_come_back() -> None:
