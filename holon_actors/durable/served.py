@@ -50,6 +50,7 @@ from holon_actors.storage.store import Row
 from holon_actors.telemetry.tracer import Tracer
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.results import ResultEncoder
+from holon_actors.util.tracebacks import exc_info_of
 
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
@@ -466,6 +467,7 @@ def _state_of(head: Head, outcome: Outcome | None, flow: AnyFlow) -> JobState:
         try:
             answer = _answer_of(outcome, flow)
         except ValueError as error:  # the classes of the result have changed
+            _log.error("the result of job %r cannot be read", head.id, exc_info=exc_info_of(error))
             answer = Answer(Code.FAILED, error=error)
     return JobState(head.id, head.flow, flow, head.status, answer)
 

@@ -166,6 +166,7 @@ class MeshNode(FlowHost):
         server = flow_server(
             self._catalog, self._engine, loop, rng=self.system.rng, store=self._store
         )
+        server.logs_failures = True
         self._begin(server)
         _running[self] = None
         self._actor = Component(self.system, NodeActor, server, self, name=ACTOR_NAME, replace=True)

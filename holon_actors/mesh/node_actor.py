@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from itertools import count
@@ -30,11 +29,9 @@ from holon_actors.mesh.views import with_schemas
 from holon_actors.serving import Answer, Call, Code, FlowServer
 from holon_actors.serving.last_notice import ListPeers
 from holon_actors.trace_context import TraceContext
-from holon_actors.util.tracebacks import exc_info_of
 
 __all__ = ["ACTOR_NAME", "Changed", "NodeActor", "call_of", "current_node"]
 
-_log = logging.getLogger("holon_actors")
 
 ACTOR_NAME = "mesh"
 _Key = tuple[ActorRef[Any] | None, int]  # the caller, and the number of its call
@@ -193,7 +190,6 @@ class NodeActor(Actor):
 
         def end(answer: Answer) -> None:
             nonlocal at_once
-            _log_failure(call, answer)
             if reply is None:
                 at_once = _answered(answer)
             else:
@@ -264,7 +260,6 @@ class NodeActor(Actor):
         answer = await self._server.answer(call, None if stream is None else stream.put)
         if answer.code is Code.NOT_FOUND and message.route:
             answer = await self._node.route(call)
-        _log_failure(call, answer)
         return answer
 
 
@@ -283,14 +278,6 @@ def call_of(message: CallFlow) -> Call:
         named=message.named,
         caller=message.caller,
     )
-
-
-def _log_failure(call: Call, answer: Answer) -> None:
-    """Log a flow's failure. The caller gets it too, but may retry elsewhere and never report it."""
-    if answer.error is not None and answer.code is Code.FAILED:
-        span = call.span or call.trace
-        trace = "" if span is None else f" (trace {span.trace_id})"
-        _log.error("flow %r failed%s", call.flow, trace, exc_info=exc_info_of(answer.error))
 
 
 def _reply(reply: DeferredReply, answered: Answered) -> None:

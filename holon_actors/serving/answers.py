@@ -5,9 +5,11 @@ from __future__ import annotations
 import logging
 
 from holon_actors.runtime.outcomes import CallOutcome, is_rejection, outcome_of_error
+from holon_actors.runtime.scoped_calls import sentry_scope_of
 from holon_actors.serving.call import Answer, Code
+from holon_actors.util.tracebacks import exc_info_of
 
-__all__ = ["answer_to_error", "code_of_error"]
+__all__ = ["answer_to_error", "code_of_error", "log_failure"]
 
 _CODES = {
     CallOutcome.INVALID_INPUT: Code.INVALID_INPUT,
@@ -30,3 +32,11 @@ def answer_to_error(error: BaseException, flow: str) -> Answer:
     if is_rejection(error):
         _log.info("flow %r rejected a call: %s: %r", flow, type(error).__name__, str(error))
     return Answer(code_of_error(error), error=error)
+
+
+def log_failure(flow: str, answer: Answer, trace_id: str, failure_id: str = "") -> None:
+    """Log an answer if it is a failure, with the ids that its caller gets."""
+    if answer.code is Code.FAILED and answer.error is not None:
+        ids = f"{failure_id}, trace {trace_id}" if failure_id else f"trace {trace_id}"
+        with sentry_scope_of(answer.error, flow, ""):
+            _log.error("flow %r failed (%s)", flow, ids, exc_info=exc_info_of(answer.error))

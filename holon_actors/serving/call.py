@@ -44,6 +44,7 @@ class Call:
     key_input: Any = None  # stands for `input` under an idempotency key, if that has files in it
     served: Any = None  # a `ServedFlow` to run in place of the one that `flow` names
     span: TraceContext | None = None  # set by the server, once the flow is about to run
+    failure_id: str = ""  # set by the server: see `FlowServer.new_failure_id`
     # For a durable flow. The id is by default derived from the caller and the key, or random. With
     # `job_wait`, the answer is a `JobState`, at most so many seconds after the job is stored.
     job_id: str | None = None

@@ -2,7 +2,7 @@
 
 A call meets the same steps whichever way it came: the flow is found, the idempotency key looked up,
 deadline, trace and context taken over, the engine asked for admission, the flow run, and the answer
-counted. `FlowServer.answer` raises nothing but a cancellation.
+counted and, if it is a failure, logged. `FlowServer.answer` raises nothing but a cancellation.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ from holon_actors.runtime.nesting import retried_elsewhere
 from holon_actors.runtime.outcomes import is_stop_request
 from holon_actors.runtime.streaming import submit_stream
 from holon_actors.runtime.submission import submit_now
-from holon_actors.serving.answers import answer_to_error, code_of_error
+from holon_actors.serving.answers import answer_to_error, code_of_error, log_failure
 from holon_actors.serving.call import Answer, Call, Code
 from holon_actors.serving.catalog import Catalog, ServedFlow
 from holon_actors.serving.each import each
@@ -97,6 +97,9 @@ class FlowServer:
         self.catalog = catalog
         self.engine = engine
         self.jobs: Jobs | None = None  # of a server with a store
+        self.logs_failures = False  # consumers and workers retry, and report the last failure
+        # Returns an id for the log and the response, given the call's idempotency key.
+        self.new_failure_id: Callable[[str | None], str] = lambda _: ""
         self._statistics: dict[str, FlowStatistics] = {}  # by the flow's name
         self._additions = 0  # of the catalog, when `_statistics` last had all its flows
         self._unmatched: Counter[Code] = Counter()  # rejected requests that name no flow
@@ -146,6 +149,14 @@ class FlowServer:
         statistics = None if flow is None else self.statistics.get(flow)
         (self._unmatched if statistics is None else statistics.calls)[code] += 1
 
+    def _logged(self, call: Call, answer: Answer) -> Answer:
+        """Log a failure. That of a nested call is left to the flow which gets the exception."""
+        if answer.code is Code.FAILED and self.logs_failures and not call.nested:
+            call.span = call.span or self._span_of(call, None)
+            call.failure_id = self.new_failure_id(call.idempotency_key)
+            log_failure(call.flow, answer, call.span.trace_id, call.failure_id)
+        return answer
+
     def read_metrics(self, readings: Readings) -> None:
         """Add the call statistics of all flows to `readings`."""
         read_flows(self.statistics, readings)
@@ -165,12 +176,14 @@ class FlowServer:
                 if self.jobs is not None and is_durable(served.flow):
                     answer = await self._run_as_job(self.jobs, call, served)
                 elif call.idempotency_key is None or self._answers is None or put is not None:
-                    answer = await self._run(call, served, put)
+                    answer = self._logged(call, await self._run(call, served, put))
                 else:
                     run = partial(self._run_with_key, call, served)
                     answer = await self._answers.once(call.idempotency_key, call, served, run)
+                    if call.span is not None:  # else it is the stored answer of an earlier call
+                        self._logged(call, answer)
             except Exception as error:  # noqa: BLE001  # of the store of answers
-                answer = Answer(Code.FAILED, error=error)
+                answer = self._logged(call, Answer(Code.FAILED, error=error))
             code = answer.code
         finally:
             self._leave(counting, code)
@@ -204,14 +217,14 @@ class FlowServer:
         begun = self._begun(call, served, None)
         if isinstance(begun, Answer):
             self._leave(counting, begun.code)
-            answered(begun)
+            answered(self._logged(call, begun))
             return None
 
         def end(execution: Execution[Any]) -> None:
             answer = _answer_of(execution)
             self._running.pop(execution, None)
             self._leave(counting, answer.code)
-            answered(answer)
+            answered(self._logged(call, answer))
 
         if begun.done():  # a callback would wait for the next turn of the event loop
             end(begun)
@@ -276,7 +289,9 @@ class FlowServer:
             return Answer(Code.CANCELLED)
         finally:
             del self._running[task]
-        return await self._converted(call, answer)
+        if answer.code is not Code.OK:
+            return answer  # a job's failure is logged by the engine that ran it
+        return self._logged(call, await self._converted(call, answer))
 
     async def _job_answer(self, jobs: Jobs, call: Call, served: ServedFlow) -> Answer:
         call.span = call.trace or self._span_of(call, tracer_of(self.engine))
@@ -288,7 +303,7 @@ class FlowServer:
             with Context(call.context).active():
                 return await jobs.answer(call, served, self._input_of(call, served), wait_s)
         except Exception as error:  # noqa: BLE001  # also whatever a validator of the user's raises
-            return self._refused(served, error)
+            return self._logged(call, self._refused(served, error))
 
     async def _converted(self, call: Call, answer: Answer) -> Answer:
         if call.convert is None or answer.code is not Code.OK:

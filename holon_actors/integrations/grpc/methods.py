@@ -38,6 +38,7 @@ from holon_actors.integrations.grpc.misfits import Misfit
 from holon_actors.integrations.grpc.requests import RequestFields
 from holon_actors.integrations.grpc.statuses import schema_changed, status_of
 from holon_actors.serving import Answer, Call, Catalog, Code, FlowServer, ServedFlow
+from holon_actors.serving.answers import log_failure
 from holon_actors.serving.authentication import Authenticator
 from holon_actors.serving.bearer_tokens import BearerTokens
 from holon_actors.serving.errors import late_response
@@ -45,7 +46,6 @@ from holon_actors.serving.large_results import is_large
 from holon_actors.trace_context import TraceContext
 from holon_actors.typed_values.responses import Response
 from holon_actors.util.asyncio_private import quiet_shield
-from holon_actors.util.tracebacks import exc_info_of
 
 __all__ = ["Methods", "Serving"]
 
@@ -81,7 +81,8 @@ class Serving:
         found = await self.authenticator.identify(self.flows.engine, origin, certificate, limit_s)
         if isinstance(found, Answer):
             self.flows.count_error(flow, found.code)
-            await _abort(found, "authenticate", context, TraceContext.from_headers(origin.headers))
+            trace = TraceContext.from_headers(origin.headers)
+            await _abort(found, "authenticate", context, trace, logs=True)
         return found
 
 
@@ -200,7 +201,8 @@ class _Method:
                 reply = await asyncio.to_thread(encode, value) if is_large(value) else encode(value)
             except Exception as error:  # noqa: BLE001  # also of a serializer of the user's
                 self._flows.count_error(self._served.name, Code.FAILED)
-                answer = Answer(Code.FAILED, error=error)
+                failed = Answer(Code.FAILED, error=error)
+                await _abort(failed, call.flow, context, call.span or call.trace, logs=True)
             else:
                 context.set_trailing_metadata(_trace_metadata(call.span or call.trace))
                 return reply
@@ -307,13 +309,11 @@ def _trace_metadata(trace: TraceContext | None) -> tuple[tuple[str, str], ...]:
 
 
 async def _abort(
-    answer: Answer, flow: str, context: Context, trace: TraceContext | None
+    answer: Answer, flow: str, context: Context, trace: TraceContext | None, *, logs: bool = False
 ) -> NoReturn:
     metadata = _trace_metadata(trace)
-    if answer.code is Code.FAILED:
-        _log.error(
-            "flow %r failed (trace %s)", flow, metadata[0][1], exc_info=exc_info_of(answer.error)
-        )
+    if logs:  # a failure before or after the part of `FlowServer`
+        log_failure(flow, answer, metadata[0][1])
     status = rpc_status.to_status(status_of(answer, flow))
     await context.abort(status.code, status.details, (*status.trailing_metadata, *metadata))
     raise AssertionError  # `abort` has raised

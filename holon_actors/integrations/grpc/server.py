@@ -201,6 +201,7 @@ class GrpcServer(FlowServing):
             external=True,
             max_streams=self._max_streams,
         )
+        flows.logs_failures = True
         serving = Serving(flows, self._authenticator, self._timeout_s)
         server = self._listener = self._methods.server(serving, self._tokens, self._options)
         try:

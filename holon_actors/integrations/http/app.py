@@ -304,7 +304,7 @@ def _problem(endpoint: Endpoint, request: Request, call: Call, answer: Answer) -
         names=names,
         whole=whole,
         key=call.idempotency_key,
-        trace_id=request.trace_id(),
+        instance=call.failure_id,
     )
 
 

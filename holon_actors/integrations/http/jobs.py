@@ -91,7 +91,7 @@ def job_problem(state: JobState) -> Response:
         return problem(409, text, kind="paused", instance=instance, reason=reason)
     if state.status == "cancelled" and isinstance(error, JobCancelled):
         return problem(409, "the job was cancelled", kind="cancelled", instance=instance)
-    return problem_of(state.answer, state.name, key=state.id, logs=False)
+    return problem_of(state.answer, state.name, key=state.id)
 
 
 async def _described(

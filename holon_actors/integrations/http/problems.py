@@ -7,7 +7,6 @@ error it has met, though it never sees the text of a flow's exception.
 from __future__ import annotations
 
 import json
-import logging
 import math
 import random
 import uuid
@@ -34,7 +33,6 @@ from holon_actors.runtime import EngineOverloaded
 from holon_actors.serving import Answer, AuthenticationFailed, Code
 from holon_actors.serving.entity_failures import entity_failure
 from holon_actors.serving.errors import StoreUnavailable
-from holon_actors.util.tracebacks import exc_info_of
 
 __all__ = ["CODES", "code_of", "new_instance", "problem", "problem_of"]
 
@@ -64,8 +62,6 @@ _OF_ENTITIES = {"timeout": 504, "unavailable": 503, "reused": 422}
 _TITLES = {status.value: status.phrase for status in HTTPStatus}
 _MISFITS_MAX = 20
 _KEPT = (Code.FAILED, Code.OUTCOME_UNKNOWN)  # what all calls with the same key are told
-
-_log = logging.getLogger("holon_actors")
 
 
 def new_instance(key: str | None = None) -> str:
@@ -105,15 +101,14 @@ def problem_of(
     names: Sequence[str] | None = None,
     whole: str | None = None,
     key: str | None = None,
-    trace_id: str = "-",
-    logs: bool = True,
+    instance: str = "",
 ) -> Response:
     """Return the error of a call. The text of a flow's own exception stays inside. `sent` is the
     input, `names` are the parameters if it has several, `whole` is the one among them that was the
     body, and `key` is the call's idempotency key.
     """
     code, error = answer.code, answer.error
-    instance = new_instance(key if code in _KEPT else None)
+    instance = instance or new_instance(key if code in _KEPT else None)
     headers = {}
     if answer.retry_after is not None:
         headers["Retry-After"] = str(_spread(answer.retry_after))
@@ -124,10 +119,6 @@ def problem_of(
             detail = str(error) if is_ours else f"flow {flow!r} failed"
             if (failure := entity_failure(error)) is not None:
                 detail += f": {failure.detail}"
-            if logs:
-                _log.error(
-                    "%s (%s, trace %s)", detail, instance, trace_id, exc_info=exc_info_of(error)
-                )
         case Code.CANCELLED:
             detail = f"flow {flow!r} was cancelled, as the server is shutting down"
         case _:

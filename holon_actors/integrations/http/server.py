@@ -29,11 +29,12 @@ from holon_actors.integrations.http.job_events import JobEvents
 from holon_actors.integrations.http.jobs import check_routes
 from holon_actors.integrations.http.messages import Request, Response
 from holon_actors.integrations.http.pages import OPEN_PAGES, PAGES, Pages
-from holon_actors.integrations.http.problems import problem, problem_of
+from holon_actors.integrations.http.problems import new_instance, problem, problem_of
 from holon_actors.integrations.http.proxies import with_proxies
 from holon_actors.integrations.http.routes import RouteTable
 from holon_actors.runtime import Engine
 from holon_actors.serving import Code, IdempotencyStore, MemoryStore, json_encoding
+from holon_actors.serving.answers import log_failure
 from holon_actors.serving.authentication import Authenticator
 from holon_actors.serving.bearer_tokens import BearerTokens
 from holon_actors.serving.errors import StoreUnavailable
@@ -198,7 +199,9 @@ class HttpServer(FlowServing):
         if isinstance(found, str):
             request.caller = found
             return None
-        refusal = problem_of(found, "authenticate", trace_id=request.trace_id())
+        instance = new_instance()
+        log_failure("authenticate", found, request.trace_id(), instance)
+        refusal = problem_of(found, "authenticate", instance=instance)
         return app.counted(request, refusal, found.code)
 
     async def _metrics_page(self) -> str:
@@ -237,6 +240,7 @@ class HttpServer(FlowServing):
             external=True,
             max_streams=self._max_streams,
         )
+        server.logs_failures, server.new_failure_id = True, new_instance
         self._begin(server)
         if self._jobs is not None:
             is_asgi = self._shell is None
