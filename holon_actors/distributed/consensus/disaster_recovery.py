@@ -51,7 +51,7 @@ async def force_new_group(
     directory `data_dir` (or on `disk`). Uncommitted entries become committed. Without `group`, this
     applies to every group in the directory. The member must not be running. Afterwards, start it as
     usual and add other members. Pass `address` if the log has no address for the member, because it
-    had been removed or not yet added.
+    had been removed or not yet added. Its next start calls `StateMachine.after_recovery`.
 
     Use this only if a majority is lost permanently: members that are still running continue without
     this one. Raises `ConfigError` if the directory has no entries of the group or the address is
@@ -129,6 +129,6 @@ class _Survivor:
         log, last_index = self.log, self.log.state.last_index
         group_id = founding_id(log.name, {self.node: self.address}, rng)
         log.found(group_id, rng.getrandbits(62) + 1)
-        await make_alone(log, self.recovered, self.node, self.address)
+        await make_alone(log, self.recovered, self.node, self.address, forced=True)
         without = tuple(name for name in self.before.members if name != self.node)
         return ForcedGroup(group=log.name, last_index=last_index, without=without)

@@ -36,7 +36,8 @@ class RaftSettings:
     - `pause_s`: a client's backoff after it has tried all members and found no leader. A higher
       value reduces traffic while there is no leader, but the client finds the new leader later.
     - `apply_slice`: the number of commands that a member applies without yielding to the event
-      loop. A higher value increases throughput, but other work in the process waits longer.
+      loop. A higher value increases throughput, but other work in the process waits longer. The
+      member also yields after a tenth of a tick.
     - `events_max`: the number of unread events that a `watch()` buffers. A higher value tolerates
       slower readers and takes more memory. The oldest are dropped first, and reported as
       `EventsLost`.

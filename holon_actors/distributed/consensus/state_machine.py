@@ -91,6 +91,24 @@ class StateMachine:
         """
         return None
 
+    def wait_topic(self, request: Any) -> str | None:
+        """Return what a read that raised `NotYet` waits for, such as a key. It is then repeated
+        only if one of `changed_topics` starts with this string. None: after every command.
+        """
+        return None
+
+    def changed_topics(self) -> Iterable[str] | None:
+        """Return the topics that have changed since the last call, or None for all. They are not a
+        part of the replicated state.
+        """
+        return None
+
+    def after_recovery(self, floor: int) -> None:
+        """Raise counters that must never go back, such as IDs, to `floor`. Called at the first
+        start after `force_new_group`, which may have lost the latest commands. `floor` is the Unix
+        time in microseconds. The other members get the resulting state as a snapshot.
+        """
+
 
 # A state machine has to override at least one method of each group.
 _NEEDED = (("apply",), ("snapshot", "snapshot_parts"), ("restore", "restore_parts"))

@@ -7,8 +7,9 @@ on every member.
 
 from __future__ import annotations
 
+import sys
 from asyncio import CancelledError
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from inspect import isgeneratorfunction
 from itertools import islice
 from typing import Any
@@ -59,6 +60,10 @@ class UnreadableEntry(ValueError):
     """A committed entry that this member cannot read, although the proposer could."""
 
 
+def _never() -> bool:
+    return False
+
+
 class Applier:
     """The state machine, the client sessions and the group's time, up to an index of the log."""
 
@@ -66,6 +71,7 @@ class Applier:
         self._machine = machine
         self.timed = type(machine).advance is not StateMachine.advance
         self.restores_in_steps = isgeneratorfunction(machine.restore_parts)
+        self.wait_topic, self.changed_topics = machine.wait_topic, machine.changed_topics
         self._sessions = Sessions()
         self._reader = EntryReader()
         self.index = 0
@@ -73,10 +79,20 @@ class Applier:
         self.configuration = configuration  # as of `index`
         self.now = 0.0  # the group's time, as of `index`
         self.origin = 0  # the log id: the same members may begin several logs; 0: not known yet
+        # The entry after `index` and its first outcomes, while it is applied in part. The state can
+        # be read then, as the entry is committed, but is not that of any snapshot.
+        self.unfinished: tuple[Reading, list[Outcome]] | None = None
 
-    def apply(self, entry: Entry, read: Reading | None = None) -> list[Outcome]:
+    def apply(
+        self,
+        entry: Entry,
+        read: Reading | None = None,
+        limit: int = sys.maxsize,
+        late: Callable[[], bool] = _never,
+    ) -> list[Outcome]:
         """Apply the next entry. Returns the outcomes of the commands, or the number of the new
-        session. `read` is the decoded data, if the caller has decoded it.
+        session. `read` is the decoded data, if the caller has decoded it. After `limit` commands,
+        or once `late` returns True, the entry is left `unfinished`: pass it again to continue.
 
         Raises `UnreadableEntry`, and a MemoryError of the state machine. The member must then stop.
         """
@@ -84,7 +100,13 @@ class Applier:
         assert index == self.index + 1, f"entry {index} after {self.index}"
         outcomes: list[Outcome] = []
         if kind == EntryKind.COMMAND:
-            outcomes = self._command(index, *(read or self._read(index, data)))
+            read, outcomes = self.unfinished or (read or self._read(index, data), outcomes)
+            self.unfinished = None
+            for count, outcome in enumerate(self._outcomes(index, read, len(outcomes)), 1):
+                outcomes.append(outcome)
+                if len(outcomes) < len(read[1]) and (count >= limit or late()):
+                    self.unfinished = read, outcomes
+                    return outcomes
         elif kind == EntryKind.CONFIGURATION:
             self.configuration = Configuration.decode(data)
         elif index == 1:
@@ -102,21 +124,27 @@ class Applier:
             return []  # `apply` reports the error in its turn
         return read if len(read) == len(datas) else []
 
-    def apply_ahead(self, entries: Iterable[Entry], readings: Iterable[Reading], limit: int) -> int:
-        """Apply the next entries, whose decoded data is in `readings`, up to about `limit`
-        commands. Returns the number of commands applied. Outcomes are kept in the client sessions
-        and not returned, as no caller waits for them. Raises the errors of `apply`.
+    def apply_ahead(
+        self,
+        entries: Iterable[Entry],
+        readings: Iterable[Reading],
+        limit: int,
+        late: Callable[[], bool] = _never,
+    ) -> int:
+        """Do what `apply` does for the next entries, whose decoded data is in `readings`. Returns
+        the number of their commands. Outcomes are kept in the client sessions and not returned, as
+        no caller waits for them.
         """
         # At a start this applies up to a million commands. Hence the local names, and the inlined
         # code of `_once`. For consecutive entries of a client, results are dropped only once.
         result_of, now, count = self._result, self.now, 0
         expired = session = ClientSession(2**63)  # none of its commands is applied
         last_number, below, results = -1, session.below, session.results
-        for (index, term, _, _), (header, commands) in zip(entries, readings, strict=False):
-            kind, number, lowest, stamp, left_out = header
-            if kind or left_out:
+        for entry, read in zip(entries, readings, strict=False):
+            (kind, number, lowest, stamp, left_out), commands = read
+            if kind or left_out or len(commands) != 1:
                 session.forget_below(below)
-                self._command(index, header, commands)
+                self.apply(entry, read, limit - count, late)
                 session, last_number, below, now = expired, -1, expired.below, self.now
             else:
                 if stamp > now:
@@ -128,17 +156,14 @@ class Applier:
                     results, below = session.results, session.below
                 if lowest > below:
                     below = lowest
-                for sequence, value in commands:
-                    if sequence < below or sequence in results:
-                        continue
-                    if len(results) >= RESULTS_MAX:
-                        session.forget_below(below)
-                        if session.full:
-                            continue
+                sequence, value = commands[0]
+                if len(results) >= RESULTS_MAX:
+                    session.forget_below(below)
+                if sequence >= below and sequence not in results and len(results) < RESULTS_MAX:
                     results[sequence] = result_of(value)
-            self.index, self.term = index, term
+                self.index, self.term, _, _ = entry
             count += len(commands) or 1
-            if count >= limit:
+            if count >= limit or self.unfinished or late():
                 break
         session.forget_below(below)
         return count
@@ -163,13 +188,12 @@ class Applier:
         """
         return self._machine.deadline() if self.timed else None
 
-    def _command(
-        self, index: int, header: Sequence[Any], commands: Sequence[Command]
-    ) -> list[Outcome]:
-        kind, number, below, stamp, left_out = header
+    def _outcomes(self, index: int, read: Reading, done: int) -> Iterable[Outcome]:
+        """Apply the commands after the first `done`, each when its outcome is fetched."""
+        (kind, number, below, stamp, left_out), commands = read
         self._advance(stamp)
         if kind == CommandKind.COMMANDS:
-            return self._commands(number, below, left_out, commands)
+            return self._commands(number, below, left_out, commands[done:])
         if kind == CommandKind.OPEN:
             self._sessions.open(index, number)
             return [index]
@@ -192,15 +216,15 @@ class Applier:
 
     def _commands(
         self, number: int, below: int, left_out: list[int], commands: Sequence[Command]
-    ) -> list[Outcome]:
+    ) -> Iterable[Outcome]:
         session = self._sessions.touch(number)
         if session is None:
             return [Refusal(EXPIRED, "", unknown=False)] * len(commands)
         session.forget_below(below)
-        return [
+        return (
             _GIVEN_UP if left_out and sequence in left_out else self._once(session, sequence, value)
             for sequence, value in commands
-        ]
+        )
 
     def _once(self, session: ClientSession, sequence: int, value: Any) -> Outcome:
         results = session.results
@@ -229,6 +253,7 @@ class Applier:
         this call, later parts when their turn comes. Raises the errors of the state machine, and
         `CodecError` for a state that cannot be packed.
         """
+        assert self.unfinished is None
         head = [
             SNAPSHOT_FORMAT,
             self.index,
@@ -252,7 +277,7 @@ class Applier:
         for _ in self._machine.restore_parts(parts) or ():
             yield None
             yield from parts.unpacking()
-        self._sessions = sessions
+        self._sessions, self.unfinished = sessions, None
         self.index, self.term, self.now, self.configuration = index, term, now, configuration
 
 

@@ -5,12 +5,13 @@ applied.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from itertools import islice
 from operator import itemgetter
 
 from holon_actors.distributed.consensus.apply.applier import Applier
 from holon_actors.distributed.consensus.apply.entry_codec import Reading
+from holon_actors.distributed.consensus.apply.outcomes import Outcome
 from holon_actors.distributed.consensus.core.entries import Entry
 from holon_actors.distributed.consensus.core.reasons import LOST_LEADERSHIP
 from holon_actors.distributed.consensus.member.calls import Answering, LogCall, MemberCall
@@ -78,26 +79,28 @@ class ApplyQueue:
         """Restart the counts."""
         self.entries = self.size = 0
 
-    def run(self, limit: int) -> None:
-        """Apply about `limit` commands and answer their callers. Raises what
-        `Applier.apply` does.
+    def run(self, limit: int, late: Callable[[], bool] = lambda: False) -> None:
+        """Apply up to `limit` commands, until `late` returns True, and answer the callers of the
+        finished entries. Raises what `Applier.apply` does.
         """
-        if len(self._pending) < _AHEAD_MIN:
-            self._run(limit)
+        if self._applier.unfinished:
+            # No further entry is started, so that a snapshot can be taken after this one.
+            self._apply_next(limit, late)
+        elif len(self._pending) < _AHEAD_MIN:
+            self._run(limit, late)
         else:
             with collector_paused():
-                self._run(limit)
+                self._run(limit, late)
 
-    def _run(self, limit: int) -> None:
+    def _run(self, limit: int, late: Callable[[], bool]) -> None:
         pending = self._pending
         while pending and limit > 0:
             if len(pending) >= _AHEAD_MIN and pending[0].index > self._looked_at:
                 self._read_ahead()
-            limit -= (
-                self._apply_decoded(limit)
-                if self._readings
-                else self._apply_next(pending.popleft(), None)
-            )
+            apply = self._apply_decoded if self._readings else self._apply_next
+            limit -= apply(limit, late)
+            if self._applier.unfinished or late():
+                return
 
     def _read_ahead(self) -> None:
         """Decode the next entries of a long backlog together, if they are small commands without a
@@ -109,7 +112,7 @@ class ApplyQueue:
         if datas and sum(map(len, datas)) <= _AHEAD_BYTES and not any(map(_kind, ahead)):
             self._readings = self._applier.read_ahead(datas)
 
-    def _apply_decoded(self, limit: int) -> int:
+    def _apply_decoded(self, limit: int, late: Callable[[], bool]) -> int:
         """Apply entries that were decoded ahead, up to the next one with a waiting caller. Returns
         the number of commands applied.
         """
@@ -117,8 +120,8 @@ class ApplyQueue:
         first = pending[0].index
         without_caller = self._without_caller(first)
         if without_caller == 0:
-            return self._apply_next(pending.popleft(), readings.pop(0))
-        count = self._applier.apply_ahead(pending, islice(readings, without_caller), limit)
+            return self._apply_next(limit, late)
+        count = self._applier.apply_ahead(pending, islice(readings, without_caller), limit, late)
         done = self._applier.index + 1 - first
         self.entries += done
         self.size += sum([len(pending.popleft().data) for _ in range(done)])
@@ -132,24 +135,23 @@ class ApplyQueue:
         place = self._calls.first_place
         return None if place is None else max(0, place - first)
 
-    def _apply_next(self, entry: Entry, reading: Reading | None) -> int:
-        calls = self._calls.committed(entry.index)
-        own = None
-        for term, call in calls:
+    def _apply_next(self, limit: int, late: Callable[[], bool]) -> int:
+        entry = self._pending[0]
+        own = self._calls.at(entry.index, entry.term)
+        reading = own.read if isinstance(own, LogCall) else None
+        outcomes = self._applier.apply(entry, reading, limit, late)
+        if not self._applier.unfinished:
+            self._finish(self._pending.popleft(), outcomes)
+        return len(outcomes) or 1
+
+    def _finish(self, entry: Entry, outcomes: list[Outcome]) -> None:
+        del self._readings[:1]
+        self.entries += 1
+        self.size += len(entry.data)
+        for term, call in self._calls.committed(entry.index):
             if term == entry.term:
-                own = call
+                call.answer(outcomes, self._answering)
             else:
                 # The entry of another leader has this index, so the caller's entry was never
                 # committed.
                 call.refuse(LOST_LEADERSHIP, "", False, self._answering)
-        return self._apply(entry, own, reading)
-
-    def _apply(self, entry: Entry, call: MemberCall | None, reading: Reading | None) -> int:
-        if isinstance(call, LogCall):
-            reading = call.read
-        outcomes = self._applier.apply(entry, reading)
-        self.entries += 1
-        self.size += len(entry.data)
-        if call is not None:
-            call.answer(outcomes, self._answering)
-        return len(outcomes) or 1

@@ -4,6 +4,7 @@ joins.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
@@ -27,7 +28,12 @@ from holon_actors.distributed.consensus.member.lost_log import check_log
 from holon_actors.distributed.consensus.member.member_state import MemberState
 from holon_actors.distributed.consensus.member.peers import elsewhere
 from holon_actors.distributed.consensus.member.snapshotting import restore
-from holon_actors.distributed.consensus.member.sole_member import has_moved, make_alone
+from holon_actors.distributed.consensus.member.sole_member import (
+    finish_recovery,
+    has_moved,
+    make_alone,
+    was_forced,
+)
 from holon_actors.distributed.consensus.settings import RaftSettings
 from holon_actors.distributed.consensus.state_machine import StateMachine
 from holon_actors.distributed.consensus.storage import GroupLog, LogStore
@@ -107,6 +113,10 @@ async def take_state(
     await restore(applier, log.snapshots, recovered.snapshot, lambda: True)
     # Only now, so that a folder with a state that the state machine refuses stays unchanged.
     await store.begin()
+    if was_forced(recovered, node):
+        # Only the clock can tell two recoveries from the same backup apart.
+        floor = time.time_ns() // 1_000
+        recovered = await finish_recovery(log, recovered, applier, machine, floor)
     if has_moved(recovered, node, address):
         recovered = await make_alone(log, recovered, node, address)
     if recovered.commit and recovered.entries and recovered.entries[0].index == 1:

@@ -57,6 +57,9 @@ __all__ = ["RaftMember"]
 
 T = TypeVar("T")
 
+# The time for applying commands in one turn of the loop. A heartbeat takes several turns.
+_APPLY_TICKS = 0.1
+
 
 class _Mark(Enum):
     """Messages from a member to itself."""
@@ -302,7 +305,9 @@ class RaftMember(Actor):
         self._applying = True
         applier, settings = self._applier, self._member_state.settings
         before, time = applier.index, applier.now
-        self._apply_queue.run(settings.apply_slice)
+        clock = self.system.clock
+        ends_at = clock() + settings.tick_s * _APPLY_TICKS
+        self._apply_queue.run(settings.apply_slice, lambda: clock() >= ends_at)
         if applier.now > time:
             self._member_state.clock.observe(
                 applier.now, self.system.clock(), self._member_state.leads
@@ -315,7 +320,7 @@ class RaftMember(Actor):
         self._applying = bool(self._apply_queue)
         if self._applying:
             self._later(_Mark.GO_ON)
-        if self._apply_queue.grown(settings):
+        if self._snapshot_calls or self._apply_queue.grown(settings):
             self._take_snapshot()
 
     def _restore(self, meta: SnapshotMeta) -> None:
@@ -338,7 +343,7 @@ class RaftMember(Actor):
     # --- snapshots ---
 
     def _take_snapshot(self) -> None:
-        if not self._snapshots.busy and self._snapshots.restoring is None:
+        if not (self._snapshots.busy or self._snapshots.restoring or self._applier.unfinished):
             self._snapshots.take()
             self._apply_queue.snapshot_taken()
 

@@ -61,6 +61,10 @@ class PendingCalls(Generic[C]):
             self._tie += 1
             heappush(self._reads, (index, self._tie, call))
 
+    def at(self, index: int, term: int) -> C | None:
+        """Return the call with this place in the log, if there is one."""
+        return dict(self._placed.get(index, ())).get(term)
+
     def committed(self, index: int) -> list[tuple[int, C]]:
         """Remove and return the calls placed at an index, each with the term of its place."""
         return self._placed.pop(index, [])

@@ -1,13 +1,13 @@
 """Answers the reads whose index is applied, or keeps them until the state machine has an answer.
 
-A kept read is repeated after entries were applied. It needs no new read index: a later state
+A kept read is repeated after its topic has changed. It needs no new read index: a later state
 contains everything that an earlier one had. A small change may concern many reads, so the member
-repeats only some per turn of the event loop, beginning with the oldest attempts.
+repeats only some per turn of the event loop, in the order in which they became due.
 """
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterable
 from math import inf
 
@@ -36,9 +36,12 @@ class PendingReads:
         "_ask_soon",
         "_asking",
         "_calls",
+        "_due",
         "_ends_at",
         "_kept",
         "_kept_max",
+        "_lengths",
+        "_topics",
         "_withdrawn",
     )
 
@@ -53,7 +56,10 @@ class PendingReads:
         self._kept_max = member_state.settings.core.reads_max
         self._calls = calls
         self._ask_soon = ask_soon
-        self._kept: deque[_Kept] = deque()  # ordered by `asked_at`
+        self._kept: dict[_Kept, None] = {}  # each is also in `_topics` or in `_due`
+        self._topics: dict[str | None, dict[_Kept, None]] = {}
+        self._lengths: Counter[int] = Counter()  # of the strings in `_topics`
+        self._due: OrderedDict[_Kept, None] = OrderedDict()
         self._asking = False  # a call of `ask_again` is scheduled
         self._ends_at = inf  # no kept read expires before this time
         self._withdrawn: set[int] = set()  # numbers of the reads withdrawn since the last tick
@@ -73,21 +79,30 @@ class PendingReads:
                     reply.send(answering([query(value) for _, value in commands]))
 
     def applied(self) -> None:
-        """Schedule the kept reads, as the state has changed."""
-        if self._kept and not self._asking:
-            self._asking = True
-            self._ask_soon()
+        """Schedule the kept reads that the applied entries concern."""
+        changed = self._applier.changed_topics()
+        if not self._topics:
+            return
+        if changed is None:
+            topics = list(self._topics)
+        else:
+            prefixes = (each[:length] for each in changed for length in self._lengths)
+            topics = [None, *filter(self._topics.__contains__, prefixes)]
+        for topic in topics:
+            if topic in self._topics:
+                self._due.update(self._pop_topic(topic))
+        self._schedule()
 
     def ask_again(self) -> None:
-        """Repeat some of the reads that were not repeated since the state has changed."""
+        """Repeat some of the reads that are due."""
         self._asking = False
-        kept, index, limit = self._kept, self._applier.index, _ASKED_AT_ONCE
-        while kept and kept[0].asked_at < index:
-            if limit <= 0:
-                self.applied()
-                return
-            limit -= max(1, len(kept[0].commands))
-            self._try(kept.popleft())
+        limit = _ASKED_AT_ONCE
+        while self._due and limit > 0:
+            read = next(iter(self._due))
+            limit -= max(1, len(read.commands))
+            self._remove(read)
+            self._try(read)
+        self._schedule()
 
     def withdraw(self, number: int) -> None:
         """Mark a read whose client does not wait any more. The next tick removes all marked reads
@@ -100,11 +115,9 @@ class PendingReads:
         if now < self._ends_at and not self._withdrawn:
             return
         withdrawn, self._withdrawn = self._withdrawn, set()
-        over: deque[_Kept] = deque()
-        kept: deque[_Kept] = deque()
-        for read in self._kept:
-            (over if read.ends_at <= now or read.number in withdrawn else kept).append(read)
-        self._kept = kept
+        over = [read for read in self._kept if read.ends_at <= now or read.number in withdrawn]
+        for read in over:
+            self._remove(read)
         self._ends_at = min((read.ends_at for read in self._kept), default=inf)
         self._refuse(over, NOT_YET)
 
@@ -112,15 +125,17 @@ class PendingReads:
         """Refuse all kept reads, as this member may be cut off from new entries. Their clients try
         again.
         """
-        kept, self._kept = self._kept, deque()
-        self._ends_at = inf
-        self._refuse(kept, NO_LEADER)
+        self._refuse(self._remove_all(), NO_LEADER)
 
     def fail(self, error: Exception) -> None:
         """Fail all kept reads, as the member is out of service."""
-        for read in self._kept:
+        for read in self._remove_all():
             read.reply.fail(error)
-        self._kept.clear()
+
+    def _schedule(self) -> None:
+        if self._due and not self._asking:
+            self._asking = True
+            self._ask_soon()
 
     def _try(self, read: _Kept) -> None:
         outcomes = [self._applier.query(value) for _, value in read.commands]
@@ -129,9 +144,36 @@ class PendingReads:
         elif len(self._kept) >= self._kept_max:
             self._refuse([read], BUSY)
         else:
-            read.asked_at = self._applier.index
-            self._kept.append(read)
-            self._ends_at = min(self._ends_at, read.ends_at)
+            self._keep(read)
+
+    def _keep(self, read: _Kept) -> None:
+        if len(read.commands) == 1:  # as clients send them
+            read.topic = self._applier.wait_topic(read.commands[0][1])
+        if read.topic is not None and read.topic not in self._topics:
+            self._lengths[len(read.topic)] += 1
+        self._topics.setdefault(read.topic, {})[read] = None
+        self._kept[read] = None
+        self._ends_at = min(self._ends_at, read.ends_at)
+
+    def _remove(self, read: _Kept) -> None:
+        del self._kept[read]
+        if read in self._due:
+            del self._due[read]
+        elif len(self._topics[read.topic]) > 1:
+            del self._topics[read.topic][read]
+        else:
+            self._pop_topic(read.topic)
+
+    def _remove_all(self) -> list[_Kept]:
+        reads = list(self._kept)
+        for read in reads:
+            self._remove(read)
+        return reads
+
+    def _pop_topic(self, topic: str | None) -> dict[_Kept, None]:
+        if topic is not None:
+            self._lengths -= Counter([len(topic)])
+        return self._topics.pop(topic)
 
     def _refuse(self, reads: Iterable[_Kept], reason: str) -> None:
         for read in reads:
@@ -140,7 +182,7 @@ class PendingReads:
 
 
 class _Kept:
-    __slots__ = ("asked_at", "commands", "ends_at", "number", "reply")
+    __slots__ = ("commands", "ends_at", "number", "reply", "topic")
 
     def __init__(
         self, reply: DeferredReply, commands: list[Command], ends_at: float, number: int
@@ -149,7 +191,7 @@ class _Kept:
         self.commands = commands
         self.ends_at = ends_at
         self.number = number
-        self.asked_at = 0  # the applied index at the last attempt
+        self.topic: str | None = None
 
 
 def _is_open(outcome: Outcome) -> bool:

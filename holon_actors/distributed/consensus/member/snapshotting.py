@@ -35,7 +35,7 @@ from holon_actors.distributed.consensus.storage import (
 )
 from holon_actors.storage import DiskFull, FileMissing
 
-__all__ = ["NotTaken", "Restored", "Snapshotting", "Taken", "restore"]
+__all__ = ["NotTaken", "Restored", "Slices", "Snapshotting", "Taken", "restore"]
 
 _SLICE_S = 0.001
 _STEPS_MAX = 100  # needed with a simulated clock, which stands still while plain code runs
@@ -254,10 +254,14 @@ class Slices:
         self._due = self._time() + _SLICE_S
         self._steps = 0
 
+    def late(self) -> bool:
+        """True if the time of this slice is over."""
+        return self._time() >= self._due
+
     async def stepped(self) -> None:
         """Count a step. At the end of a slice, let other tasks have their turns."""
         self._steps += 1
-        if self._steps < _STEPS_MAX and self._time() < self._due:
+        if self._steps < _STEPS_MAX and not self.late():
             return
         if hasattr(os, "sched_yield"):  # not available on all platforms
             # Linux flushes files in kernel threads bound to this processor. They would wait for

@@ -1,10 +1,20 @@
 from __future__ import annotations
 
+import asyncio
+from dataclasses import replace
+from itertools import count, islice
 from typing import Any
+
+import pytest
 
 from holon_actors.distributed.consensus import RaftSettings
 from holon_actors.distributed.consensus.apply.applier import Applier
-from holon_actors.distributed.consensus.apply.entry_codec import open_entry, read_entry
+from holon_actors.distributed.consensus.apply.entry_codec import (
+    CommandPacker,
+    command_entry,
+    open_entry,
+    read_entry,
+)
 from holon_actors.distributed.consensus.apply.outcomes import Refusal
 from holon_actors.distributed.consensus.core.configuration import Configuration
 from holon_actors.distributed.consensus.core.entries import Entry
@@ -13,7 +23,8 @@ from holon_actors.distributed.consensus.member.apply_queue import ApplyQueue
 from holon_actors.distributed.consensus.member.calls import LogCall, MemberCall
 from holon_actors.distributed.consensus.member.pending_calls import PendingCalls
 from holon_actors.distributed.consensus.wire.requests import Answers
-from tests.distributed.consensus.kit import Registers
+from holon_actors.testing import Simulation, eventually
+from tests.distributed.consensus.kit import SMALL, Registers, SimGroup
 
 
 class Reply:
@@ -103,3 +114,45 @@ def test_entries_of_other_kinds_hold_up_no_long_backlog() -> None:
     )
     apply_queue.run(100)
     assert apply_queue.entries == 59
+
+
+@pytest.mark.parametrize("sizes", [[50], [1] * 40, [1, 9, 2] * 10])
+@pytest.mark.parametrize("by_time", [False, True])
+def test_a_slice_may_stop_within_an_entry(sizes: list[int], by_time: bool) -> None:
+    machine, waiting, reply = Registers(), PendingCalls[MemberCall](), Reply()
+    applier = Applier(machine, Configuration())
+    apply_queue = ApplyQueue(applier, waiting, lambda outcomes: Answers(outcomes, "", {}, 1))
+    datas, numbers = [DATA], count(1)
+    for size in sizes:
+        body = CommandPacker(10_000)
+        for number in islice(numbers, size):
+            body.add(number, ["append", "k", number])
+        datas.append(command_entry(1, 1, 0.0, [], body.data()))
+    waiting.add(1, LogCall(reply, read_entry(datas[-1])))  # type: ignore[arg-type]
+    waiting.placed(1, len(datas), 1)
+    apply_queue.add(Entry(index, 1, 0, data) for index, data in enumerate(datas, 1))
+    while apply_queue:
+        assert not reply.sent
+        most = machine.applied + 4
+        apply_queue.run(
+            999 if by_time else 4, lambda most=most: by_time and machine.applied >= most
+        )
+        assert machine.applied <= most
+    assert machine.items["k"] == list(range(1, sum(sizes) + 1))
+    assert (len(reply.sent), apply_queue.entries) == (sizes[-1], len(datas))
+
+
+def test_snapshots_and_restarts_amid_large_entries_apply_each_command_once() -> None:
+    async def scenario(sim: Simulation) -> None:
+        group = SimGroup(sim, settings=replace(SMALL, snapshot_entries=2))
+        async with group.client() as client:
+            for name in "abc":
+                puts = [client.propose(["put", "k", n], timeout=60.0) for n in range(100)]
+                await asyncio.gather(*puts)
+                assert group.groups[group.leader].status().snapshot_index
+                sim.crash(name)
+                sim.restart(name)
+            assert await client.read("applied", timeout=60.0) == 300
+            await eventually(lambda: group.alike, within=60.0)
+
+    Simulation(1).run(scenario)

@@ -10,7 +10,11 @@ from bisect import bisect_right
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
+from holon_actors.distributed.consensus.machines.key_value.changed_keys import ChangedKeys
+
 __all__ = ["ChangeHistory", "Past"]
+
+_SCANNED_MAX = 32  # so few changes are quicker to go through than to look up
 
 
 class Past(NamedTuple):
@@ -34,17 +38,30 @@ class ChangeHistory:
     def __init__(self, events_max: int, bytes_max: int) -> None:
         self._events_max = events_max
         self._bytes_max = bytes_max
+        self.clear(0)
+
+    def clear(self, revision: int) -> None:
+        """Start again, with no changes up to a revision."""
         self._events: list[Past] = []
         self._first = 0
         self._bytes = 0
-        self.forgotten = 0
+        self.forgotten = revision
+        self.keys = ChangedKeys(revision)
 
     def append(self, past: Past) -> None:
         """Add the latest change, and delete the oldest ones beyond the limits."""
         self._events.append(past)
+        self.keys.add(past.key, past.revision)
         self._bytes += _size(past)
         if self._bytes > self._bytes_max or len(self._events) - self._first > self._events_max:
             self._forget_some()
+
+    def start_of(self, prefix: str, after: int) -> int:
+        """Return a revision from which a watch sees the same changes as from `after`."""
+        few = len(self._events) < _SCANNED_MAX or self._events[-_SCANNED_MAX].revision <= after
+        if few and after >= self.forgotten:
+            return after
+        return self.keys.unchanged_until(prefix, after)
 
     def after(self, revision: int) -> Iterator[Past]:
         """Iterate over the kept changes with a higher revision."""

@@ -33,7 +33,7 @@ class Leases:
     def __init__(self) -> None:
         self._leases: dict[int, KeyLease] = {}
         self._deadlines: list[tuple[float, int]] = []
-        self._last = 0
+        self.last = 0
         self._now = 0.0
 
     def __len__(self) -> int:
@@ -52,10 +52,10 @@ class Leases:
 
     def grant(self, ttl: float) -> int:
         """Create a lease and return its number."""
-        self._last += 1
-        lease = self._leases[self._last] = KeyLease(self._last, ttl, self._now + ttl)
+        self.last += 1
+        lease = self._leases[self.last] = KeyLease(self.last, ttl, self._now + ttl)
         self._expect(lease)
-        return self._last
+        return self.last
 
     def keep(self, number: int) -> float:
         """Extend a lease by its full ttl, and return the ttl. Raises `LeaseNotFound`."""
@@ -109,13 +109,13 @@ class Leases:
     def state(self) -> dict[str, Any]:
         """Return the leases for a snapshot, without their keys: a key is stored with its lease."""
         leases = [[each.number, each.ttl, each.deadline] for each in self._leases.values()]
-        return {"leases": leases, "lease": self._last, "now": self._now}
+        return {"leases": leases, "lease": self.last, "now": self._now}
 
     @classmethod
     def of_state(cls, state: dict[str, Any]) -> Leases:
         """Restore the leases from a snapshot."""
         leases = cls()
-        leases._last, leases._now = state["lease"], state["now"]
+        leases.last, leases._now = state["lease"], state["now"]
         leases._leases = {each[0]: KeyLease(*each) for each in state["leases"]}
         leases._rebuild(leases._leases.values())
         return leases

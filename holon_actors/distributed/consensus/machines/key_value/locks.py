@@ -6,6 +6,7 @@ So the resource guarded by a lock can reject a holder that has lost the lock wit
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -23,13 +24,14 @@ class Lock:
 
 class Locks:
     """The held locks by name. `_names` has the names of the locks that each lease holds or waits
-    for.
+    for. `on_change` is called with each lease that leaves a lock or its line.
     """
 
     def __init__(self) -> None:
         self._locks: dict[str, Lock] = {}
         self._names: dict[int, dict[str, None]] = {}
-        self._token = 0
+        self.last_token = 0
+        self.on_change: Callable[[int], None] = lambda _: None
 
     def get(self, name: str) -> Lock | None:
         """Return a lock, or None if it is free."""
@@ -67,6 +69,7 @@ class Locks:
         if lock is None or self.ticket(name, lease) is None:
             return False
         self._forget_name(name, lease)
+        self.on_change(lease)
         if lock.lease == lease:
             self._pass_on(name, lock)
         else:
@@ -86,11 +89,12 @@ class Locks:
             del self._locks[name]
             return
         del lock.waiting[following]
+        self.on_change(following)
         lock.lease, lock.token = following, self._next_token()
 
     def _next_token(self) -> int:
-        self._token += 1
-        return self._token
+        self.last_token += 1
+        return self.last_token
 
     def _forget_name(self, name: str, lease: int) -> None:
         names = self._names[lease]
@@ -103,13 +107,13 @@ class Locks:
         locks = [
             [name, lock.lease, lock.token, list(lock.waiting)] for name, lock in self._locks.items()
         ]
-        return {"locks": locks, "token": self._token}
+        return {"locks": locks, "token": self.last_token}
 
     @classmethod
     def of_state(cls, state: dict[str, Any]) -> Locks:
         """Restore the locks from a snapshot."""
         locks = cls()
-        locks._token = state["token"]
+        locks.last_token = state["token"]
         for name, lease, token, waiting in state["locks"]:
             locks._locks[name] = Lock(lease, token, dict.fromkeys(waiting))
             for each in (lease, *waiting):

@@ -33,8 +33,13 @@ from holon_actors.distributed.consensus.machines.key_value.commands import (
     Transaction,
 )
 from holon_actors.distributed.consensus.machines.key_value.items import KeyChange
+from holon_actors.distributed.consensus.machines.key_value.queries import GetEvents, GetTicket
 from holon_actors.distributed.consensus.machines.key_value.reading import answer
-from holon_actors.distributed.consensus.machines.key_value.state import KeyValueState
+from holon_actors.distributed.consensus.machines.key_value.state import (
+    KEY_TOPIC,
+    KeyValueState,
+    lease_topic,
+)
 from holon_actors.distributed.consensus.machines.key_value.store import Group, KeyValueStore
 from holon_actors.distributed.consensus.machines.key_value.validation import (
     checked_count,
@@ -82,6 +87,20 @@ class KeyValue(StateMachine):
     def query(self, request: Any) -> Any:
         """Run a query from `queries.py`. Raises `InvalidCommand`."""
         return answer(self._state, request)
+
+    def wait_topic(self, request: Any) -> str | None:
+        """Return the topic of a watch, or of a lease that waits for a lock."""
+        if type(request) is GetEvents:
+            return KEY_TOPIC + request.prefix
+        return lease_topic(request.lease) if type(request) is GetTicket else None
+
+    def changed_topics(self) -> Iterable[str] | None:
+        """Return the topics of the keys and locks that have changed since the last call."""
+        return self._state.take_topics()
+
+    def after_recovery(self, floor: int) -> None:
+        """Raise revisions, lease IDs and tokens to `floor`. Earlier watches get `Compacted`."""
+        self._state.skip_to(floor)
 
     def deadline(self) -> float | None:
         """Return the time at which the next lease may expire, in seconds of the log's time."""

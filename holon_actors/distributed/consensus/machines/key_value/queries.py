@@ -157,7 +157,7 @@ class Event:
 @message(name="holon.kv.EventPage")
 class EventPage:
     """Changes in order, complete up to `revision`, from which the client continues. Changes up to
-    the revision `forgotten` have been deleted: a request that needs any of them gets no changes.
+    the revision `forgotten` have been deleted: a request that may need any of them gets no changes.
     """
 
     events: list[Event]

@@ -41,8 +41,8 @@ __all__ = ["answer"]
 # A page ends when its values have this many bytes, so that it fits into a message.
 _PAGE_BYTES = 1 << 20
 
-# A waiting watch gets the new revision after this many changes of other keys. Otherwise it would
-# search through them each time, until their history is deleted.
+# A watch that is this many revisions behind gets the new revision instead of waiting. Its next
+# read may go to a member that knows less of the past.
 _OTHERS_MAX = 100
 
 
@@ -115,19 +115,22 @@ def _events(state: KeyValueState, request: GetEvents) -> EventPage:
     after = checked_count(request, request.after, "after")
     limit = checked_count(request, request.limit, "limit", 1, LIMIT_MAX)
     wait = checked_flag(request, request.wait, "wait")
-    forgotten = state.history.forgotten
-    if after < forgotten:
-        return EventPage([], state.revision, forgotten)
+    history = state.history
+    start = history.start_of(prefix, after) if wait else after
+    if start < history.forgotten:
+        return EventPage([], state.revision, history.forgotten)
+    forgotten = min(after, history.forgotten)  # the later ones were changes of other keys
     events: list[Event] = []
     size = 0
-    for past in state.history.after(after):
+    for past in history.after(start):
         full = len(events) >= limit or size >= _PAGE_BYTES
         if full and past.revision != events[-1].revision:
             return EventPage(events, events[-1].revision, forgotten)
         if past.key.startswith(prefix):
             events.append(_event(past))
             size += len(past.value or b"")
-    if not events and wait and state.revision - after < _OTHERS_MAX:
+    recent = max(state.revision - _OTHERS_MAX + 1, history.forgotten, history.keys.checkpoint)
+    if not events and wait and after >= recent:
         raise NotYet
     return EventPage(events, max(after, state.revision), forgotten)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, TypeVar
 
@@ -16,15 +17,23 @@ from holon_actors.distributed.consensus.machines.key_value.items import (
 from holon_actors.distributed.consensus.machines.key_value.leases import KeyLease, Leases
 from holon_actors.distributed.consensus.machines.key_value.locks import Locks
 
-__all__ = ["KeyValueState"]
+__all__ = ["KEY_TOPIC", "KeyValueState", "lease_topic"]
 
 _NAME, _VERSION = "holon.kv", 1  # see `format_numbers.py` for the next one
 _FORMAT = f"{_NAME}/{_VERSION}"
 # The most items or events in a part of a snapshot, and the bytes of values after which it ends.
 _PART_MAX = 500
 _PART_BYTES = 1 << 20
+_TOPICS_MAX = 20_000  # with more changes at once, all waiting reads are repeated
+_SKIPPED = 10**9  # numbers, after a recovery with a clock that is behind that of an earlier one
+KEY_TOPIC = "key "  # followed by the key
 
 T = TypeVar("T")
+
+
+def lease_topic(lease: int) -> str:
+    """Return the topic of the reads with which a lease waits for locks."""
+    return f"lease {lease}."
 
 
 class KeyValueState:
@@ -40,6 +49,23 @@ class KeyValueState:
         self.leases = Leases()
         self.locks = Locks()
         self.history = ChangeHistory(history_max, history_bytes_max)
+        self._topics: deque[str] = deque(maxlen=_TOPICS_MAX)
+        self._checkpoint = 0  # of the history's keys, when the topics were last taken
+        self.locks.on_change = self._note_lease
+
+    def take_topics(self) -> list[str] | None:
+        """Return the topics that have changed since the last call, or None for all."""
+        topics = list(self._topics)
+        self._topics.clear()
+        before, self._checkpoint = self._checkpoint, self.history.keys.checkpoint
+        return topics if len(topics) < _TOPICS_MAX and before == self._checkpoint else None
+
+    def skip_to(self, floor: int) -> None:
+        """Continue all numbers from `floor`, and drop the history."""
+        used = max(self.revision, self.leases.last, self.locks.last_token)
+        floor = floor if floor > used else used + _SKIPPED
+        self.revision = self.leases.last = self.locks.last_token = floor
+        self.history.clear(floor)
 
     def change(self, changes: Iterable[KeyChange], *, deleted_as: str = "delete") -> int:
         """Apply checked changes with one new revision. Returns the store's revision after them."""
@@ -74,6 +100,10 @@ class KeyValueState:
     def _note(self, past: Past) -> None:
         self.revision = past.revision
         self.history.append(past)
+        self._topics.append(KEY_TOPIC + past.key)
+
+    def _note_lease(self, lease: int) -> None:
+        self._topics.append(lease_topic(lease))
 
     def clear_up_after(self, lease: KeyLease, kind: str) -> None:
         """Delete the keys of an ended lease and release its locks, in the order of their names: the
@@ -108,7 +138,8 @@ class KeyValueState:
         self.revision = head["revision"]
         self.leases = Leases.of_state(head)
         self.locks = Locks.of_state(head)
-        self.history.forgotten = head["forgotten"]
+        self.locks.on_change = self._note_lease
+        self.history.clear(head["forgotten"])
         for part in parts:
             self.items.load(part["items"])
             self.history.load(part["events"])
