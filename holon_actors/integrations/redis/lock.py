@@ -25,7 +25,9 @@ from holon_actors.util.wire_names import wire_named
 __all__ = ["LockLost", "RedisLock"]
 
 LOOK_S = 0.05
-_GONE = "expired while it was held, or Redis lost it (eviction, failover or restart)"
+_TRUSTED = 0.98  # the part of the ttl that an owner relies on, as clocks drift and timers are late
+_EXPIRED = "expired while it was held"
+_GONE = f"{_EXPIRED}, or Redis lost it (eviction, failover or restart)"
 
 _logger = logging.getLogger("holon_actors")
 
@@ -41,8 +43,8 @@ class RedisLock:
     The lock is renewed while the block runs, and expires `ttl` seconds after its owner dies.
     `token` is a fencing token, larger than that of every earlier owner. Send it to the resource
     that the lock protects, and reject smaller tokens there: an owner that was paused for longer
-    than `ttl` does not know that it has lost the lock. A running owner finds out by the time the
-    lock may have expired: the block is cancelled and raises `LockLost`.
+    than `ttl` does not know that it has lost the lock. A running owner finds out before the
+    lock can expire: the block is cancelled and raises `LockLost`.
 
     - The lock is not reentrant. A task that enters the same `RedisLock` again gets `ConfigError`.
     - Redis counts the tokens, so they restart at 1 if Redis loses its data or evicts the counter,
@@ -60,6 +62,8 @@ class RedisLock:
         self._eviction = eviction_check(url, LOCKS)
         self._keys = [f"{{{name}}}:lock", f"{{{name}}}:fence"]
         self._ttl_ms = max(1, int(1000 * ttl))
+        self._trusted_s = _TRUSTED * self._ttl_ms / 1000
+        self._lost_at = 0.0
         self._owner = f"{os.getpid()}-{secrets.token_hex(8)}"
         self._holding: asyncio.Task[None] | None = None
         self._user: asyncio.Task[object] | None = None  # in the block, and not told of a loss
@@ -80,6 +84,7 @@ class RedisLock:
             raise
         self._user = asyncio.current_task()
         assert self._user is not None
+        self._lost_at = asked_at + self._trusted_s
         self._holding = asyncio.get_running_loop().create_task(self._hold(asked_at))
         return token
 
@@ -97,7 +102,7 @@ class RedisLock:
                 await free(self._client, self._keys[0], self._owner)
                 raise
             if token:
-                if clock() < asked_at + self._ttl_ms / 1000:
+                if clock() < asked_at + self._trusted_s:
                     return int(token), asked_at
                 _logger.warning("retrying to acquire %s: Redis took longer than ttl", self._keys[0])
             await asyncio.sleep(LOOK_S)
@@ -106,7 +111,7 @@ class RedisLock:
         """Renew the lock. A timer tells of its end, as the client may try for longer."""
         renew = self._client.register_script(RENEW)
         loop, ttl_s = asyncio.get_running_loop(), self._ttl_ms / 1000
-        end = loop.call_at(asked_at + ttl_s, self._lose)
+        end = loop.call_at(self._lost_at, self._lose)
         try:
             while self._user is not None:
                 await asyncio.sleep(asked_at + ttl_s / 3 - loop.time())
@@ -118,14 +123,15 @@ class RedisLock:
                     continue
                 end.cancel()
                 if is_held:
-                    end = loop.call_at(asked_at + ttl_s, self._lose)
+                    self._lost_at = asked_at + self._trusted_s
+                    end = loop.call_at(self._lost_at, self._lose)
                 else:
                     count_loss("lock")
                     self._lose(_GONE)
         finally:
             end.cancel()
 
-    def _lose(self, how: str = "expired while it was held") -> None:
+    def _lose(self, how: str = _EXPIRED) -> None:
         self._loss = how
         user, self._user = self._user, None
         if user is not None and self._holding is not None:
@@ -140,13 +146,16 @@ class RedisLock:
     ) -> None:
         assert self._holding is not None
         is_lost, self._user = self._user is None, None
+        # The timer has not run if the block kept the event loop busy until its end.
+        is_late = error is None and asyncio.get_running_loop().time() >= self._lost_at
         try:
             await end_tasks(self._holding)
             if is_lost:
                 task = asyncio.current_task()
                 assert task is not None
                 task.uncancel()
-                lost = LockLost(f"{self._keys[0]} {self._loss}")
+            if is_lost or is_late:
+                lost = LockLost(f"{self._keys[0]} {self._loss if is_lost else _EXPIRED}")
                 mark_store_outage(lost)
                 raise lost from error
         finally:

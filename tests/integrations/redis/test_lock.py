@@ -63,12 +63,12 @@ def lose_lock(server: Server) -> None:
     told_at = list[float]()
     with pytest.raises(LockLost):
         run_virtual(work())
-    assert told_at == [pytest.approx(server.expires_at)]
+    assert told_at == [pytest.approx(server.expires_at - 0.02 * TTL_S)]
 
 
 @pytest.mark.parametrize("away_at", [0.0, 20.0])
 @pytest.mark.parametrize("fails_after_s", [0.0, 1.0, 2.9, 5.0, 100.0])
-def test_an_owner_whose_renewals_fail_is_told_when_the_key_expires(
+def test_an_owner_whose_renewals_fail_is_told_before_the_key_expires(
     away_at: float, fails_after_s: float, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     server = Server(monkeypatch)
@@ -102,3 +102,15 @@ def test_a_task_that_enters_its_lock_again_is_told_so(monkeypatch: pytest.Monkey
 
     Server(monkeypatch)
     run_virtual(work())
+
+
+def test_an_owner_that_blocks_the_loop_beyond_its_ttl_is_told_at_the_end(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def work() -> None:
+        async with RedisLock(url="redis://127.0.0.1:1", name="report", ttl=TTL_S):
+            asyncio.get_running_loop()._jumping.now_s += TTL_S
+
+    Server(monkeypatch)
+    with pytest.raises(LockLost, match="expired"):
+        run_virtual(work())

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import math
+from collections.abc import Callable
+from contextlib import suppress
 from types import TracebackType
 from typing import Any, Protocol, Self
 
@@ -13,11 +16,15 @@ from holon_actors.distributed.consensus.machines.key_value.commands import (
 )
 from holon_actors.distributed.consensus.machines.key_value.errors import LeaseNotFound
 from holon_actors.errors import ConfigError, HolonError
+from holon_actors.util.loop_clock import precise_clock
 
 __all__ = ["HeldLease", "Store"]
 
-# The number of times a lease is extended per ttl: two attempts may fail before the lease ends.
+# The number of times a lease is extended per ttl: one attempt may fail without a loss.
 _KEPT_PER_TTL = 3
+# The part of the ttl by which a holder gives up early, as clocks drift and timers are late.
+_MARGIN = 0.1
+_CONFIRM_ATTEMPTS = 3
 
 
 class Store(Protocol):
@@ -46,6 +53,12 @@ class HeldLease:
         self._keeper: asyncio.Task[None] | None = None
         self._lost = asyncio.Event()
         self._revoked = False
+        self._gone = False  # the group has reported the end of the lease
+        # When the last successful grant or renewal was sent: the group counts from no earlier time.
+        self._renewed_at = -math.inf
+        self._lost_at = math.inf
+        self._timer: asyncio.TimerHandle | None = None  # only during the block
+        self._on_lost: Callable[[], None] | None = None
 
     def __int__(self) -> int:
         if not self._number:
@@ -54,7 +67,11 @@ class HeldLease:
 
     @property
     def lost(self) -> bool:
-        """True once this process has learned that the lease ended during the block."""
+        """True once the lease may have ended during the block: the group has reported its end, or
+        it was not renewed for 90% of its `ttl`, by this process's clock. It then stays True.
+        """
+        if self._timer is not None and self._clock() >= self._lost_at:
+            self._lose()  # the event loop was blocked
         return self._lost.is_set()
 
     @property
@@ -63,12 +80,17 @@ class HeldLease:
         return self._revoked
 
     async def wait_lost(self) -> None:
-        """Wait until this process knows that the lease has ended."""
+        """Wait until `lost` is True, which is before the group lets the lease expire."""
         await self._lost.wait()
 
     async def __aenter__(self) -> Self:
+        loop = asyncio.get_running_loop()
+        self._clock = precise_clock(loop)
+        self._gone = self._revoked = False
+        self._renewed_at = self._clock()
         self._number = await self._store.propose(GrantLease(self._ttl))
-        self._keeper = asyncio.get_running_loop().create_task(self._keep())
+        await self._confirm()
+        self._keeper = loop.create_task(self._keep())
         return self
 
     async def __aexit__(
@@ -78,27 +100,59 @@ class HeldLease:
         traceback: TracebackType | None,
     ) -> None:
         assert self._keeper is not None
+        assert self._timer is not None
+        # A group that does not respond must not keep the caller from acting on a loss in time.
+        limit_s = self._ttl * _MARGIN / 2 if self.lost else None
+        self._timer.cancel()
+        self._timer = None
         self._keeper.cancel()
         await asyncio.wait([self._keeper])
-        if not self.lost:
-            await self._revoke()
+        if not self._gone:
+            with suppress(HolonError, TimeoutError):  # the lease expires after its ttl
+                async with asyncio.timeout(limit_s):
+                    self._revoked = await self._store.propose(RevokeLease(self._number))
         if not self._keeper.cancelled():
             self._keeper.result()  # errors other than Holon's must not be lost
 
-    async def _keep(self) -> None:
-        while True:
-            await asyncio.sleep(self._ttl / _KEPT_PER_TTL)
-            try:
-                await self._store.propose(KeepLease(self._number))
-            except LeaseNotFound:
-                self._lost.set()
-                return
-            except HolonError:
-                # There may be no leader now: the lease may still exist at the next attempt.
-                continue
+    async def _confirm(self) -> None:
+        """Start to rely on the lease. Renews it first if a wait has used up much of its time."""
+        for _ in range(_CONFIRM_ATTEMPTS):
+            if self._gone or self._clock() < self._renewed_at + self._ttl / 2:
+                break
+            await self._renew()
+        if not self._gone:
+            self._lost.clear()
+        self._set_timer()
 
-    async def _revoke(self) -> None:
+    async def _keep(self) -> None:
+        """Renew the lease while it may exist, even if it counts as lost: the block still runs."""
+        asked_at = self._renewed_at
+        while not self._gone:
+            await asyncio.sleep(asked_at + self._ttl / _KEPT_PER_TTL - self._clock())
+            asked_at = self._clock()
+            await self._renew()
+            self._set_timer()
+
+    async def _renew(self) -> None:
+        asked_at = self._clock()
         try:
-            self._revoked = await self._store.propose(RevokeLease(self._number))
+            await self._store.propose(KeepLease(self._number))
+        except LeaseNotFound:
+            self._gone = True
+            self._lose()
         except HolonError:
-            pass  # the group does not answer, and the lease expires after its ttl
+            pass  # there may be no leader now: the lease may still exist at the next attempt
+        else:
+            self._renewed_at = max(self._renewed_at, asked_at)
+
+    def _set_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._lost_at = self._renewed_at + self._ttl * (1 - _MARGIN)
+        self._timer = asyncio.get_running_loop().call_at(self._lost_at, self._lose)
+
+    def _lose(self) -> None:
+        if not self._lost.is_set():
+            self._lost.set()
+            if self._on_lost is not None:
+                self._on_lost()

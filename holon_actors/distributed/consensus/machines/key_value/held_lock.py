@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from types import TracebackType
 
 from holon_actors.distributed.consensus.errors import NoLeader, NotYet
@@ -20,7 +21,7 @@ __all__ = ["HeldLock"]
 
 class HeldLock:
     """Grants a lease for itself and acquires the lock with it. The end of the lease releases the
-    lock.
+    lock. If the lease may have been lost, the block is cancelled and raises `LockLost`.
     """
 
     def __init__(self, store: Store, name: str, ttl: float, timeout_s: float | None) -> None:
@@ -29,6 +30,8 @@ class HeldLock:
         self._timeout_s = timeout_s
         self._lease = HeldLease(store, ttl)
         self._token: int | None = None
+        self._cancelled: asyncio.Task[object] | None = None  # the holder, after a loss
+        self._cancelling = 0  # the holder's cancellations from before the block
 
     async def __aenter__(self) -> int:
         await self._lease.__aenter__()
@@ -37,6 +40,10 @@ class HeldLock:
         except BaseException as error:
             await self._lease.__aexit__(type(error), error, error.__traceback__)
             raise
+        holder = asyncio.current_task()
+        assert holder is not None
+        self._cancelled, self._cancelling = None, holder.cancelling()
+        self._lease._on_lost = partial(self._cancel, holder)
         return self._token
 
     async def __aexit__(
@@ -45,9 +52,18 @@ class HeldLock:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
+        self._lease._on_lost = None
+        # A cancellation from elsewhere passes, as with `asyncio.timeout`.
+        interrupted = self._cancelled is not None and self._cancelled.uncancel() <= self._cancelling
         await self._lease.__aexit__(kind, error, traceback)
-        if error is None and not self._lease.kept:
+        if interrupted and isinstance(error, asyncio.CancelledError):
+            raise LockLost(self._name, self._token) from error
+        if error is None and (interrupted or not self._lease.kept):
             raise LockLost(self._name, self._token)
+
+    def _cancel(self, holder: asyncio.Task[object]) -> None:
+        self._cancelled = holder
+        holder.cancel()
 
     async def _taken_in_time(self) -> int:
         try:
@@ -66,7 +82,8 @@ class HeldLock:
             raise LockLost(self._name, None) from None
         while token == 0:
             token = await self._asked()
-        if token is None:
+        await self._lease._confirm()
+        if token is None or self._lease.lost:
             raise LockLost(self._name, None)
         return token
 

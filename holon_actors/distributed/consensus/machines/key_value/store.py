@@ -174,8 +174,8 @@ class KeyValueStore:
         earlier tokens.
 
         If the process dies, the lock is released after `ttl` seconds. Raises `LockBusy` if the lock
-        is not free within `timeout` seconds (None: no limit), and `LockLost` at the end of the
-        block if the lease was lost meanwhile.
+        is not free within `timeout` seconds (None: no limit). If the lock is lost, or was not
+        renewed for 90% of `ttl`, the block is cancelled and raises `LockLost`.
         """
         return HeldLock(self, name, ttl, timeout)
 
