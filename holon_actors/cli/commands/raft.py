@@ -39,6 +39,11 @@ Words = tuple[str, ...]
 
 # For changes that wait until a member has caught up.
 _patient_access_options = partial(access_options, timeout_s=30.0)
+_force_option = click.option(
+    "--force",
+    is_flag=True,
+    help="Make the change even if it leaves no live quorum, which stops the group.",
+)
 
 _EPILOG = """
 Every COMMAND accepts --json and --debug. All except force-new-group also accept --timeout and the
@@ -149,8 +154,9 @@ def _log(words: Words, last: int, access: Access, as_json: bool) -> None:
 @command.command(name="add")
 @words_argument("ENDPOINT [GROUP] NAME ADDRESS")
 @click.option("--learner", is_flag=True, help="Add the member as a learner, which does not vote.")
+@_force_option
 @_patient_access_options
-def _add(words: Words, learner: bool, access: Access, as_json: bool) -> None:
+def _add(words: Words, learner: bool, force: bool, access: Access, as_json: bool) -> None:
     """Add a member.
 
     Start the new member first, with join=True. It does not vote until it has caught up with the
@@ -159,7 +165,7 @@ def _add(words: Words, learner: bool, access: Access, as_json: bool) -> None:
 
     def request(name: str, address: str) -> ChangeMembers:
         new = {name: absolute_url(address)}
-        return _change(learn=new) if learner else _change(add=new)
+        return _change(force, learn=new) if learner else _change(force, add=new)
 
     group, _ = run_at_leader(words, access, request, needs=("NAME", "ADDRESS"))
     _report_done(group, as_json)
@@ -167,24 +173,30 @@ def _add(words: Words, learner: bool, access: Access, as_json: bool) -> None:
 
 @command.command(name="remove")
 @words_argument("ENDPOINT [GROUP] NAME")
+@_force_option
 @access_options
-def _remove(words: Words, access: Access, as_json: bool) -> None:
+def _remove(words: Words, force: bool, access: Access, as_json: bool) -> None:
     """Remove a member.
 
     The member's process keeps running until you stop it.
     """
 
-    group, _ = run_at_leader(words, access, lambda name: _change(remove=[name]), needs=("NAME",))
+    group, _ = run_at_leader(
+        words, access, lambda name: _change(force, remove=[name]), needs=("NAME",)
+    )
     _report_done(group, as_json)
 
 
 @command.command(name="promote")
 @words_argument("ENDPOINT [GROUP] NAME")
+@_force_option
 @_patient_access_options
-def _promote(words: Words, access: Access, as_json: bool) -> None:
+def _promote(words: Words, force: bool, access: Access, as_json: bool) -> None:
     """Promote a learner to voter once it has caught up."""
 
-    group, _ = run_at_leader(words, access, lambda name: _change(promote=[name]), needs=("NAME",))
+    group, _ = run_at_leader(
+        words, access, lambda name: _change(force, promote=[name]), needs=("NAME",)
+    )
     _report_done(group, as_json)
 
 
@@ -247,13 +259,14 @@ def _force_new_group(words: Words, address: str | None, as_json: bool) -> None:
 
 
 def _change(
+    force: bool,
     *,
     add: dict[str, str] | None = None,
     learn: dict[str, str] | None = None,
     promote: list[str] | None = None,
     remove: list[str] | None = None,
 ) -> ChangeMembers:
-    return ChangeMembers(add or {}, learn or {}, promote or [], [], remove or [])
+    return ChangeMembers(add or {}, learn or {}, promote or [], [], remove or [], force)
 
 
 def _report_done(group: str, as_json: bool) -> None:

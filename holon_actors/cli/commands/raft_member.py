@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Awaitable, Callable
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, fields
 from typing import Any, TypeAlias, TypeVar
 
 import click
@@ -67,7 +67,10 @@ class MemberAddress:
 
         `request` is a message with plain fields.
         """
-        text = json.dumps({"type": wire_name(type(request)), **asdict(request)})
+        # Defaults are left out, as a member of an older release rejects fields that it lacks.
+        defaults = {each.name: each.default for each in fields(request)}
+        given = {name: value for name, value in asdict(request).items() if value != defaults[name]}
+        text = json.dumps({"type": wire_name(type(request)), **given})
         limit = self.access.timeout_s
         delivery = Deliver(member_path(self.group), text, True, limit)
         answer: Asked = await self.system.ask(delivery, limit + _TRANSIT_S)

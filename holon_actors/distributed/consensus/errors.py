@@ -136,7 +136,9 @@ class ChangeRefused(RaftError, ValueError):
     - "change-pending", "not-ready": retry later;
     - "duplicate-member", "not-a-member", "last-voter": correct the request;
     - "not-caught-up": a new voter was too slow, or was not started. It remains a learner: check it
-      and add it again.
+      and add it again;
+    - "not-responding": the change would leave no live quorum. Start or remove the members that
+      `detail` lists, and retry.
 
     `detail` is the name of the member concerned. If an address is in use, it is the name of the
     member that has the address.

@@ -198,27 +198,36 @@ class RaftGroup:
     # --- changes ---
 
     async def add(
-        self, name: str, address: str, *, learner: bool = False, timeout: float = _CHANGE_S
+        self,
+        name: str,
+        address: str,
+        *,
+        learner: bool = False,
+        force: bool = False,
+        timeout: float = _CHANGE_S,
     ) -> None:
         """Add a member. It starts as a learner and becomes a voter once it has caught up; with
         `learner`, it remains a learner. Start the new member with `join=True`. `timeout` is in
         seconds. Raises `ConfigError` for an invalid name or address, `ChangeRefused`, `NoLeader`
         and `OutcomeUnknown`.
+
+        A change that would leave no live quorum is rejected. With `force` it is accepted, and the
+        group stops until enough members are back.
         """
         one = {name: absolute_url(address)}
-        await self._change(timeout, learn=one) if learner else await self._change(timeout, add=one)
+        await self._change(timeout, force, add={} if learner else one, learn=one if learner else {})
 
-    async def remove(self, name: str, *, timeout: float = _CHANGE_S) -> None:
-        """Remove a member, which may be the leader. Raises the errors of `add`."""
-        await self._change(timeout, remove=[name])
+    async def remove(self, name: str, *, force: bool = False, timeout: float = _CHANGE_S) -> None:
+        """Remove a member, which may be the leader. See `add` for `force` and errors."""
+        await self._change(timeout, force, remove=[name])
 
-    async def promote(self, name: str, *, timeout: float = _CHANGE_S) -> None:
-        """Make a learner a voter once it has caught up. Raises the errors of `add`."""
-        await self._change(timeout, promote=[name])
+    async def promote(self, name: str, *, force: bool = False, timeout: float = _CHANGE_S) -> None:
+        """Make a learner a voter once it has caught up. See `add` for `force` and errors."""
+        await self._change(timeout, force, promote=[name])
 
-    async def demote(self, name: str, *, timeout: float = _CHANGE_S) -> None:
-        """Make a voter a learner. Raises the errors of `add`."""
-        await self._change(timeout, demote=[name])
+    async def demote(self, name: str, *, force: bool = False, timeout: float = _CHANGE_S) -> None:
+        """Make a voter a learner. See `add` for `force` and errors."""
+        await self._change(timeout, force, demote=[name])
 
     async def transfer_leadership(
         self, target: str | None = None, *, timeout: float = _CHANGE_S
@@ -258,6 +267,7 @@ class RaftGroup:
     async def _change(
         self,
         timeout: float,
+        force: bool,
         *,
         add: dict[str, str] | None = None,
         learn: dict[str, str] | None = None,
@@ -265,7 +275,9 @@ class RaftGroup:
         demote: list[str] | None = None,
         remove: list[str] | None = None,
     ) -> None:
-        request = ChangeMembers(add or {}, learn or {}, promote or [], demote or [], remove or [])
+        request = ChangeMembers(
+            add or {}, learn or {}, promote or [], demote or [], remove or [], force
+        )
         await self._calls.change(request, timeout)
 
     # --- start and stop ---

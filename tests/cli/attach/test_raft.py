@@ -181,6 +181,7 @@ def test_log_shows_the_last_entries(holon, member_system):
             ChangeMembers({}, {"d": "tcp://h:1"}, [], [], []),
         ),
         (["remove", "a", "b"], ChangeMembers({}, {}, [], [], ["b"])),
+        (["remove", "a", "b", "--force"], ChangeMembers({}, {}, [], [], ["b"], force=True)),
         (["promote", "a", "bank", "d"], ChangeMembers({}, {}, ["d"], [], [])),
         (["transfer", "a"], HandOver("")),
         (["transfer", "a", "bank", "--to", "b"], HandOver("b")),

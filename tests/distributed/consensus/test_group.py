@@ -391,6 +391,22 @@ async def test_a_learner_is_promoted_and_a_voter_demoted(sim, group) -> None:
 
 
 @with_group
+async def test_a_change_that_leaves_no_live_quorum_has_to_be_forced(sim, group) -> None:
+    leader = group.groups[group.leader]
+    live, dead = (name for name in group.members if name != group.leader)
+    await leader.propose(["put", "k", 1])
+    sim.pause(dead)
+    for change in (leader.remove, leader.demote):
+        with pytest.raises(ChangeRefused, match=rf"\({dead}\).*remove them first"):
+            await change(live)
+    await leader.propose(["put", "k", 2])
+    with pytest.raises(OutcomeUnknown):
+        await leader.remove(live, force=True)
+    sim.resume(dead)
+    await eventually(lambda: live not in leader.members)
+
+
+@with_group
 async def test_leadership_is_handed_over_to_whom_it_is_meant_for(sim, group) -> None:
     before = group.leader
     target = next(name for name in group.members if name != before)

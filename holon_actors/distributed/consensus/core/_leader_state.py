@@ -17,6 +17,7 @@ __all__ = [
     "LeadershipTransfer",
     "PendingChange",
     "PendingRead",
+    "QuorumCheck",
     "Round",
 ]
 
@@ -54,11 +55,22 @@ class CatchUp:
 
 
 @dataclass(slots=True)
+class QuorumCheck:
+    """Finds the live members: those that reply to `round` or a later one, and have `index`."""
+
+    round: int
+    index: int
+    ends_at: int  # tick
+    behind: dict[str, tuple[int, int]]  # match and snapshot offset of those that lacked `index`
+
+
+@dataclass(slots=True)
 class PendingChange:
     """An unfinished change of members, requested at this member."""
 
     event: ConfigurationChange
     waiting: dict[str, CatchUp]  # the new voters, by name
+    check: QuorumCheck | None = None  # starts when the new voters have caught up
     appended: bool = False  # a configuration of this change is in the log
     entered: bool = False  # the requested configuration, maybe still joint, is in the log
 

@@ -6,6 +6,11 @@ change begins before an entry of the leader's own term is committed: only then i
 in force here sure to be the group's (Ongaro, raft-dev, "bug in single-server membership changes",
 2015).
 
+A configuration counts as soon as it is in the log, and one without a live quorum cannot be undone.
+So the joint configuration is entered only after a quorum of it has replied to a new round of
+heartbeats. Earlier replies prove nothing: a member may have died since. Nor does a reply from a
+member that lacks committed entries, as its disk may hang.
+
 A leader that is no longer a voter leads on until that configuration is committed, without counting
 itself, and then steps down (thesis 4.2.2).
 """
@@ -14,13 +19,15 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from holon_actors.distributed.consensus.core import changes
+from holon_actors.distributed.consensus.core import changes, quorum
 from holon_actors.distributed.consensus.core._leader_state import (
     CatchUp,
     LeaderState,
     PendingChange,
+    QuorumCheck,
 )
 from holon_actors.distributed.consensus.core._progress import Progress
+from holon_actors.distributed.consensus.core._reads import ReadIndexes
 from holon_actors.distributed.consensus.core._replication import Replication
 from holon_actors.distributed.consensus.core._state import CoreState
 from holon_actors.distributed.consensus.core.configuration import Configuration
@@ -33,6 +40,7 @@ from holon_actors.distributed.consensus.core.reasons import (
     NOT_CAUGHT_UP,
     NOT_LEADER,
     NOT_READY,
+    NOT_RESPONDING,
     TRANSFERRING,
 )
 
@@ -42,13 +50,18 @@ __all__ = ["Membership"]
 class Membership:
     """Carries out changes of members. Calls `retire` when this leader is no longer a voter."""
 
-    __slots__ = ("_replication", "_retire", "_state")
+    __slots__ = ("_reads", "_replication", "_retire", "_state")
 
     def __init__(
-        self, state: CoreState, replication: Replication, retire: Callable[[LeaderState], None]
+        self,
+        state: CoreState,
+        replication: Replication,
+        reads: ReadIndexes,
+        retire: Callable[[LeaderState], None],
     ) -> None:
         self._state = state
         self._replication = replication
+        self._reads = reads
         self._retire = retire
 
     def on_change(self, event: ConfigurationChange) -> None:
@@ -93,21 +106,28 @@ class Membership:
             for name in changes.newcomers(event)
         }
         leader_state.change = PendingChange(event, waiting)
-        prepared = changes.prepare(state.log.configuration, event)
         if waiting:
-            self._append(leader_state, prepared)
+            self._append(leader_state, changes.prepare(state.log.configuration, event))
             for catch_up in waiting.values():
                 # The entry that adds a member: an earlier life of the member cannot have had it.
                 catch_up.target = state.log.last_index
         else:
-            self._enter(leader_state, leader_state.change, prepared)
+            self._enter(leader_state, leader_state.change)
         self._watch(leader_state, leader_state.change)
 
-    def _enter(
-        self, leader_state: LeaderState, change: PendingChange, prepared: Configuration
-    ) -> None:
-        change.entered = True
-        self._append(leader_state, changes.enter(prepared, change.event))
+    def _enter(self, leader_state: LeaderState, change: PendingChange) -> None:
+        """Append the requested configuration, unless it has yet to show a live quorum."""
+        wanted = self._wanted(change.event)
+        if wanted.joint and not change.event.force:
+            if change.check is None:
+                change.check = self._start_check(leader_state, self._state.log.commit)
+            if not quorum.reached(wanted, self._live(leader_state, change.check)):
+                return
+        change.entered, change.check = True, None
+        self._append(leader_state, wanted)
+
+    def _wanted(self, event: ConfigurationChange) -> Configuration:
+        return changes.enter(changes.prepare(self._state.log.configuration, event), event)
 
     def _append(self, leader_state: LeaderState, configuration: Configuration) -> None:
         if configuration == self._state.log.configuration:
@@ -115,6 +135,38 @@ class Membership:
         if leader_state.change is not None:
             leader_state.change.appended = True
         self._replication.append(leader_state, EntryKind.CONFIGURATION, (configuration.encode(),))
+
+    def _refuse(
+        self, leader_state: LeaderState, change: PendingChange, reason: str, detail: str
+    ) -> None:
+        leader_state.change = None
+        self._state.outbox.answer(RequestRefused(change.event.request, reason, detail))
+
+    # --- the check for a live quorum ---
+
+    def _start_check(self, leader_state: LeaderState, index: int) -> QuorumCheck:
+        self._reads.begin_round(leader_state)
+        ends_at = self._state.ticks + 2 * self._state.settings.election_ticks
+        return QuorumCheck(leader_state.round, index, ends_at, _behind(leader_state, index))
+
+    def _live(self, leader_state: LeaderState, check: QuorumCheck) -> set[str]:
+        return {self._state.node} | {
+            name
+            for name, progress in leader_state.progress.items()
+            if progress.round >= check.round and progress.match >= check.index
+        }
+
+    def _end_check(
+        self, leader_state: LeaderState, change: PendingChange, check: QuorumCheck
+    ) -> None:
+        """Refuse the change, or check again if a member is catching up."""
+        behind = _behind(leader_state, check.index)
+        if any(now > check.behind.get(name, now) for name, now in behind.items()):
+            change.check = self._start_check(leader_state, check.index)
+            return
+        voters = self._wanted(change.event).voter_addresses.keys()
+        missing = sorted(voters - self._live(leader_state, check))
+        self._refuse(leader_state, change, NOT_RESPONDING, ", ".join(missing))
 
     # --- next steps ---
 
@@ -131,24 +183,25 @@ class Membership:
             leader_state.change = None
             self._state.outbox.answer(RequestDone(change.event.request))
         elif change is not None and all(each.ready for each in change.waiting.values()):
-            self._enter(leader_state, change, configuration)
+            self._enter(leader_state, change)
         if self._state.node not in configuration.voters:
             self._retire(leader_state)
 
     def on_tick(self, leader_state: LeaderState, change: PendingChange) -> None:
-        """Check whether the new voters have caught up."""
+        """Check whether the new voters have caught up, and whether a live quorum is overdue."""
         self._watch(leader_state, change)
+        if change.check is not None and self._state.ticks >= change.check.ends_at:
+            self._end_check(leader_state, change, change.check)
 
     def on_progress(self, leader_state: LeaderState, change: PendingChange, member: str) -> None:
-        """Check whether a new voter has caught up, as its log has grown."""
-        if member in change.waiting:
+        """Check whether the change can go on, as a member has replied."""
+        if member in change.waiting or change.check is not None:
             self._watch(leader_state, change)
 
     def _watch(self, leader_state: LeaderState, change: PendingChange) -> None:
         for name, catch_up in change.waiting.items():
             if not catch_up.ready and self._is_hopeless(catch_up, leader_state.progress[name]):
-                leader_state.change = None
-                self._state.outbox.answer(RequestRefused(change.event.request, NOT_CAUGHT_UP, name))
+                self._refuse(leader_state, change, NOT_CAUGHT_UP, name)
                 return
         self.advance(leader_state)
 
@@ -177,3 +230,8 @@ class Membership:
             catch_up.rounds += 1
             catch_up.target, catch_up.began_at = state.log.last_index, state.ticks
             catch_up.ready = match >= catch_up.target
+
+
+def _behind(leader_state: LeaderState, index: int) -> dict[str, tuple[int, int]]:
+    members = leader_state.progress.items()
+    return {name: (each.match, each.offset) for name, each in members if each.match < index}

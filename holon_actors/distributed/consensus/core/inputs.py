@@ -63,7 +63,7 @@ class ConfigurationChange:
 
     `add` are new voters with their addresses: they begin as learners and are promoted when they
     have caught up. `learn` are new learners that stay learners. `promote` makes learners voters,
-    `demote` makes voters learners.
+    `demote` makes voters learners. `force` skips the check that a live quorum remains.
     """
 
     request: int
@@ -72,6 +72,7 @@ class ConfigurationChange:
     promote: tuple[str, ...] = ()
     demote: tuple[str, ...] = ()
     remove: tuple[str, ...] = ()
+    force: bool = False
 
 
 @value

@@ -100,7 +100,7 @@ class Raft:
         self._reads = ReadIndexes(state, self._replication)
         self._proposals = Proposals(state, self._replication)
         self._transfers = Transfers(state, self._replication)
-        self._membership = Membership(state, self._replication, self._transfers.retire)
+        self._membership = Membership(state, self._replication, self._reads, self._transfers.retire)
         self._ticking = Ticking(
             state,
             self._election,
@@ -246,6 +246,8 @@ class Raft:
         self._replication.on_heartbeat_reply(progress, message)
         if progress.round > leader_state.confirmed:
             self._reads.confirm(leader_state)
+        if leader_state.change is not None and leader_state.change.check is not None:
+            self._membership.advance(leader_state)
         if leader_state.transfer is not None:
             self._transfers.on_heartbeat_reply(leader_state, leader_state.transfer, message.sender)
 

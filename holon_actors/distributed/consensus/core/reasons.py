@@ -22,6 +22,7 @@ __all__ = [
     "NOT_HANDED_OVER",
     "NOT_LEADER",
     "NOT_READY",
+    "NOT_RESPONDING",
     "NO_LEADER",
     "OWN_NAME",
     "SECOND_LEADER",
@@ -42,6 +43,7 @@ DUPLICATE_MEMBER: Final = "duplicate-member"  # do not repeat: name or address i
 NOT_A_MEMBER: Final = "not-a-member"  # do not repeat: correct the name
 LAST_VOTER: Final = "last-voter"  # do not repeat: no voter would be left
 NOT_CAUGHT_UP: Final = "not-caught-up"  # too slow: it stays a learner; promote it later
+NOT_RESPONDING: Final = "not-responding"  # no live quorum would be left: start or remove them
 NOT_HANDED_OVER: Final = "not-handed-over"  # the target did not take over: ask again
 
 # Advice to users for a change that was refused.
@@ -55,6 +57,11 @@ ADVICE: Final = {
     NOT_CAUGHT_UP: (
         "the member remains a learner; check that it is running and was started with join=True and"
         " an empty data directory, then add it again"
+    ),
+    NOT_RESPONDING: (
+        "these members do not respond or store no entries, so the change would leave no live"
+        " quorum; start them or remove them first. If you force the change (force=True, --force),"
+        " the group stops until they are back"
     ),
     NOT_HANDED_OVER: "the other member did not take over; retry",
 }

@@ -212,6 +212,7 @@ class RequestHandler:
                 tuple(request.promote),
                 tuple(request.demote),
                 tuple(request.remove),
+                request.force,
             )
         )
 

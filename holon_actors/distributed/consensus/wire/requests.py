@@ -123,6 +123,7 @@ class ChangeMembers(Request[Answers]):
     promote: list[str]
     demote: list[str]
     remove: list[str]
+    force: bool = False
 
 
 @message(name="holon.raft.HandOver")
@@ -191,13 +192,14 @@ def objection_to(request: Any) -> str | None:
             return None if _number(number) else "a number expected"
         case ReadLog(last):
             return None if _number(last) else "a number expected"
-        case ChangeMembers(add, learn, promote, demote, remove):
+        case ChangeMembers(add, learn, promote, demote, remove, force):
             return (
                 _objection_to_members(add)
                 or _objection_to_members(learn)
                 or _objection_to_names(promote)
                 or _objection_to_names(demote)
                 or _objection_to_names(remove)
+                or (None if _flag(force) else f"force={force!r:.40}: expected True or False")
             )
         case HandOver(target):
             return None if target == "" else _objection_to_names([target])

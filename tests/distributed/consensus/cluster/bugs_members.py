@@ -102,6 +102,20 @@ def _stands_without_committed_entries(replace: Replace) -> None:
 
 
 @mutant(
+    36,
+    "a reply from before a change shows that a member is live",
+    test="core/test_membership.py::test_a_change_is_accepted_exactly_if_a_live_quorum_remains",
+)
+def _trusts_earlier_replies(replace: Replace) -> None:
+    right = Membership._live
+
+    def live(self: Membership, leader_state: Any, check: Any) -> set[str]:
+        return right(self, leader_state, dataclasses.replace(check, round=check.round - 1))
+
+    replace(Membership, "_live", live)
+
+
+@mutant(
     27,
     "leadership is handed to one whose log is not complete",
     test="core/test_transfer.py::test_a_target_is_not_told_before_its_log_is_complete",

@@ -292,6 +292,12 @@ BUGS = (
         "core/test_election.py::"
         "test_a_member_that_lacks_committed_entries_does_not_stand_though_its_log_names_no_other",
     ),
+    _bug(
+        36,
+        "A change of members leaves no live quorum",
+        "etcd without strict-reconfig-check",
+        "core/test_membership.py::test_a_change_is_accepted_exactly_if_a_live_quorum_remains",
+    ),
 )
 
 _HEAD = """\

@@ -210,7 +210,8 @@ class Nemesis:
             if not leader.alive:
                 return  # it was no leader, and has been emptied
             request = self._sim.clients.request(leader, "change")
-            self._sim.tell(leader, ConfigurationChange(request, **wish))
+            # Forced changes reach the states in which members fail right after the check.
+            self._sim.tell(leader, ConfigurationChange(request, **wish, force=request % 2 == 0))
 
     def _wish(self, now: Configuration) -> dict[str, Any]:
         """Return a change of one to three members, valid or not."""

@@ -63,7 +63,7 @@ def test_the_page_is_up_to_date() -> None:
 
 
 def test_every_known_bug_has_a_row() -> None:
-    assert [bug.number for bug in matrix.BUGS] == list(range(1, 36))
+    assert [bug.number for bug in matrix.BUGS] == list(range(1, 37))
 
 
 @pytest.mark.parametrize("bug", matrix.BUGS, ids=lambda bug: str(bug.number))

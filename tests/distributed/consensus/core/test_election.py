@@ -670,7 +670,7 @@ def test_a_member_whose_removal_is_not_committed_may_be_the_only_one_to_finish_i
     """Thesis 4.2.2: of two members the leader leaves, and is cut off before the other knows."""
     cluster = Cluster("a", "b")
     cluster.elect("a")
-    cluster.ask("a", ConfigurationChange, settle=False, remove=("a",))
+    cluster.ask("a", ConfigurationChange, settle=False, remove=("a",), force=True)
     for _ in range(3):  # up to the joint configuration, but not to the end of it
         if cluster["a"].core.status().configuration.joint:
             break

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import combinations
+
 import pytest
 
 from holon_actors.distributed.consensus.core import changes, reasons
@@ -117,7 +119,7 @@ def test_a_configuration_counts_from_the_moment_it_is_in_the_log() -> None:
     """Paper, section 6; etcd 7625 is about the other way, when it is applied."""
     cluster = led()
     cluster.isolate("a")
-    cluster.ask("a", ConfigurationChange, remove=("b",))
+    cluster.ask("a", ConfigurationChange, remove=("b",), force=True)
     status = cluster["a"].core.status()
     assert status.configuration.joint
     assert status.configuration_index > status.commit
@@ -128,7 +130,7 @@ def test_a_configuration_counts_from_the_moment_it_is_in_the_log() -> None:
 def test_a_configuration_that_is_undone_in_the_log_does_not_count_any_more() -> None:
     cluster = led()
     cluster.isolate("a")
-    cluster.ask("a", ConfigurationChange, remove=("b",))
+    cluster.ask("a", ConfigurationChange, remove=("b",), force=True)
     cluster.tick("b", "c", times=60)
     cluster.heal()
     cluster.tick(times=5)
@@ -233,7 +235,9 @@ def test_a_joint_configuration_commits_with_both_majorities() -> None:
     cluster.settle()
     assert cluster.answer("a", request) == RequestDone(request)
     cluster.isolate("a", "d", "e")
-    request = cluster.ask("a", ConfigurationChange, promote=("d", "e"), remove=("b", "c"))
+    request = cluster.ask(
+        "a", ConfigurationChange, promote=("d", "e"), remove=("b", "c"), force=True
+    )
     assert counting(cluster) != voters("a", "d", "e")
     commit = cluster["a"].core.status().commit
     assert commit < cluster["a"].core.status().last_index
@@ -269,7 +273,7 @@ def test_a_change_is_refused_while_another_is_under_way() -> None:
 
 def test_a_change_is_refused_while_what_an_earlier_leader_began_is_not_over() -> None:
     cluster = led(names="abcd")
-    cluster.ask("a", ConfigurationChange, settle=False, remove=("d",))
+    cluster.ask("a", ConfigurationChange, settle=False, remove=("d",), force=True)
     cluster.deliver()
     cluster.crash("a")
     cluster.elect("b", lambda _: not cluster["b"].core.status().ready)
@@ -312,6 +316,63 @@ def test_what_cannot_be_done_changes_nothing(
     request = cluster.ask("a", ConfigurationChange, **fields)
     assert cluster.answer("a", request) == RequestRefused(request, reason, detail)
     assert cluster["a"].core.status().last_index == last
+
+
+# --- a live quorum ---
+
+
+@pytest.mark.parametrize("names", ["a", "ab", "abc", "abcd", "abcde"])
+def test_a_change_is_accepted_exactly_if_a_live_quorum_remains(names: str) -> None:
+    """The members die right before the change, in the first tick of the leader's term."""
+    wishes = [
+        {"promote": ("x",)},
+        {"add": (("x", "at-x"),)},
+        {"promote": ("x",), "remove": ("a",)},
+        *({kind: (name,)} for kind in ("remove", "demote") for name in names[:2] if names != "a"),
+    ]
+    for dead in (set(each) for n in range(3) for each in combinations(names[1:4] + "x", n)):
+        if 2 * len(set(names) - dead) <= len(names):
+            continue
+        for wish in wishes:
+            before = voters(*names, learners="x")
+            after = changes.enter(before, ConfigurationChange(0, **wish))
+            cluster = Cluster(*names, "x", configuration=before)
+            cluster.elect("a")
+            cluster.tick()
+            cluster.down |= dead
+            request = cluster.ask("a", ConfigurationChange, **wish)
+            if 2 * len(set(after.voters) - dead) > len(after.voters):
+                assert cluster.answer("a", request) == RequestDone(request)
+                continue
+            cluster.tick(times=20)
+            missing = ", ".join(sorted(filter(after.votes, dead)))
+            refused = RequestRefused(request, reasons.NOT_RESPONDING, missing)
+            assert cluster.answer("a", request) == refused
+            assert (counting(cluster), cluster.leaders) == (before, ["a"])
+
+
+def test_the_quorum_is_checked_after_a_new_voter_has_caught_up() -> None:
+    cluster = led()
+    request = cluster.ask("a", ConfigurationChange, add=(("d", "at-d"),), remove=("a", "b"))
+    cluster.tick(times=3)
+    cluster.crash("c")
+    cluster.join("d")
+    cluster.tick(times=25)
+    assert cluster.answer("a", request) == RequestRefused(request, reasons.NOT_RESPONDING, "c")
+
+
+@pytest.mark.parametrize("stores", [0, 1])
+def test_a_change_waits_for_a_member_that_is_behind_unless_its_disk_hangs(stores: int) -> None:
+    cluster = led()
+    cluster.slow.add("c")
+    for _ in range(4):
+        cluster.propose("a", b"x")
+    request = cluster.ask("a", ConfigurationChange, remove=("b",))
+    for _ in range(8):
+        cluster.store("c", stores)
+        cluster.tick(times=15)
+    refused = RequestRefused(request, reasons.NOT_RESPONDING, "c")
+    assert cluster.answer("a", request) == (RequestDone(request) if stores else refused)
 
 
 # --- catching up ---
@@ -411,7 +472,7 @@ def test_a_leader_that_removes_itself_goes_on_until_that_is_committed() -> None:
 def test_a_leader_that_removes_itself_does_not_count_itself() -> None:
     """etcd 10563: of two, both acknowledge the joint entry, and then the other alone decides."""
     cluster = led(names="ab")
-    cluster.ask("a", ConfigurationChange, settle=False, remove=("a",))
+    cluster.ask("a", ConfigurationChange, settle=False, remove=("a",), force=True)
     cluster.settle(lambda m: cluster["a"].core.status().configuration.joint)
     assert counting(cluster) == voters("b")
     commit = cluster["a"].core.status().commit
@@ -435,7 +496,7 @@ def test_a_leader_that_becomes_a_learner_stands_back_and_follows() -> None:
 
 def test_a_leader_that_goes_leaves_it_to_a_timeout_when_nobody_is_up_to_date() -> None:
     cluster = led(names="abcd")
-    cluster.ask("a", ConfigurationChange, settle=False, remove=("a",))
+    cluster.ask("a", ConfigurationChange, settle=False, remove=("a",), force=True)
     cluster.settle(lambda m: cluster["a"].core.status().configuration.joint)
     cluster.propose("a", b"x", settle=False)
     index = cluster["a"].core.status().configuration_index
@@ -448,7 +509,7 @@ def test_a_leader_that_goes_leaves_it_to_a_timeout_when_nobody_is_up_to_date() -
 
 def test_a_new_leader_leaves_the_joint_configuration_that_it_finds() -> None:
     cluster = led(names="abcd")
-    request = cluster.ask("a", ConfigurationChange, settle=False, remove=("d",))
+    request = cluster.ask("a", ConfigurationChange, settle=False, remove=("d",), force=True)
     cluster.deliver()
     cluster.crash("a")
     assert cluster["b"].core.status().configuration.joint
@@ -461,7 +522,7 @@ def test_a_new_leader_leaves_the_joint_configuration_that_it_finds() -> None:
 def test_a_change_whose_leader_is_lost_may_or_may_not_happen() -> None:
     cluster = led()
     cluster.isolate("a")
-    request = cluster.ask("a", ConfigurationChange, remove=("c",))
+    request = cluster.ask("a", ConfigurationChange, remove=("c",), force=True)
     cluster.tick("a", times=20)
     assert cluster.answer("a", request) == RequestRefused(
         request, reasons.LOST_LEADERSHIP, unknown=True

@@ -152,7 +152,7 @@ def test_heartbeats_of_others_tell_nobody() -> None:
 def test_a_target_that_has_fallen_behind_since_is_not_told_again() -> None:
     """The leader has left a joint configuration meanwhile, which is an entry more."""
     cluster = led("abcd")
-    cluster.ask("a", ConfigurationChange, settle=False, remove=("d",))
+    cluster.ask("a", ConfigurationChange, settle=False, remove=("d",), force=True)
     cluster.ask("a", Transfer, settle=False, target="b")
     assert told(cluster) == []
     cluster.settle(lambda m: not told(cluster) and "c" not in (m.to, m.sender))
@@ -169,7 +169,7 @@ def test_a_target_that_has_fallen_behind_since_is_not_told_again() -> None:
 
 def test_a_target_that_is_no_voter_any_more_does_not_take_over() -> None:
     cluster = led("abcd")
-    cluster.ask("a", ConfigurationChange, settle=False, remove=("b",))
+    cluster.ask("a", ConfigurationChange, settle=False, remove=("b",), force=True)
     request = cluster.ask("a", Transfer, settle=False, target="b")
     assert cluster.answer("a", request) == RequestRefused(request, reasons.NOT_A_MEMBER, "b")
 
@@ -177,7 +177,7 @@ def test_a_target_that_is_no_voter_any_more_does_not_take_over() -> None:
 def test_a_target_that_is_removed_meanwhile_does_not_take_over() -> None:
     """Its promotion is waiting for it to catch up, when the wait for the transfer begins."""
     cluster = led("abcd", learners="d")
-    cluster.ask("a", ConfigurationChange, settle=False, promote=("d",), remove=("b",))
+    cluster.ask("a", ConfigurationChange, settle=False, promote=("d",), remove=("b",), force=True)
     assert counting(cluster).joint
     assert "b" not in counting(cluster).voters
     leader_state = cluster["a"].core._state.leader_state
