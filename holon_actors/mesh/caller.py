@@ -26,7 +26,7 @@ from holon_actors.actors import (
 )
 from holon_actors.actors.remote.error_codec import rebuild
 from holon_actors.actors.remote.flow_control import has_room, tell_always, wait_room
-from holon_actors.actors.remote.own_messages import is_undelivered
+from holon_actors.actors.remote.own_messages import is_undelivered, mark_undelivered
 from holon_actors.actors.system import is_simulated
 from holon_actors.errors import ConfigError
 from holon_actors.flows import FlowInputError, current_context
@@ -42,12 +42,12 @@ from holon_actors.mesh.errors import (
     ServiceOverloaded,
     note_may_have_run,
 )
-from holon_actors.mesh.messages import Answered, CallFlow, CancelCall
+from holon_actors.mesh.messages import Answered, CallFlow, CancelCall, Offer
 from holon_actors.mesh.node_link import Check
 from holon_actors.mesh.service_table import BUSY, KnownNode, Service, ServiceTable
 from holon_actors.runtime import WrongThread, time_remaining
 from holon_actors.runtime.nesting import current_execution
-from holon_actors.runtime.outcomes import mark_in_flow
+from holon_actors.runtime.outcomes import is_in_flow, mark_in_flow
 from holon_actors.serving import Code, OutcomeUnknown
 from holon_actors.serving.errors import KeyInUse, KeyReused, StoreUnavailable, listed
 from holon_actors.serving.stored_answers import key_of_caller
@@ -73,8 +73,11 @@ class Calling:
     deadline: float
     at_most_once: bool  # also when the nodes that said so have left
     sent_to: str = ""  # the instance that has the call now
-    tried: list[str] = field(default_factory=list)  # those that had it, or are unfit
-    unfit: Sequence[str] = ()  # instances whose version of the flow does not take the input
+    offer: Offer | None = None  # of that instance, for this call
+    tried: list[str] = field(default_factory=list)  # the instances that had it
+    # Versions that have rejected the input, and instances that could not decode it.
+    rejected: tuple[Offer | str, ...] = ()
+    rejection: Exception | None = None  # the first one
     urls: list[str] = field(default_factory=list)
     lost: int = 0  # attempts after which the flow may have run
     cut_off_at: float | None = None  # when all nodes were out of reach first
@@ -86,7 +89,7 @@ class Calling:
     @property
     def pinned_key(self) -> str | None:
         """The idempotency key, if perhaps only one node knows it. Every node finds a job."""
-        is_job = self.found.durable == len(self.found.offers)
+        is_job = self.found.durable == self.found.inputs.total()
         return None if is_job else self.key
 
     def pick(self, now: float, tried: Sequence[str]) -> Pick | None:
@@ -100,9 +103,35 @@ class Calling:
         """Return the idempotency key to send. A node of an older release ignores the caller, so it
         gets the key that a newer one would derive. Both then find the same record in a store.
         """
-        if self.key is None or self.found.knows_callers(self.sent_to):
+        if self.key is None or (self.offer is not None and self.offer.durable is not None):
             return self.key
         return key_of_caller(self.key, current_caller.get())
+
+    def version_for_node(self) -> str | None:
+        """Return the version to ask for. Without one, a node before 0.4.0 runs its newest."""
+        offer = self.offer
+        if offer and offer.types is None and len(self.found.offers.get(self.sent_to, ())) > 1:
+            return offer.version
+        return self.version
+
+    def check_other_versions(self, error: Exception) -> None:
+        """Return if a node has rejected the input, and another may take it. Otherwise raise."""
+        offer = self.offer
+        if offer is None or is_in_flow(error):
+            raise error
+        if isinstance(error, CodecError) and is_undelivered(error):
+            self.rejected += (self.sent_to,)
+        elif not isinstance(error, FlowInputError):
+            raise error
+        elif offer.types is not None:  # the node has tried all its versions
+            self.rejected += (offer, *(each for each, _ in self.found.offers.get(self.sent_to, ())))
+        elif offer.at_most_once:  # before 0.4.0, a flow that has run may report invalid input
+            raise error
+        else:
+            self.rejected += (offer,)
+        self.rejection = self.rejection or error
+        if not self.found.best_offers(self.data, self.rejected):
+            raise self.rejection
 
     def correct(self, error: Exception) -> None:
         """Add to the error that ends the call whether an earlier attempt may have run, and have it
@@ -149,7 +178,7 @@ class Caller:
             _check_texts(service=service, version=version, hash_key=hash_key, idempotency_key=key)
         now = self._time()
         found = self._find(service, version, now)
-        unfit = found.check_input(data)
+        found.check_input(data)
         found.retries.note_start(now)
         limit_s = self._seconds(timeout, now)
         deadline, once = now + limit_s, found.at_most_once
@@ -157,8 +186,6 @@ class Caller:
             key = self._new_key()
         calling = Calling(service, found, data, version, key, hash_key, deadline, once)
         calling.limit_s = limit_s
-        if unfit:
-            calling.unfit, calling.tried = unfit, [*unfit]
         return calling
 
     def _new_key(self) -> str:
@@ -175,8 +202,11 @@ class Caller:
         """
         try:
             return begin(timeout)
-        except NoHealthyEndpoint:
+        except _NO_NODE as error:
             began = now = self._time()
+            is_unknown = isinstance(error, ServiceNotFound)
+            if is_unknown and self.table.missing_s(error.service, now) >= PATIENCE_S:
+                raise
         left_s = self._seconds(timeout, now)
         until = began + _patience_s(left_s)
         while True:
@@ -184,7 +214,7 @@ class Caller:
             now = self._time()
             try:
                 return begin(began + left_s - now)
-            except NoHealthyEndpoint:
+            except _NO_NODE:
                 if BUSY in self.table.out_of_reach.values():
                     until = min(now + PATIENCE_S, began + _PATIENT_SHARE * left_s)
                 if now >= until:
@@ -209,14 +239,18 @@ class Caller:
             while True:
                 try:
                     pick = self.pick(calling)
-                except NoHealthyEndpoint:
+                except _NO_NODE:
                     pick = await self.pick_patiently(calling)
-                answered, end = await self._attempt(pick, calling)
-                if end.kind == "answered":
-                    assert answered is not None
-                    if end.reason == Code.KEY_IN_USE and await self._wait_for_key(calling, end):
-                        continue
-                    return result_of(answered)
+                try:
+                    answered, end = await self._attempt(pick, calling)
+                    if end.kind == "answered":
+                        assert answered is not None
+                        if end.reason == Code.KEY_IN_USE and await self._wait_for_key(calling, end):
+                            continue
+                        return result_of(answered)
+                except (FlowInputError, CodecError) as error:
+                    calling.check_other_versions(error)
+                    continue
                 if calling.pinned_key and _is_full(answered):
                     await self._wait_for_room(calling, pick, end)
                 else:
@@ -265,32 +299,43 @@ class Caller:
             self.check_running()  # it has ended meanwhile
         now = self._time()
         found = calling.found
+        if not found.is_offered:  # all nodes have left since the call began; others may have come
+            found = calling.found = self._find(calling.service, calling.version, now)
+            calling.at_most_once |= found.at_most_once
         if calling.at_most_once:
             self._check_health(found, now)
-        pick = calling.pick(now, calling.tried)
-        if pick is None:  # all nodes have left since the call began, but others may have come
-            calling.found = self._find(calling.service, calling.version, now)
-            pick = calling.pick(now, ())
-            assert pick is not None
-        if self._is_busy(pick.endpoint.instance) and not calling.pinned_key:
-            pick = self._instead_of_busy(pick, calling, now)
-        calling.sent_to = pick.endpoint.instance
+        best: dict[str, Offer] = {}
+        unfit: Sequence[str] = ()
+        if len(found.inputs) > 1 or calling.rejected or calling.urls:
+            best = found.best_offers(calling.data, calling.rejected)
+            unfit = [instance for instance in found.offers if instance not in best]
+        pick = calling.pick(now, [*calling.tried, *unfit])
+        assert pick is not None
+        instance = pick.endpoint.instance
+        if instance in unfit or (self._is_busy(instance) and not calling.pinned_key):
+            pick = self._instead_of(pick, calling, unfit, now)
+        instance = calling.sent_to = pick.endpoint.instance
+        calling.offer = best.get(instance) or found.offers[instance][-1][0]
         return pick
 
     def _is_busy(self, instance: str) -> bool:
         node = self.table.nodes.get(instance)
         return node is not None and node.ref is not None and self.system.is_busy(node.ref)
 
-    def _instead_of_busy(self, pick: Pick, calling: Calling, now: float) -> Pick:
-        """Return a pick of a node that is not busy. If there is none, the busy node gets the
-        call.
+    def _instead_of(self, pick: Pick, calling: Calling, unfit: Sequence[str], now: float) -> Pick:
+        """Replace the pick of a node that is busy, or does not take the input. If there is no
+        other, a busy node gets the call.
         """
         found = calling.found
-        avoided = {*calling.tried, *filter(self._is_busy, found.offers)}
+        avoided = {*calling.tried, *unfit, *filter(self._is_busy, found.offers)}
         other = found.balancer.pick_except(now, calling.hash_key, avoided)
-        if other is None:
+        if other is None and pick.endpoint.instance not in unfit:
             return pick
         found.balancer.report(pick, Outcome.IGNORED, now)
+        other = other or found.balancer.pick_except(now, calling.hash_key, {*calling.tried, *unfit})
+        if other is None:
+            reason = "no node whose version takes the input is available"
+            raise NoHealthyEndpoint(calling.service, reason, dict.fromkeys(calling.urls))
         return other
 
     async def pick_patiently(self, calling: Calling) -> Pick:
@@ -298,7 +343,7 @@ class Caller:
         while True:
             try:
                 return self.pick(calling)
-            except NoHealthyEndpoint:
+            except _NO_NODE:
                 if not await self._wait_for_nodes(calling):
                     raise
 
@@ -381,7 +426,7 @@ class Caller:
             next(self._numbers),
             calling.found.flow,
             None if calling.data is NO_INPUT else calling.data,
-            calling.version,
+            calling.version_for_node(),
             None if left_s == math.inf else left_s,
             calling.key and calling.key_for_node(),
             "" if trace is None else trace.traceparent,
@@ -414,7 +459,7 @@ class Caller:
         # A call that never got there adds no load, so it needs no budget.
         if not again or not (never_there or self.may_repeat(calling)):
             self._give_up(calling, end)
-        if any(instance not in calling.tried for instance in found.offers):
+        if found.best_offers(calling.data, calling.rejected).keys() - calling.tried:
             return
         if overloaded or not await self._wait_for_nodes(calling):
             self._give_up(calling, end)
@@ -429,7 +474,7 @@ class Caller:
         until = calling.cut_off_at + _patience_s(calling.deadline - calling.cut_off_at)
         if now >= until:
             return False
-        calling.tried[:] = calling.unfit
+        calling.tried.clear()
         await asyncio.sleep(min(self._pause_s(), until - now))
         return True
 
@@ -440,6 +485,7 @@ class Caller:
         raise NoHealthyEndpoint(calling.service, end.reason, urls)
 
 
+_NO_NODE = (NoHealthyEndpoint, ServiceNotFound)
 _SAME_S = 0.001
 _PATIENT_SHARE = 0.9  # of a call's time
 _NO_RESPONSE = "timed out without a response; the flow may have run"
@@ -471,7 +517,10 @@ def _is_full(answered: Answered | None) -> bool:
 def _unserializable(error: CodecError, flow: str, url: str) -> CodecError:
     is_input = is_undelivered(error) or error.message == _CALL
     what = "input" if is_input else "result"
-    return CodecError(f"service {flow!r}, at {url}: the {what} cannot be serialized: {error}")
+    named = CodecError(f"service {flow!r}, at {url}: the {what} cannot be serialized: {error}")
+    if is_input:
+        mark_undelivered(named)
+    return named
 
 
 def _patience_s(left_s: float) -> float:

@@ -140,10 +140,13 @@ class Offer:
     idempotent: bool = False
     at_most_once: bool = False
     # What `flows.inputs.Parameters` has, in its order, so that wrong input does not travel. None if
-    # the flow takes one value.
+    # no single function gets the input or, before 0.4.0, unless it has several parameters.
     parameters: list[Any] | None = None
     # Each call becomes a job. None from a node so old that it also ignores `CallFlow.caller`.
     durable: bool | None = None
+    # A digest of the flow's types: nodes with equal offers reject the same inputs. None from a node
+    # before 0.4.0, which does not choose among its versions by the input.
+    types: int | None = None
 
 
 @message(name="holon.mesh.Offers")

@@ -6,7 +6,7 @@ import asyncio
 import logging
 import socket
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
@@ -24,9 +24,9 @@ from holon_actors.mesh.caller import Caller, Calling, of_flow
 from holon_actors.mesh.discovery.base import NodeAddress, check_discovery
 from holon_actors.mesh.discovery.node_facts import with_peer
 from holon_actors.mesh.errors import ServiceNotFound
-from holon_actors.mesh.messages import Offers
+from holon_actors.mesh.messages import Offer, Offers
 from holon_actors.mesh.node_actor import ACTOR_NAME, Changed, Node, NodeActor, current_node
-from holon_actors.mesh.offers import offer_of
+from holon_actors.mesh.offers import offer_of, parameters_of
 from holon_actors.mesh.router import Router
 from holon_actors.mesh.views import answer_of, described_flow
 from holon_actors.runtime import Engine
@@ -44,6 +44,7 @@ from holon_actors.serving.catalog import Flows, ServedFlow
 from holon_actors.serving.jobs import jobs_at
 from holon_actors.serving.last_notice import give_last_notice
 from holon_actors.serving.lifecycle import FlowHost, check_first_start, default_engine, flow_server
+from holon_actors.serving.parameters import match_of
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_seconds
 from holon_actors.typed_values.units import to_seconds
@@ -290,26 +291,51 @@ class MeshNode(FlowHost):
         return answer.value
 
     async def route(self, call: Call) -> Answer:
-        """Forward a call to a flow that this node does not serve under that name."""
+        """Run a call. Forward it if this node lacks the flow, or a version that takes the input."""
         assert self._server is not None
-        own = call.flow.removeprefix(f"{self.name}/")
+        is_own = self._catalog._versions(call.flow)
+        own = call.flow if is_own else call.flow.removeprefix(f"{self.name}/")
+        own_match, other_match = self._matches(call, own)
+        if other_match > own_match:
+            return await self._forward(call)
         here = await self._server.answer(replace(call, flow=own))
+        if here.code is Code.INVALID_INPUT and other_match > 1:
+            return await self._forward(call)
         if here.code is not Code.NOT_FOUND:
             return here
         if self._router is None:
             return _not_found(call, f"{here.error}; the node knows no others")
-        token = current_trace.set(call.trace)
-        identity = current_caller.set(call.caller)
-        try:
-            with Context(call.context).active():
-                there = await answer_of(pass_on(self._router._caller, call))
-        finally:
-            current_trace.reset(token)
-            current_caller.reset(identity)
+        there = await self._forward(call)
         error = there.error
         if isinstance(error, ServiceNotFound) and error.service == call.flow:
             return _not_found(call, f"{here.error}; elsewhere, {error.reason}")
         return there
+
+    def _matches(self, call: Call, own: str) -> tuple[int, int]:
+        """Return how well the input matches this node's versions of a flow, and different ones."""
+        if self._router is None or not self._is_serving:
+            return 0, 0
+        found = self._router._table.service(call.flow, call.version, self.system.loop.time())
+        if found is None:
+            return 0, 0
+        versions = self._catalog._versions(own)
+        here = [offer_of(each) for each in versions if call.version in (None, each.version)]
+
+        def best(offers: Iterable[Offer]) -> int:
+            return max((match_of(parameters_of(each), call.input) for each in offers), default=0)
+
+        return best(here), best(found.best_offers(call.input, here).values())
+
+    async def _forward(self, call: Call) -> Answer:
+        assert self._router is not None
+        token = current_trace.set(call.trace)
+        identity = current_caller.set(call.caller)
+        try:
+            with Context(call.context).active():
+                return await answer_of(pass_on(self._router._caller, call))
+        finally:
+            current_trace.reset(token)
+            current_caller.reset(identity)
 
     def describe(self) -> dict[str, Any]:
         """Return the services that this node knows, with their endpoints, as JSON."""

@@ -55,7 +55,7 @@ class Node(Protocol):
         ...
 
     async def route(self, call: Call) -> Answer:
-        """Pass on a call of a flow that the node does not serve."""
+        """Run a call, or pass it on to a node that can."""
         ...
 
     async def call(self, service: str, data: Any = NO_INPUT, **options: Any) -> Any:
@@ -257,10 +257,9 @@ class NodeActor(Actor):
                 call.timeout -= self.system.clock() - began
         if message.route or message.plain:
             call.convert = without_classes
-        answer = await self._server.answer(call, None if stream is None else stream.put)
-        if answer.code is Code.NOT_FOUND and message.route:
-            answer = await self._node.route(call)
-        return answer
+        if message.route and stream is None:
+            return await self._node.route(call)
+        return await self._server.answer(call, None if stream is None else stream.put)
 
 
 def call_of(message: CallFlow) -> Call:

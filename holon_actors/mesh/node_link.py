@@ -30,6 +30,7 @@ from holon_actors.actors.remote.peer import Peer
 from holon_actors.mesh.balancing import Balancer, Outcome, Pick
 from holon_actors.mesh.discovery.base import Change, Discovery, NodeAddress
 from holon_actors.mesh.discovery.removals import WINDOW_S, RemovalLimit
+from holon_actors.mesh.discovery.static import StaticDiscovery
 from holon_actors.mesh.messages import CheckHealth, Offers, Subscribe
 from holon_actors.mesh.node_actor import ACTOR_NAME
 from holon_actors.mesh.service_table import BUSY, KnownNode, ServiceTable
@@ -87,6 +88,7 @@ def start_discovery(
 ) -> Component:
     """Start the actors that keep `table` up to date. It loses its nodes when they stop."""
     nodes: dict[str, KnownNode] = {}
+    table.is_fixed = type(discovery) is StaticDiscovery
 
     def forget_all(_: object) -> None:
         for node in nodes.values():

@@ -2,33 +2,32 @@
 
 from __future__ import annotations
 
-from typing import Any
-
-from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.inputs import Parameters
-from holon_actors.flows.shape import entry_of
 from holon_actors.flows.stages import is_durable
 from holon_actors.mesh.messages import Offer
 from holon_actors.serving import ServedFlow
-from holon_actors.serving.parameters import parameters_as_list, parameters_from_list
+from holon_actors.serving.hinted_classes import hints_digest
+from holon_actors.serving.parameters import (
+    entry_parameters,
+    parameters_as_list,
+    parameters_from_list,
+)
 
 __all__ = ["offer_of", "parameters_of"]
 
 
 def offer_of(served: ServedFlow) -> Offer:
     """Return what callers have to know of a flow."""
-    body = entry_of(served.flow).body
-    parameters: list[Any] | None = None
-    if isinstance(body, FunctionBody) and body.parameters.shape == "many":
-        parameters = parameters_as_list(body.parameters)
+    parameters = entry_parameters(served.flow)
     return Offer(
         served.name,
         served.version,
         served.tags,
         served.idempotent,
         served.flow.meta.at_most_once,
-        parameters,
+        None if parameters is None else parameters_as_list(parameters),
         is_durable(served.flow),
+        hints_digest(served.flow),
     )
 
 

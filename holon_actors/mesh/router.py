@@ -17,7 +17,7 @@ from holon_actors.mesh.balancing import Balancer, BalancerSettings, StrategyName
 from holon_actors.mesh.balancing.strategies import check_strategy
 from holon_actors.mesh.caller import Caller, Calling
 from holon_actors.mesh.discovery.base import check_discovery
-from holon_actors.mesh.errors import MeshError, NoHealthyEndpoint
+from holon_actors.mesh.errors import MeshError, NoHealthyEndpoint, ServiceNotFound
 from holon_actors.mesh.metrics import read_router
 from holon_actors.mesh.node_link import CONNECT_S, start_discovery
 from holon_actors.mesh.service_table import ServiceTable
@@ -121,7 +121,7 @@ class Router(SystemUser, Startable):
         """Run a flow on `data` and return its result, or raise the flow's own error.
 
         `service` is the name of the flow, or `"calculator/add"` for the flow of one service.
-        Without a `version`, any version is used. Calls with the same `hash_key` go to the same
+        Without a `version`, the input decides. Calls with the same `hash_key` go to the same
         node, as far as its load allows. `timeout` is a duration; a calling flow propagates its
         remaining time.
 
@@ -156,7 +156,7 @@ class Router(SystemUser, Startable):
 
         try:
             calling = begin(timeout)
-        except NoHealthyEndpoint:
+        except (NoHealthyEndpoint, ServiceNotFound):
             calling = await caller.begin_patiently(begin, timeout)
         with hop(f"call {service}"):
             return await caller.run(calling)
@@ -220,7 +220,8 @@ async def hedged(caller: Caller, calling: Calling) -> Any:
     failure: BaseException | None = None
     try:
         await asyncio.wait(tasks, timeout=found.most_s)
-        if not first.done() and len(found.offers) > 1 and caller.may_repeat(calling):
+        nodes = () if first.done() else found.best_offers(calling.data, calling.rejected)
+        if len(nodes) > 1 and caller.may_repeat(calling):
             tried = [*calling.tried, calling.sent_to]
             tasks.append(loop.create_task(caller.run(replace(calling, tried=tried, urls=[]))))
         while True:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
+from math import inf
 from typing import Any
 
 from holon_actors.flows import FlowInputError
@@ -19,11 +20,13 @@ from holon_actors.mesh.quantile import LatencyQuantile
 from holon_actors.runtime import RetryBudget
 from holon_actors.runtime.recovery import RetryLedger
 from holon_actors.serving import Code, FlowStatistics
+from holon_actors.serving.parameters import match_of
 
 __all__ = ["BUSY", "KnownNode", "Service", "ServiceTable"]
 
 BUSY = "the node is busy, and has not responded yet"  # in `ServiceTable.out_of_reach`
 _UNKNOWN_S = 0.1
+_MISSED_MAX = 1_000
 
 
 @dataclass(eq=False)
@@ -54,7 +57,8 @@ class Service:
     balancer: Balancer
     # What calls may be made again, hedges included. All names and versions of a flow share it.
     retries: RetryLedger
-    offers: dict[str, Offer] = field(default_factory=dict)  # by instance
+    # By instance, each with its newest version last.
+    offers: dict[str, list[tuple[Offer, Parameters | None]]] = field(default_factory=dict)
     is_offered: bool = False  # there are offers
     # What follows from the offers, counted, as each call asks for it.
     inputs: Counter[Parameters | None] = field(default_factory=Counter)
@@ -85,48 +89,52 @@ class Service:
         """True if the flow must not run again after the loss of a node."""
         return self.once > 0
 
-    def put(self, instance: str, offer: Offer) -> None:
-        """Add or replace what an instance offers."""
+    def put(self, instance: str, offers: Sequence[Offer]) -> None:
+        """Add or replace the versions that an instance offers."""
         self.discard(instance)
-        self.offers[instance] = offer
+        self.offers[instance] = [(offer, parameters_of(offer)) for offer in offers]
         self.is_offered = True
-        self.inputs[parameters_of(offer)] += 1
-        self.once += offer.at_most_once
-        self.durable += bool(offer.durable)
+        for offer, parameters in self.offers[instance]:
+            self.inputs[parameters] += 1
+            self.once += offer.at_most_once
+            self.durable += bool(offer.durable)
 
     def discard(self, instance: str) -> None:
         """Forget what an instance offers."""
-        offer = self.offers.pop(instance, None)
-        if offer is not None:
-            self.is_offered = bool(self.offers)
+        for offer, parameters in self.offers.pop(instance, ()):
             self.once -= offer.at_most_once
             self.durable -= bool(offer.durable)
-            parameters = parameters_of(offer)
             self.inputs[parameters] -= 1
             if not self.inputs[parameters]:
                 del self.inputs[parameters]
+        self.is_offered = bool(self.offers)
 
-    def knows_callers(self, instance: str) -> bool:
-        """True if an instance keeps the idempotency keys of different callers apart."""
-        offer = self.offers.get(instance)
-        return offer is not None and offer.durable is not None
-
-    def check_input(self, data: Any) -> list[str]:
-        """Return the instances whose version of the flow does not take the input: mostly none.
-        Raises `FlowInputError` if no version takes it.
-        """
-        refusals: dict[Parameters, FlowInputError] = {}
+    def check_input(self, data: Any) -> None:
+        """Raise `FlowInputError` if no version has the parameters for an input."""
+        errors = []
         for parameters in self.inputs:
-            if parameters is not None:
-                try:
+            try:
+                if parameters is not None:
                     bind_input(self.flow, parameters, data)
-                except FlowInputError as error:
-                    refusals[parameters] = error
-        if not refusals:
-            return []
-        if len(refusals) == len(self.inputs):
-            raise next(iter(refusals.values()))
-        return [each for each, offer in self.offers.items() if parameters_of(offer) in refusals]
+            except FlowInputError as error:
+                errors.append(error)
+            else:
+                return
+        raise errors[0]
+
+    def best_offers(self, data: Any, rejected: Sequence[Offer | str] = ()) -> dict[str, Offer]:
+        """Return the offers that match an input best, by instance. `rejected` has the offers and
+        instances to leave out. A version that would ignore the input does not replace those.
+        """
+        matches = {parameters: match_of(parameters, data) for parameters in self.inputs}
+        least = 2 if max(matches.values(), default=0) > 1 else 1
+        ranked: dict[int, dict[str, Offer]] = {0: {}}
+        for instance, offers in self.offers.items():
+            for offer, parameters in offers:
+                match = matches[parameters]
+                if match >= least and offer not in rejected and instance not in rejected:
+                    ranked.setdefault(match, {})[instance] = offer
+        return ranked[max(ranked)]
 
     def fits(self, node: KnownNode, offer: Offer) -> bool:
         """True if a call may go to this node, which offers the flow."""
@@ -144,6 +152,8 @@ class ServiceTable:
         self.nodes: dict[str, KnownNode] = {}  # by instance
         self.is_awaited = True  # until discovery has told the first nodes, or that there are none
         self.out_of_reach: dict[str, str] = {}  # why nodes have not answered yet, by address
+        self.is_fixed = False  # the nodes are a fixed list, and none has withdrawn a flow
+        self._missed: dict[str, float] = {}  # by name: see `missing_s`
         self._nodes_of: dict[str, dict[KnownNode, None]] = {}  # by flow
         self._services: dict[str | tuple[str, str], Service] = {}  # by what `_key` returns
         self._by_flow: dict[str, list[Service]] = {}
@@ -162,6 +172,8 @@ class ServiceTable:
         node.service, node.instance, node.ready = change.service, change.instance, change.ready
         self.nodes[node.instance] = node
         changed = set(node.offers) if change.complete else {flow for flow, _ in change.removed}
+        if change.removed or (change.complete and node.offers):
+            self._note_withdrawal()
         if change.complete:
             node.offers.clear()
         for flow, version in change.removed:
@@ -176,10 +188,15 @@ class ServiceTable:
     def drop(self, node: KnownNode, now: float) -> None:
         """Forget a node that discovery has no more."""
         flows = set(node.offers)
+        self._note_withdrawal()
         node.offers.clear()
         self._refresh(node, flows, now)
         if self.nodes.get(node.instance) is node:
             del self.nodes[node.instance]
+
+    def _note_withdrawal(self) -> None:
+        self.is_fixed = False
+        self._missed.clear()
 
     def lost(self, node: KnownNode, now: float) -> None:
         """Send nothing to a node whose link is down, for a while."""
@@ -220,7 +237,7 @@ class ServiceTable:
         offered = node.offers.get(service.flow, {}).values()
         offers = [offer for offer in offered if service.fits(node, offer)]
         if offers and node.ready:
-            service.put(node.instance, offers[-1])
+            service.put(node.instance, offers)
             endpoint = Endpoint(node.instance, node.url, node.weight, node.priority, node.zone)
             service.balancer.update([endpoint], [], now)
         elif node.instance in service.offers:
@@ -237,6 +254,19 @@ class ServiceTable:
         if known is None:
             known = self._made(name, version, now)
         return known if known is not None and known.is_offered else None
+
+    def missing_s(self, name: str, now: float) -> float:
+        """Note a call of a service that no node offers. Returns the time since the first such call,
+        or infinity if no node is expected to start.
+        """
+        is_complete = not self.out_of_reach and all(
+            node.connected and node.ready and node.offers for node in self.nodes.values()
+        )
+        if self.is_fixed and is_complete:
+            return inf
+        if len(self._missed) >= _MISSED_MAX:
+            self._missed.clear()
+        return now - self._missed.setdefault(name, now)
 
     def _made(self, name: str, version: str | None, now: float) -> Service | None:
         """Make a service at its first call. Names that nobody offers leave nothing behind."""

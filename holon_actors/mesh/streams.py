@@ -18,6 +18,7 @@ from holon_transports import CodecError
 from holon_actors.actors import Actor, ActorRef
 from holon_actors.actors.kernel.component import NEVER_RESTART, Component
 from holon_actors.actors.remote.flow_control import tell_always
+from holon_actors.flows import FlowInputError
 from holon_actors.mesh.attempts import End
 from holon_actors.mesh.balancing import Outcome, Pick
 from holon_actors.mesh.caller import Caller, Calling, result_of
@@ -175,6 +176,13 @@ async def stream(
                         if first_at is None:
                             first_at = caller.system.loop.time()
                         yield item
+                if _has_ended(attempt, calling, pick):
+                    return
+            except (FlowInputError, CodecError) as error:
+                if attempt.read:
+                    raise
+                calling.check_other_versions(error)
+                continue
             finally:
                 now = caller.system.loop.time()
                 latency_s = (first_at or now) - pick.sent_at
@@ -182,8 +190,6 @@ async def stream(
                 if outcome is Outcome.CANCELLED and attempt.read:  # the reader has what it needs
                     outcome = Outcome.SUCCEEDED
                 calling.found.balancer.report(pick, outcome, now, latency_s, pause_s=pause_s)
-            if _has_ended(attempt, calling, pick):
-                return
             await caller.check_retry(calling, pick, attempt.end)
     except Exception as error:
         calling.correct(error)

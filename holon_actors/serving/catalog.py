@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from pathlib import Path
@@ -121,6 +121,9 @@ class Catalog:
         if versions and version in versions:
             return versions[version]
         raise FlowNotServed(name, version, self.names, tuple(versions or ()))
+
+    def _versions(self, name: str) -> Collection[ServedFlow]:
+        return self._flows.get(name, {}).values()
 
     @property
     def names(self) -> list[str]:

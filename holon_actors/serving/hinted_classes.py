@@ -6,9 +6,11 @@ to be registered, so a peer cannot make a process construct any other class.
 
 from __future__ import annotations
 
+import zlib
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import Any, Self
+from inspect import signature
+from typing import Any, Self, is_typeddict
 
 from holon_transports.codec.registry import REGISTRY, allowed_classes
 from holon_transports.codec.stored import REGISTRY_LOCK
@@ -19,7 +21,7 @@ from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.requirements import stages_of
 from holon_actors.typed_values.hints import mentions
 
-__all__ = ["allow_classes", "allow_hinted_classes"]
+__all__ = ["allow_classes", "allow_hinted_classes", "hints_digest"]
 
 # In a flow, by `owners`: its classes, and the registry's generation that has them.
 _KEPT = "_hinted_classes", "_hinted_classes_and_owners"
@@ -47,6 +49,17 @@ def allow_classes(classes: list[type]) -> int:
         for cls in classes:
             REGISTRY.add_hinted(cls)
         return REGISTRY.generation
+
+
+def hints_digest(flow: Flow[Any, Any]) -> int:
+    """Return a number that changes with the hints of a flow, and the fields of their classes."""
+    hints = list(_hints_in(flow, owners=False))
+    texts = [*map(repr, hints)]
+    for cls in (*allowed_classes(hints), *filter(is_typeddict, hints)):
+        with suppress(Exception):  # an annotation is any expression
+            fields = cls.__annotations__ if is_typeddict(cls) else getattr(cls, "__members__", None)
+            texts.append(repr(fields or signature(cls)))
+    return zlib.crc32(ascii(texts).encode())
 
 
 def _hints_in(flow: Flow[Any, Any], owners: bool) -> Iterator[Any]:

@@ -2,18 +2,50 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any
 
+from holon_actors.flows import Flow
+from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.errors import FlowInputError
-from holon_actors.flows.inputs import Args, Parameters, bind_input, by_parameter
+from holon_actors.flows.inputs import NO_INPUT, Args, Parameters, bind_input, by_parameter
+from holon_actors.flows.shape import entry_of
 
 __all__ = [
     "arguments_for",
+    "entry_parameters",
+    "match_of",
     "only_argument",
     "parameters_as_list",
     "parameters_from_list",
     "unlisted",
 ]
+
+
+def entry_parameters(flow: Flow[Any, Any]) -> Parameters | None:
+    """Return the parameters of the function that gets a flow's whole input, if there is one."""
+    body = entry_of(flow).body
+    return body.parameters if isinstance(body, FunctionBody) else None
+
+
+def match_of(parameters: Parameters | None, data: Any) -> int:
+    """Rank a version of a flow for an input, without types. A single parameter binds any value,
+    also a dict that is meant for the several parameters of another version.
+
+    0: it rejects the input. 1: it ignores the input, or lacks one. 2: it takes the input, or its
+    parameters are unknown. 3: it has a parameter for each member of the input.
+    """
+    if parameters is None:
+        return 2
+    try:
+        bind_input("", parameters, data)
+    except FlowInputError:
+        return 0
+    if data is NO_INPUT or data is None or type(data) is Args:
+        return 1 if data is NO_INPUT and parameters.required else 2
+    if parameters.shape == "many" and isinstance(data, Mapping | list | tuple):
+        return 3
+    return 1 if parameters.shape == "none" else 2
 
 
 def parameters_as_list(parameters: Parameters) -> list[Any]:

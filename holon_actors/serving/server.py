@@ -17,7 +17,7 @@ from functools import partial
 from math import inf
 from typing import Any
 
-from holon_actors.flows import Context, Flow
+from holon_actors.flows import Context, Flow, FlowInputError, coerce_input
 from holon_actors.flows.json_input import InputTypes
 from holon_actors.flows.named_texts import read_named_texts
 from holon_actors.flows.running import (
@@ -50,6 +50,7 @@ from holon_actors.serving.idempotency import IdempotencyStore
 from holon_actors.serving.jobs import Jobs
 from holon_actors.serving.large_results import is_large
 from holon_actors.serving.metrics import read_flows, read_unmatched
+from holon_actors.serving.parameters import entry_parameters, match_of
 from holon_actors.serving.statistics import FlowStatistics
 from holon_actors.serving.stored_answers import Encoding, StoredAnswers
 from holon_actors.telemetry.metric_values import Readings
@@ -237,10 +238,28 @@ class FlowServer:
             self.count_error(call.flow, Code.DRAINING)
             return _refusal()
         try:
+            if call.version is None and not (self._external or call.each or call.served):
+                versions = self.catalog._versions(call.flow)
+                if len(versions) > 1:
+                    return self._version_for(call, [*versions])
             return call.served or self.catalog.find(call.flow, call.version)
         except FlowNotServed as error:
             self.count_error(call.flow, Code.NOT_FOUND)
             return Answer(Code.NOT_FOUND, error=error)
+
+    def _version_for(self, call: Call, versions: list[ServedFlow]) -> ServedFlow:
+        """Return the version that matches the input best, and of equal ones the newest."""
+        versions.sort(key=lambda served: match_of(entry_parameters(served.flow), call.input))
+        for served in reversed(versions):
+            try:
+                copy_context().run(coerce_input, served.flow, self._input_of(call, served))
+            except FlowInputError:
+                continue
+            except Exception:  # noqa: BLE001  # of a user's validator; the run will report it
+                return served
+            if match_of(entry_parameters(served.flow), call.input) > 1:
+                return served
+        return versions[-1]
 
     def _enter(self, served: ServedFlow) -> tuple[FlowStatistics, float]:
         """Count a call that begins. Returns what `_leave` needs."""

@@ -10,6 +10,7 @@ from typing import Any, cast
 
 from holon_actors.mesh.balancing import Balancer
 from holon_actors.mesh.caller import Caller, Calling
+from holon_actors.mesh.messages import Offer
 from holon_actors.mesh.router import hedged
 from holon_actors.mesh.service_table import Service
 from holon_actors.runtime import RetryBudget
@@ -44,7 +45,8 @@ async def test_the_error_of_the_other_call_is_no_news() -> None:
     reported: list[Any] = []
     loop.set_exception_handler(lambda _, context: reported.append(context))
     service = Service("f", "f", None, None, cast("Balancer", None), RetryLedger(RetryBudget()))
-    service.offers |= dict.fromkeys("ab", cast("Any", None))
+    for instance in "ab":
+        service.put(instance, [Offer("work")])
     calling = Calling("f", service, None, None, None, None, 60.0, at_most_once=False)
     calls = Calls(SimpleNamespace(loop=loop))
     assert await hedged(cast("Caller", calls), calling) == "the first"

@@ -44,15 +44,9 @@ async def test_a_flow_is_called_by_its_name() -> None:
 async def test_a_flow_that_is_registered_later_is_known_soon() -> None:
     async with MeshNode("calculator", port=0) as node, router_to(node) as router:
         with pytest.raises(ServiceNotFound, match="service 'add': none of 1 nodes"):
-            await router.call("add", [1, 2])
+            await router.call("add", [1, 2], timeout=0)
         await node.register("add", add)
-        async with asyncio.timeout(30):
-            while True:
-                try:
-                    assert await router.call("add", [1, 2]) == 3
-                    break
-                except ServiceNotFound:
-                    await asyncio.sleep(0)
+        assert await router.call("add", [1, 2]) == 3
 
 
 async def test_wrong_input_does_not_travel() -> None:

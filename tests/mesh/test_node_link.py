@@ -205,7 +205,7 @@ async def test_who_calls_a_node_that_was_refused_learns_why() -> None:
     ):
         unknown = {"first", "second"}.difference(router._table.flows).pop()
         with pytest.raises(ServiceNotFound, match="has the same instance name 'same'") as refused:
-            await router.call(unknown, 1)
+            await router.call(unknown, 1, timeout=0)
         (tried,) = refused.value.endpoints
         assert tried == (first if unknown == "first" else second).endpoint
 

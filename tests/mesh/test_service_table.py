@@ -59,8 +59,8 @@ def test_input_is_refused_only_if_it_fits_no_version() -> None:
     known(nodes, "new", taking("x", "z", version="2"))
     service = nodes.service("f", None, 0.0)
     assert service is not None
-    assert service.check_input({"x": 1, "y": 2}) == ["new"]
-    assert service.check_input({"x": 1, "z": 2}) == ["old"]
+    assert [*service.best_offers({"x": 1, "y": 2})] == ["old"]
+    assert [*service.best_offers({"x": 1, "z": 2})] == ["new"]
     with pytest.raises(FlowInputError, match="'f'"):
         service.check_input({"x": 1, "other": 2})
     first = nodes.service("f", "1", 0.0)
@@ -74,7 +74,8 @@ def test_parameters_of_a_later_version_are_left_to_the_node() -> None:
     known(nodes, "a", Offer("f", parameters=["something", "else"]))
     service = nodes.service("f", None, 0.0)
     assert service is not None
-    assert service.check_input({"any": "thing"}) == []
+    service.check_input({"any": "thing"})
+    assert [*service.best_offers({"any": "thing"})] == ["a"]
 
 
 def test_nodes_that_have_come_and_gone_leave_nothing_behind() -> None:
