@@ -166,7 +166,8 @@ class Router(SystemUser, Startable):
         result wins, and the other call is cancelled. `options` are those of `call`, except
         `idempotency_key`.
 
-        Raises `ConfigError` for flows that are not idempotent.
+        Raises `ConfigError` for flows that are not idempotent. If only another version is not, it
+        calls one node, unless you pass `version`.
         """
         return await hedged(self._caller, await self._begin(service, data, **options))
 
@@ -213,7 +214,9 @@ async def hedged(caller: Caller, calling: Calling) -> Any:
     """Return the first result. Raises `ConfigError` for a flow that must run once only."""
     found = calling.found
     if found.at_most_once:
-        raise ConfigError(f"hedge({calling.service!r}): the flow is not idempotent")
+        if any(offer.at_most_once for offer in found.best_offers(calling.data).values()):
+            raise ConfigError(f"hedge({calling.service!r}): the flow is not idempotent")
+        return await caller.run(calling)  # a node may still choose a version that is not
     loop = caller.system.loop
     first = loop.create_task(caller.run(calling))
     tasks = [first]
