@@ -308,6 +308,9 @@ class Caller:
         unfit: Sequence[str] = ()
         if len(found.inputs) > 1 or calling.rejected or calling.urls:
             best = found.best_offers(calling.data, calling.rejected)
+            owner = calling.key and found.balancer.pinned_to(calling.key)
+            if owner and owner not in best and not calling.rejected:  # it may have run the call
+                best |= found.best_offers(calling.data, [*found.offers.keys() - {owner}])
             unfit = [instance for instance in found.offers if instance not in best]
         pick = calling.pick(now, [*calling.tried, *unfit])
         assert pick is not None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any
 
 from holon_actors.flows import Flow
@@ -13,6 +14,7 @@ from holon_actors.flows.shape import entry_of
 
 __all__ = [
     "arguments_for",
+    "entry_hints",
     "entry_parameters",
     "match_of",
     "only_argument",
@@ -26,6 +28,15 @@ def entry_parameters(flow: Flow[Any, Any]) -> Parameters | None:
     """Return the parameters of the function that gets a flow's whole input, if there is one."""
     body = entry_of(flow).body
     return body.parameters if isinstance(body, FunctionBody) else None
+
+
+def entry_hints(flow: Flow[Any, Any]) -> list[Any] | None:
+    """Return the type hints of `entry_parameters`, if they are known."""
+    body = entry_of(flow).body
+    if isinstance(body, FunctionBody):
+        with suppress(Exception):  # an annotation is any expression
+            return [body.contract.hints.get(name, Any) for name in body.parameters.inputs]
+    return None
 
 
 def match_of(parameters: Parameters | None, data: Any) -> int:

@@ -13,6 +13,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextvars import Context as VariableContext
 from contextvars import copy_context
+from copy import deepcopy
 from functools import partial
 from math import inf
 from typing import Any
@@ -50,7 +51,7 @@ from holon_actors.serving.idempotency import IdempotencyStore
 from holon_actors.serving.jobs import Jobs
 from holon_actors.serving.large_results import is_large
 from holon_actors.serving.metrics import read_flows, read_unmatched
-from holon_actors.serving.parameters import entry_parameters, match_of
+from holon_actors.serving.parameters import entry_hints, entry_parameters, match_of
 from holon_actors.serving.statistics import FlowStatistics
 from holon_actors.serving.stored_answers import Encoding, StoredAnswers
 from holon_actors.telemetry.metric_values import Readings
@@ -249,15 +250,29 @@ class FlowServer:
 
     def _version_for(self, call: Call, versions: list[ServedFlow]) -> ServedFlow:
         """Return the version that matches the input best, and of equal ones the newest."""
-        versions.sort(key=lambda served: match_of(entry_parameters(served.flow), call.input))
+        newest = versions[-1]
+        hints, parameters = entry_hints(newest.flow), entry_parameters(newest.flow)
+        if hints and all(
+            entry_parameters(other.flow) == parameters and entry_hints(other.flow) == hints
+            for other in versions
+        ):
+            return newest
+
+        def match(served: ServedFlow) -> int:
+            rank = match_of(entry_parameters(served.flow), call.input)
+            is_typed = served is newest and hints and hints[0] not in (Any, object)
+            return 3 if rank == 2 and is_typed else rank  # its hint decides
+
+        versions.sort(key=match)
         for served in reversed(versions):
             try:
-                copy_context().run(coerce_input, served.flow, self._input_of(call, served))
+                data = deepcopy(self._input_of(call, served))  # validation may change or consume it
+                copy_context().run(coerce_input, served.flow, data)
             except FlowInputError:
                 continue
-            except Exception:  # noqa: BLE001  # of a user's validator; the run will report it
+            except Exception:  # noqa: BLE001  # of the copy or a user's validator; the run decides
                 return served
-            if match_of(entry_parameters(served.flow), call.input) > 1:
+            if match(served) > 1:
                 return served
         return versions[-1]
 

@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import make_dataclass
-from typing import Any
+from typing import Annotated, Any
 
 import pytest
+from pydantic import BeforeValidator
 
 from holon_actors import CodecError, flow
 from holon_actors.actors.remote.error_codec import describe
@@ -92,6 +93,40 @@ def test_a_call_reaches_the_version_that_takes_its_input(
             for key in (None, None, None, *"kkllmm"):
                 assert await router.call("work", data, idempotency_key=key) == wanted.__name__
         assert (await edge.route(Call(flow="work", input=data))).value == wanted.__name__
+
+    Simulation(1).run(main)
+
+
+def in_cents(prices: Any) -> Any:
+    if isinstance(prices, list):
+        prices[:] = [100 * price for price in prices]
+    return prices
+
+
+async def total(prices: Annotated[list[int], BeforeValidator(in_cents)]) -> int:
+    return sum(prices)
+
+
+@pytest.mark.parametrize("older", [number, pair])
+def test_the_newest_version_gets_an_unchanged_input_that_is_valid_for_its_hint(older: Any) -> None:
+    async def main(sim: Simulation) -> None:
+        node = await start(sim, "a", older, total)
+        assert await node.call("work", (n for n in (1, 2))) == 3
+        async with Router(discovery=listing("a"), system=sim.node("client")) as router:
+            assert await router.call("work", [1, 2]) == 300
+
+    Simulation(1).run(main)
+
+
+def test_an_idempotency_key_stays_on_its_node_when_a_better_version_starts() -> None:
+    async def main(sim: Simulation) -> None:
+        await start(sim, "a", anything)
+        async with Router(discovery=listing("ab"), system=sim.node("client")) as router:
+            assert await router.call("work", [1, 2], idempotency_key="k") == "anything"
+            await start(sim, "b", pair)
+            await asyncio.sleep(60)
+            assert await router.call("work", [1, 2], idempotency_key="new") == "pair"
+            assert await router.call("work", [1, 2], idempotency_key="k") == "anything"
 
     Simulation(1).run(main)
 

@@ -236,6 +236,10 @@ class Balancer:
             member.breaker.begin_probe()
         return self._picked(member, now, is_probe=is_probe)
 
+    def pinned_to(self, key: str) -> str | None:
+        """Return the instance that had an idempotency key last."""
+        return self._pinned.get(hash(key))
+
     def pick_except(
         self, now: float, hash_key: str | None, avoided: Collection[str]
     ) -> Pick | None:
