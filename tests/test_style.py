@@ -278,12 +278,15 @@ KNOW_INPUT_ERRORS = {
     "integrations/grpc/reflection.py",
     "integrations/http/client.py",
     "mesh/service_table.py",
+    "serving/parameters.py",
+    "serving/server.py",
     # They list the invalid fields of an answer that has its code.
     "integrations/grpc/statuses.py",
     "integrations/http/problems.py",
     # They decide on a retry, or check a saved history.
     "durable/admin/history_checks.py",
     "mesh/caller.py",
+    "mesh/streams.py",
     "runtime/recovery.py",
 }
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 import zlib
 from collections.abc import Iterator
 from contextlib import suppress
-from inspect import signature
 from typing import Any, Self, is_typeddict
 
 from holon_transports.codec.registry import REGISTRY, allowed_classes
@@ -19,7 +18,7 @@ from holon_actors.flows import Flow
 from holon_actors.flows._callables import without_partials
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.requirements import stages_of
-from holon_actors.typed_values.hints import mentions
+from holon_actors.typed_values.hints import mentions, signature_of
 
 __all__ = ["allow_classes", "allow_hinted_classes", "hints_digest"]
 
@@ -58,7 +57,7 @@ def hints_digest(flow: Flow[Any, Any]) -> int:
     for cls in (*allowed_classes(hints), *filter(is_typeddict, hints)):
         with suppress(Exception):  # an annotation is any expression
             fields = cls.__annotations__ if is_typeddict(cls) else getattr(cls, "__members__", None)
-            texts.append(repr(fields or signature(cls)))
+            texts.append(repr(fields or signature_of(cls)))
     return zlib.crc32(ascii(texts).encode())
 
 
