@@ -26,8 +26,10 @@ from holon_actors.actors.kernel.events import LinkBusy, LinkDown
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote.endpoints import endpoint_text, named_peer
 from holon_actors.actors.remote.flow_control import tell_always
+from holon_actors.distributed.consensus.apply.outcomes import NOT_YET
 from holon_actors.distributed.consensus.client.stopped_members import StoppedMembers
 from holon_actors.distributed.consensus.client.targets import Targets
+from holon_actors.distributed.consensus.core.reasons import ADVICE, NO_LEADER
 from holon_actors.distributed.consensus.errors import MemberStopped
 from holon_actors.distributed.consensus.wire.requests import (
     Answers,
@@ -47,6 +49,10 @@ __all__ = [
     "member_path",
     "member_url",
 ]
+
+# Every member would refuse for these reasons. Trying the next, which may be dead, only delays the
+# client's other calls.
+_SAME_EVERYWHERE = frozenset({NOT_YET, *ADVICE}) - {NO_LEADER}
 
 
 def member_name(group: str) -> str:
@@ -164,7 +170,8 @@ class RequestSender:
             return result, self.targets.missed(name)
         self.stopped.forget(name)
         self.targets.learn(result.leader, result.members)
-        if whole_refusal(result) is None:
+        refusal = whole_refusal(result)
+        if refusal is None or refusal.reason in _SAME_EVERYWHERE:
             self.targets.answered()
             self.stopped.clear()
         elif result.leader in ("", name):

@@ -56,7 +56,8 @@ class HeldLock:
         # A cancellation from elsewhere passes, as with `asyncio.timeout`.
         interrupted = self._cancelled is not None and self._cancelled.uncancel() <= self._cancelling
         await self._lease.__aexit__(kind, error, traceback)
-        if interrupted and isinstance(error, asyncio.CancelledError):
+        same_task = self._cancelled is asyncio.current_task()
+        if interrupted and same_task and isinstance(error, asyncio.CancelledError):
             raise LockLost(self._name, self._token) from error
         if error is None and (interrupted or not self._lease.kept):
             raise LockLost(self._name, self._token)

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import AsyncExitStack
 
 import pytest
 
+from holon_actors.distributed.consensus import ChangeRefused, RaftSettings
 from holon_actors.distributed.consensus.machines.key_value import KeyValue, LockLost
 from holon_actors.testing import Simulation
 from tests.distributed.consensus.kit import SimGroup
@@ -122,3 +124,38 @@ def test_an_outage_of_the_group_costs_no_waiter_its_lock_and_no_lease_its_keys()
             assert await waiter == 2
 
     Simulation(seed=1).run(scenario)
+
+
+@pytest.mark.parametrize("dead", [0, 1])
+def test_a_dead_follower_delays_no_client_that_waits_for_locks_or_has_a_change_rejected(dead):
+    async def scenario(sim):
+        async def work():
+            async with kv.lock("door"):
+                await asyncio.sleep(0.5)
+
+        group = SimGroup(sim, "abc", KeyValue, RaftSettings())
+        await asyncio.sleep(3.0)
+        followers = [name for name in "abc" if name != group.leader]
+        sim.crash(followers.pop(dead))
+        member = group.groups[followers[0]]
+        kv, began = KeyValue.client(member), sim.time()
+        with pytest.raises(ChangeRefused):
+            await member.remove("nobody")
+        await asyncio.gather(*(work() for _ in range(12)))
+        assert sim.time() - began < 12 * 0.5 + 1.0
+
+    Simulation(seed=1).run(scenario)
+
+
+def test_a_lost_lock_that_another_task_has_entered_hides_no_cancellation():
+    async def scenario():
+        lock = KeyValue.client(LocalGroup()).lock("door", ttl=3.0)
+        async with AsyncExitStack() as stack:
+            await asyncio.create_task(stack.enter_async_context(lock))
+            block_loop(3.0)
+            await asyncio.sleep(0.01)
+            asyncio.current_task().cancel()
+            await asyncio.sleep(0.01)
+
+    with pytest.raises(asyncio.CancelledError):
+        run_virtual(scenario())
