@@ -1,6 +1,6 @@
 """The random tests of durable jobs find a `global_rate` that each engine counts for itself."""
 
-from holon_actors.durable.claiming.global_rate import GlobalRate
+from holon_actors.durable.claiming.shared_limits import GlobalRate
 from tests.durable.simulation.jobs import random_jobs
 from tests.planted.kit import assert_found, mutant
 

@@ -3,16 +3,54 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Iterator, Sequence
 
 from holon_actors.durable.claiming.leases import Leases
 from holon_actors.durable.claiming.plan import slots_due
-from holon_actors.durable.claiming.suspended import SuspendedFlows
-from holon_actors.durable.rows import Head
+from holon_actors.durable.client import suspended_flows
+from holon_actors.durable.rows import Head, keys
+from holon_actors.storage.store import Range, Row
 
-__all__ = ["Capacity"]
+__all__ = ["Capacity", "SuspendedFlows"]
+
+_SUSPENDED = keys.under(keys.SUSPENDED)
 
 _STOPPING_MAX = 1_000  # jobs whose cleanup runs or waits for a slot
+
+
+class SuspendedFlows:
+    """The suspended flows, which each poll reads. One that this engine suspends counts at once."""
+
+    def __init__(self) -> None:
+        self._flows: set[str] = set()
+        self._added: set[str] = set()  # since the read of the current poll began
+
+    def __contains__(self, flow: str) -> bool:
+        return flow in self._flows
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(sorted(self._flows))
+
+    def holds_back(self, head: Head) -> bool:
+        """Return whether a job must not be claimed."""
+        return head.flow in self._flows and not head.is_in_progress
+
+    def add(self, flow: str) -> None:
+        """Note a suspension that has just been stored."""
+        self._flows.add(flow)
+        self._added.add(flow)
+
+    def next_range(self) -> Range:
+        """Return the range that the next poll reads."""
+        self._added.clear()
+        return _SUSPENDED
+
+    def observe(self, rows: Sequence[Row]) -> bool:
+        """Take the rows of `next_range`. Returns whether the flows have changed."""
+        if not rows and not self._flows:
+            return False
+        before, self._flows = self._flows, {*suspended_flows(rows), *self._added}
+        return before != self._flows
 
 
 class Capacity:

@@ -11,12 +11,18 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
+import os
+import socket
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
 from typing import Any
+
+import psutil
 
 from holon_actors import __version__
 from holon_actors.actors.system import is_simulated
-from holon_actors.durable.claiming import processes
 from holon_actors.durable.claiming.lease_keeper import LeaseKeeper
 from holon_actors.durable.claiming.lease_keeper_main import OUTAGE
 from holon_actors.durable.connection import Idle, PeriodicTask, Renewal, StoreConnection
@@ -25,7 +31,7 @@ from holon_actors.durable.rows import HOLON_VERSION, Lease, Peers, keys
 from holon_actors.storage.addresses import address_of
 from holon_actors.storage.store import ABSENT, Range, Row, Write
 
-__all__ = ["Leases"]
+__all__ = ["Leases", "is_gone", "this_process"]
 
 _RENEWALS = 4  # in the time of a lease
 _CHECKS_AFTER_EXPIRY = 2  # one at each renewal, as a takeover may still be in flight at the first
@@ -65,7 +71,7 @@ class Leases:
         self._on_acquired = on_acquired
         self._running_steps = running_steps
         self._connection = connection
-        self._process = None if is_simulated(connection.loop) else processes.this_process()
+        self._process = None if is_simulated(connection.loop) else this_process()
         self._row_version = ABSENT
         self._started_at: float | None = None
         self._created_at = self._renewed_at = connection.local_time()
@@ -248,7 +254,7 @@ class Leases:
     def _is_dead(self, lease: Lease, now: float) -> bool:
         if lease.engine == self.engine_id:
             return False
-        if self._process is not None and lease.process and processes.is_gone(lease.process):
+        if self._process is not None and lease.process and is_gone(lease.process):
             return True
         if lease.until > now or not self.is_current:
             return False
@@ -256,3 +262,36 @@ class Leases:
             return False  # a new engine cannot know whether an outage has just ended
         since_outage_s = self._connection.local_time() - self._recovered_at
         return min(since_outage_s, self._keeper.since_outage_s) >= lease.lease_s
+
+
+def this_process() -> list[Any]:
+    """Return the machine, the process id, and what distinguishes it from others with that id."""
+    return [_machine(), os.getpid(), _token(os.getpid())]
+
+
+def is_gone(process: list[Any]) -> bool:
+    """Return True if a process is known to have exited."""
+    machine, pid, token = process
+    if machine != _machine():
+        return False
+    if pid == os.getpid():
+        return bool(token != _token(pid))
+    with suppress(psutil.Error):
+        if psutil.Process(pid).status() == psutil.STATUS_ZOMBIE:
+            return True
+    return not psutil.pid_exists(pid)
+
+
+@cache
+def _token(pid: int) -> bytes:
+    return os.urandom(8)
+
+
+@cache
+def _machine() -> str:
+    """Return a name that processes have in common only if they see each other's ids."""
+    parts = [socket.gethostname()]
+    with suppress(OSError):
+        parts.append(Path("/proc/sys/kernel/random/boot_id").read_text().strip())
+        parts.append(str(Path("/proc/self/ns/pid").readlink()))
+    return " ".join(parts)

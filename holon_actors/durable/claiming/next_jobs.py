@@ -8,16 +8,19 @@ from itertools import groupby, zip_longest
 from typing import NamedTuple
 
 from holon_actors.durable.claiming.capacity import Capacity
-from holon_actors.durable.claiming.flow_ranges import FlowRanges
-from holon_actors.durable.claiming.held_jobs import HeldJobs
-from holon_actors.durable.claiming.keyed_jobs import KeyedJobs
-from holon_actors.durable.claiming.lanes import Lanes
+from holon_actors.durable.claiming.claimer import Claim, OwnedJobs
 from holon_actors.durable.claiming.leases import Leases
-from holon_actors.durable.claiming.limits import Limits
-from holon_actors.durable.claiming.owned_jobs import Claim, OwnedJobs
+from holon_actors.durable.claiming.limits import Limits, Reservation, Reservations
 from holon_actors.durable.claiming.plan import ClaimRate, Source, own_share_first, plan_claims
-from holon_actors.durable.claiming.ready_jobs import Chosen, ReadyJob, ReadyJobs
-from holon_actors.durable.claiming.reservations import Reservation, Reservations
+from holon_actors.durable.claiming.queues import (
+    Chosen,
+    FlowRanges,
+    HeldJobs,
+    KeyedJobs,
+    Lanes,
+    ReadyJob,
+    ReadyJobs,
+)
 from holon_actors.durable.claiming.slots import Release
 from holon_actors.durable.client import Unreadable
 from holon_actors.durable.connection import StoreConnection

@@ -13,9 +13,7 @@ from typing import Protocol
 
 from holon_actors.durable.claiming.leases import Leases
 from holon_actors.durable.claiming.next_jobs import NextJobs
-from holon_actors.durable.claiming.stopping_jobs import StoppingJobs
-from holon_actors.durable.claiming.takeover import Takeover
-from holon_actors.durable.claiming.timers import Timers
+from holon_actors.durable.claiming.waking import StoppingJobs, Takeover, Timers
 from holon_actors.durable.connection import POLL_S, Idle, PeriodicTask, StoreConnection
 from holon_actors.durable.rows import keys, staged_rows
 from holon_actors.storage.store import Range, Row

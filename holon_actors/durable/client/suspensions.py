@@ -1,4 +1,4 @@
-"""Reads and changes which flows are suspended. Engines follow that in `claiming.suspended`."""
+"""Reads and changes which flows are suspended. Engines follow that in `claiming.capacity`."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Finds the stored message, reminder or ask whose handler crashes the process.
 
-The rules are those of jobs, see `claiming.crashed_code`. An activation that finds stored work
+The rules are those of jobs, see `claiming.slots`. An activation that finds stored work
 counts a crash in advance, and takes it back when it has got past the place of the last one. The
 crashes of an ask are counted by its caller.
 """

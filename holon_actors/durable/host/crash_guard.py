@@ -1,7 +1,7 @@
 """Finds the job whose own code crashes the process, among all that were in memory at the time.
 
 A job counts the crashes of its owners until its code has got past the place where it was. See
-`claiming.crashed_code` for what follows. A crash is blamed on a job only while its code runs or
+`claiming.slots` for what follows. A crash is blamed on a job only while its code runs or
 replays. Other jobs, and these once they have got past that place, make no further commit.
 """
 

@@ -307,7 +307,7 @@ class Lease(Layout):
     started_at: float
     until: float
     lease_s: float
-    process: list[Any] | None  # see `claiming.processes`
+    process: list[Any] | None  # see `claiming.leases`
     flows: list[list[Any]]  # name and version of those that it may run, in order of registration
     labels: list[str]
     missing_labels: list[list[Any]]  # each flow that it may not run, with the labels that it lacks

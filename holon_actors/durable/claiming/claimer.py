@@ -1,4 +1,4 @@
-"""What claiming needs to know about the jobs that an engine has in memory."""
+"""What all parts of claiming know of their engine, and of the jobs that it has in memory."""
 
 from __future__ import annotations
 

@@ -1,0 +1,452 @@
+"""The queues from which an engine takes jobs: those of flows, of limits and of keys."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
+from itertools import chain, islice, pairwise
+from typing import NamedTuple
+
+from holon_actors.durable.claiming.capacity import Capacity
+from holon_actors.durable.claiming.claimer import Claim
+from holon_actors.durable.claiming.leases import Leases
+from holon_actors.durable.claiming.limits import Limits, Reservation
+from holon_actors.durable.claiming.plan import QUICK_TURN, next_quick_turn
+from holon_actors.durable.claiming.slots import Release
+from holon_actors.durable.client import Unreadable
+from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.replay import Limit, Registry
+from holon_actors.durable.rows import (
+    Head,
+    JobRows,
+    KeyLimits,
+    KeyQueue,
+    Turn,
+    keys,
+    notice_for,
+    unpack,
+)
+from holon_actors.flows.rates import parse_rate
+from holon_actors.storage.store import Range, Row, Write
+
+__all__ = ["Chosen", "FlowRanges", "HeldJobs", "KeyedJobs", "Lanes", "ReadyJob", "ReadyJobs"]
+
+_GAP_ROWS = 32
+
+_RANKS_MAX = 100_000  # that are remembered for one limit
+
+_NOTICES = 256  # in one range
+_MANY_TURNS = 20  # enough for a batch of quick jobs
+_ANY_VERSION = keys.version(None, is_any=True)
+
+
+class FlowRanges:
+    """Finds the flows that have rows under a prefix, so that a poll need not read each flow.
+
+    A flow that is *in use* had rows at the last read, and gets a range of its own. All others
+    share the gaps between those and the flows of other engines.
+    """
+
+    def __init__(self, root: bytes) -> None:
+        self._root = root
+        self._names: Sequence[str] = ()
+        self._own: Mapping[bytes, str] = {}  # by prefix
+        self._known: set[bytes] = set()  # the prefixes outside of the gaps
+
+    def set_flows(self, names: Sequence[str]) -> None:
+        """Note the flows of this engine."""
+        if names != self._names:
+            self._names = names
+            self._own = {self._root + keys.text(name): name for name in names}
+
+    @property
+    def in_use(self) -> dict[str, bytes]:
+        """The flows of this engine that are outside of the gaps, with their prefixes."""
+        return {self._own[prefix]: prefix for prefix in sorted(self._known) if prefix in self._own}
+
+    def gaps(self) -> list[Range]:
+        """Return the ranges of the other flows."""
+        known = sorted(self._known)
+        starts = [self._root, *map(keys.after, known)]
+        ends = [*known, keys.after(self._root)]
+        return [Range(start, end, _GAP_ROWS) for start, end in zip(starts, ends, strict=True)]
+
+    def take_gaps(self, found: Sequence[Sequence[Row]]) -> dict[str, list[Row]] | None:
+        """Return all rows of this engine's flows in the gaps, or None if there are too many. The
+        flows that were seen are in use from now on.
+        """
+        by_prefix: dict[bytes, list[Row]] = {}
+        for row in (row for rows in found for row in rows):
+            by_prefix.setdefault(keys.with_next_text(row.key, self._root), []).append(row)
+        self._known.update(by_prefix)
+        if any(len(rows) == _GAP_ROWS for rows in found):
+            return None
+        return {
+            self._own[prefix]: rows for prefix, rows in by_prefix.items() if prefix in self._own
+        }
+
+    def note_empty(self, prefix: bytes) -> None:
+        """Note that a flow has no rows."""
+        self._known.discard(prefix)
+
+
+class Lanes:
+    """Reads the first rows of each lane: the turns of keys, or the jobs that wait for one limit.
+
+    It finds all lanes with one range for each that it knows, and one more. So a long lane hides no
+    other, and a store without lanes costs a single range.
+    """
+
+    def __init__(self) -> None:
+        self._known: list[bytes] = []
+
+    def ranges(self, limit: int) -> list[Range]:
+        """Return what the next poll reads."""
+        bounds = [keys.LANES, *map(keys.after, self._known), keys.after(keys.LANES)]
+        return [Range(start, end, limit) for start, end in pairwise(bounds)]
+
+    def take(
+        self, ranges: Sequence[Range], found: Sequence[Sequence[Row]]
+    ) -> tuple[dict[bytes, list[Row]], bool]:
+        """Return the rows by the prefix of their lane, and whether a new lane may hide others."""
+        lanes: dict[bytes, list[Row]] = {}
+        hidden = []
+        for wanted, rows in zip(ranges, found, strict=True):
+            for row in rows:
+                lanes.setdefault(keys.lane_of(row.key), []).append(row)
+            if len(rows) == wanted.limit and keys.after(keys.lane_of(rows[-1].key)) != wanted.end:
+                hidden.append(wanted)
+        # A known lane that a new one has hidden is not forgotten.
+        kept = [each for each in self._known if any(keys.after(each) == r.end for r in hidden)]
+        self._known = sorted({*lanes, *kept})
+        return lanes, bool(hidden)
+
+
+class ReadyJob(NamedTuple):
+    """A job as a row of the queue or of a lane names it."""
+
+    id: str
+    nonce: bytes
+    row_key: bytes
+    row_version: int | None  # None if this engine has just written the row
+    admitted_by: tuple[str, str] | None = None  # the flow and the key, if it has not been claimed
+
+    @classmethod
+    def of(cls, row: Row) -> ReadyJob:
+        """Return the job in a row of the queue."""
+        job_id, nonce, _, *queue = unpack(row.value)
+        return cls(job_id, nonce, row.key, row.stamp, (queue[0], queue[1]) if queue else None)
+
+    @property
+    def place(self) -> bytes | None:
+        """The key of the place that its admission has written."""
+        return self.admitted_by and keys.places(*self.admitted_by) + self.nonce
+
+
+class Chosen(NamedTuple):
+    """A job to claim."""
+
+    job: ReadyJob
+    slot: tuple[Limit, Release] | None = None  # that is reserved for it
+    needs_free_slot: bool = False
+
+
+class ReadyJobs:
+    """Claims the jobs that rows of the queue or of a lane name, and removes outdated rows."""
+
+    def __init__(
+        self,
+        connection: StoreConnection,
+        capacity: Capacity,
+        limits: Limits,
+        unreadable: Unreadable,
+        claim: Claim,
+    ) -> None:
+        self._connection = connection
+        self._capacity = capacity
+        self._limits = limits
+        self._unreadable = unreadable
+        self._claim = claim
+
+    async def claim_all(self, chosen: Sequence[Chosen]) -> None:
+        """Claim jobs. It returns after the commit, or the next poll would find them again."""
+        places = [place for each in chosen if (place := each.job.place) is not None]
+        wanted = [keys.head(each.job.id) for each in chosen] + places
+        rows = await self._connection.get(wanted, retry_config_errors=True)
+        held_places = {row.key for row in rows[len(chosen) :] if row is not None}
+        writes = []
+        for each, row in zip(chosen, rows, strict=False):
+            job = self._unreadable.job_of(row)
+            claimed = None
+            if each.slot is not None:
+                self._limits.reserve(each.job.id, *each.slot)
+            if job is not None and _is_ready(job, each.job, held_places):
+                claimed = self._claim_one(job, each)
+                writes.append(claimed)
+            elif job is not None or row is None:
+                writes.append(self._remove(each.job, job))
+            if each.slot is not None and claimed is None:
+                self._limits.free_reserved(each.job.id)
+        # Unlike `gather`, a cancelled poll cancels no claim.
+        for write in reversed(writes):
+            if write is not None and not write.done():
+                await asyncio.wait([write])
+
+    def _claim_one(self, job: JobRows, chosen: Chosen) -> asyncio.Future[bool] | None:
+        capacity = self._capacity
+        if chosen.needs_free_slot and capacity.free_slots <= 0:
+            return None
+        if capacity.suspended.holds_back(job.head):
+            return None
+        if job.head.stopping and not capacity.takes_stopping_jobs:
+            return None
+        job.put(chosen.job.row_key, None)
+        return self._claim(job)
+
+    def _remove(self, ready: ReadyJob, job: JobRows | None) -> asyncio.Future[bool] | None:
+        """Remove a row that the job's own writes know nothing of. An admission may follow the
+        cancellation of its job, and an engine of 0.2.0 knows only the queue itself.
+        """
+        connection = self._connection
+        if ready.row_version is None or not (ready.admitted_by or ready.row_key[:1] != keys.QUEUE):
+            return None
+        version = connection.new_row_version()
+        write = Write(ready.row_key, ready.row_version, version, None)
+        if ready.admitted_by is not None and ready.place is not None:
+            notice = notice_for(*ready.admitted_by, version)
+            if job is None or job.head.nonce != ready.nonce:
+                write = write._replace(puts=[notice], deletes=[ready.place])
+            elif job.head.needs_place and job.head.ready_at is None:
+                for key, value in ((ready.row_key, None), (ready.place, None), notice):
+                    job.put(key, value)
+                write = job.write(version)
+        return connection.write(write, retry_config_errors=True)
+
+
+def _is_ready(job: JobRows, ready: ReadyJob, held_places: set[bytes]) -> bool:
+    head = job.head
+    if head.nonce != ready.nonce:
+        return False
+    if ready.row_key[:1] == keys.LANES:
+        return head.held_by is not None
+    if ready.row_key[:1] == keys.IN_PROGRESS and not head.is_in_progress:
+        return False
+    return head.ready_at is not None and (not head.needs_place or ready.place in held_places)
+
+
+class _Held(NamedTuple):
+    """A row of a limit's lane."""
+
+    id: str
+    nonce: bytes
+    flow: str
+    version: bytes
+    limit: str
+    priority: int
+    rank: int | None  # only with a key
+
+
+class HeldJobs:
+    """Takes back the jobs that wait in the store for a limit of their steps. Those without a key
+    are in the order of their age, and those with keys in an order in which their queues take turns.
+    """
+
+    def __init__(
+        self, registry: Registry, leases: Leases, capacity: Capacity, limits: Limits
+    ) -> None:
+        self._registry = registry
+        self._leases = leases
+        self._capacity = capacity
+        self._limits = limits
+        self._first_ranks: dict[str, int] = {}  # by limit, of the job that is next
+        self._last_ranks: dict[str, dict[object, int]] = {}  # by limit and queue
+
+    def rank(self, head: Head, limit: str) -> None:
+        """Give a job with a key its position among those that wait for a limit: behind the last one
+        of its queue. It keeps that, so that a job with many steps finishes before later ones start.
+        """
+        if head.key is None or head.held_rank is not None:
+            return
+        first = self._first_ranks.get(limit, 0)
+        ranks = self._last_ranks.setdefault(limit, {})
+        if len(ranks) >= _RANKS_MAX:
+            ranks.clear()
+        head.held_rank = ranks[head.queue] = max(first, ranks.get(head.queue, 0)) + 1
+
+    def choose(
+        self, lanes: Mapping[bytes, Sequence[Row]], granted: dict[Reservation, list[Release]]
+    ) -> tuple[list[Chosen], Counter[Reservation]]:
+        """Return the jobs to claim, and the slots to wait for. It takes slots out of `granted`."""
+        chosen: list[Chosen] = []
+        wanted: Counter[Reservation] = Counter()
+        for lane, rows in lanes.items():
+            jobs = [_Held(*unpack(row.value)[:7]) for row in rows]
+            first = jobs[0]
+            if first.rank is not None:
+                self._first_ranks[first.limit] = max(
+                    first.rank, self._first_ranks.get(first.limit, 0)
+                )
+            flow = self._registry.flow_for(first.flow, first.version, self._leases.peers)
+            capacity = 0 if flow is None else self._capacity.slots_for_held_jobs(first.priority)
+            ready = [
+                ReadyJob(job.id, job.nonce, row.key, row.stamp)
+                for job, row in zip(jobs, rows, strict=True)
+                if job.priority == first.priority
+            ]
+            limit = self._limits.by_name.get(first.limit)
+            if limit is None:  # the engine learns it from a job
+                chosen += map(Chosen, ready[: min(capacity, 1)])
+                continue
+            reservation = Reservation(limit, first.priority, lane)
+            slots = granted.get(reservation, [])
+            while slots and ready:
+                chosen.append(Chosen(ready.pop(0), (limit, slots.pop())))
+                capacity -= 1
+            # A limit whose slots are often freed would be idle during each claim.
+            early = max(min(self._limits.spare_turns(limit) // 2, capacity), 0)
+            chosen += map(Chosen, ready[:early])
+            wanted[reservation] = min(len(ready) - early, limit.size, capacity - early)
+        return chosen, +wanted
+
+
+class _Visit(NamedTuple):
+    """What to do with one queue."""
+
+    flow: str
+    key: str
+    limits: KeyLimits
+    seen: Sequence[Row]  # its notices, or its turn
+    jobs: int = 0  # to admit
+    version: bytes = b""
+
+
+class KeyedJobs:
+    """Gives the queues of keys their turns, and admits their jobs. See `rows.key_queues`."""
+
+    def __init__(self, connection: StoreConnection, registry: Registry, leases: Leases) -> None:
+        self.has_more = False  # the next poll may find further notices or turns
+        self.quick_turn = QUICK_TURN  # see `plan_claims`
+        self._connection = connection
+        self._registry = registry
+        self._leases = leases
+        self._starts = [keys.NOTICES, keys.TIMED_NOTICES]  # behind those that were read last
+        self._postponed: list[_Visit] = []  # to the `admit` of this poll
+
+    def ranges(self) -> list[Range]:
+        """Return the ranges of the notices that the next poll reads."""
+        timed = keys.until(keys.TIMED_NOTICES, self._connection.now(), _NOTICES)
+        passed = Range(keys.NOTICES, self._starts[0], _NOTICES)
+        return [
+            Range(self._starts[0], keys.after(keys.NOTICES), _NOTICES),
+            timed._replace(start=min(self._starts[1], timed.end)),
+            *([passed] if passed.start < passed.end else []),
+        ]
+
+    def _limits_of(self, flow: str, version: bytes) -> KeyLimits | None:
+        """Return the limits of a flow, or None if its jobs are for other engines."""
+        found = self._registry.flow_for(flow, version, self._leases.peers)
+        if found is None:
+            return None
+        rate = found.meta.key_rate
+        return KeyLimits(found.meta.key_concurrency, None if rate is None else parse_rate(rate))
+
+    async def next_turns(
+        self, notices: Sequence[Sequence[Row]], turn_rows: Sequence[Row], *, is_quick: bool
+    ) -> dict[Turn, Sequence[Row]]:
+        """Act on the rows of `ranges`. Returns the turns among `turn_rows` and the new ones, each
+        with the row that was read.
+
+        Among quick jobs, the notices share the read and the commit of `admit`, unless one of their
+        queues lacks a turn and would be served in this poll.
+        """
+        by_queue: dict[tuple[str, str], list[Row]] = {}
+        for row in (row for rows in notices for row in rows):
+            flow, key = unpack(row.value)[:2]
+            by_queue.setdefault((flow, key), []).append(row)
+        self._move_starts(*notices)
+        flows = {flow for flow, _ in by_queue}
+        limits_by_flow = {flow: self._limits_of(flow, _ANY_VERSION) for flow in flows}
+        visits = [
+            _Visit(flow, key, limits, rows)
+            for (flow, key), rows in by_queue.items()
+            if (limits := limits_by_flow[flow]) is not None
+        ]
+        turns: dict[Turn, Sequence[Row]] = {
+            Turn(*unpack(row.value)[:5]): [row] for row in turn_rows
+        }
+        self._postponed = []
+        if is_quick and visits and _can_wait(visits, turns):
+            self._postponed, visits = visits, []
+            self.has_more = True
+        changed = {(queue.flow, queue.key): queue.turn for queue in await self._visit(visits)}
+        turns = {turn: rows for turn, rows in turns.items() if (turn.flow, turn.key) not in changed}
+        turns.update((turn, ()) for turn in changed.values() if turn is not None)
+        own = {lane for lane in {turn[:2] for turn in turns} if self._limits_of(*lane)}
+        return {turn: rows for turn, rows in turns.items() if turn[:2] in own}
+
+    def _move_starts(
+        self, notices: Sequence[Row], timed: Sequence[Row], passed: Sequence[Row] = ()
+    ) -> None:
+        """Continue behind the last queue that was read, so that its notices delay no other."""
+        self._starts = [keys.NOTICES, keys.TIMED_NOTICES]
+        self.has_more = _NOTICES in (len(notices), len(timed))
+        if cut_off := next((rows for rows in (notices, passed) if len(rows) == _NOTICES), None):
+            flow, key = unpack(cut_off[-1].value)[:2]
+            is_own = self._limits_of(flow, _ANY_VERSION) is not None
+            self._starts[0] = keys.after(keys.notices(flow, key if is_own else None))
+            self.has_more |= is_own
+        if len(timed) == _NOTICES:
+            self._starts[1] = timed[-1].key + b"\x00"
+
+    async def admit(
+        self, wanted: Mapping[Turn, int], turns: Mapping[Turn, Sequence[Row]]
+    ) -> dict[tuple[str, str], list[ReadyJob]]:
+        """Admit up to so many jobs of each queue, and return them by queue."""
+        visits = {(each.flow, each.key): each for each in self._postponed}
+        for turn, jobs in wanted.items():
+            if (limits := self._limits_of(turn.flow, turn.version)) is not None:
+                name = turn.flow, turn.key
+                notices = visits[name].seen if name in visits else ()
+                visits[name] = _Visit(*name, limits, [*notices, *turns[turn]], jobs, turn.version)
+        served = [queue for queue in await self._visit([*visits.values()]) if queue.admitted]
+        if served:
+            last_turns = [(len(queue.admitted), queue.turn is not None) for queue in served]
+            self.quick_turn = next_quick_turn(last_turns)
+        return {
+            (queue.flow, queue.key): [
+                ReadyJob(job.id, job.nonce, job.ready_key, None, (queue.flow, queue.key))
+                for job in queue.admitted
+            ]
+            for queue in served
+        }
+
+    async def _visit(self, visits: Sequence[_Visit]) -> list[KeyQueue]:
+        """Read and change queues. Returns those that no other engine has changed meanwhile."""
+        if not visits:
+            return []
+        connection = self._connection
+        ranges = [KeyQueue.ranges(each.flow, each.key, each.jobs, each.limits) for each in visits]
+        snapshot = await connection.read([*chain(*ranges)], retry_config_errors=True)
+        found = iter(snapshot.rows)
+        queues = []
+        applied = []
+        for visit, wanted in zip(visits, ranges, strict=True):
+            rows = [*islice(found, len(wanted))]
+            queue = KeyQueue(visit.flow, visit.key, rows, snapshot.now)
+            queue.admit(visit.jobs, visit.version, visit.limits)
+            writes = queue.writes(visit.seen, connection.new_row_version())
+            queues.append(queue)
+            applied.append([connection.write(each, retry_config_errors=True) for each in writes])
+        await asyncio.gather(*(future for futures in applied for future in futures))
+        return [
+            queue
+            for queue, futures in zip(queues, applied, strict=True)
+            if all(future.result() for future in futures)
+        ]
+
+
+def _can_wait(visits: Sequence[_Visit], turns: Collection[Turn]) -> bool:
+    if len(turns) >= _MANY_TURNS:
+        return True
+    return {(each.flow, each.key) for each in visits} <= {(turn.flow, turn.key) for turn in turns}

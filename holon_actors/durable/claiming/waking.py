@@ -1,0 +1,372 @@
+"""Wakes the jobs that no engine runs: after the death of their owner, for a timer or a message, to
+stop them, or to learn the flows of their children.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Callable, Sequence
+
+from holon_actors.durable.claiming.capacity import Capacity
+from holon_actors.durable.claiming.claimer import Claim, OwnedJobs
+from holon_actors.durable.claiming.leases import Leases
+from holon_actors.durable.client import Unreadable, read_records, records_to_stop
+from holon_actors.durable.connection import Idle, StoreConnection
+from holon_actors.durable.replay import Registry
+from holon_actors.durable.rows import (
+    INBOX_MARKERS,
+    Head,
+    JobInput,
+    JobRows,
+    JobSpan,
+    decisions,
+    keys,
+    unpack,
+)
+from holon_actors.jobs import FINISHED
+from holon_actors.storage.store import Range, Row, Write
+from holon_actors.telemetry.tracer import Tracer
+from holon_actors.trace_context import TraceContext
+
+__all__ = ["JobSpans", "StoppingJobs", "Takeover", "Timers", "UnknownChildren"]
+
+_IDLE_WITH_JOBS_S = 600.0  # as a job can be lost without a write
+
+_PAGE = 256  # rows in one poll
+
+_CHECK_CHILDREN_S = 2.0
+
+
+class JobSpans:
+    """Starts and records the spans of jobs, by the rules of `rows.job_span`. `tracer` returns None
+    while no traces are recorded.
+    """
+
+    def __init__(self, connection: StoreConnection, tracer: Callable[[], Tracer | None]) -> None:
+        self.tracer = tracer
+        self._connection = connection
+
+    def open(self, head: Head, given: JobInput) -> None:
+        """Give a job the span that its code runs in. The job's next write stores it."""
+        if head.span is not None:
+            head.span = [*JobSpan.of(head.span).opened(self._connection.now())]
+        elif given.trace and (parent := TraceContext._of_parts(given.trace)) is not None:
+            head.span = [*JobSpan.below(parent, head.nonce)]
+        elif (tracer := self.tracer()) is not None:
+            head.span = [*JobSpan.root(head.nonce, sampled=tracer.draw().sampled)]
+
+    def record(self, head: Head) -> None:
+        """Record the span of a job whose end or pause has been committed."""
+        assert head.span is not None
+        assert head.stopped_at is not None
+        span = JobSpan.of(head.span)
+        tracer = self.tracer()
+        if tracer is None or not span.sampled:
+            return
+        offset_s = tracer.clock() - self._connection.now()  # from the store's clock to the tracer's
+        started_at = head.created_at if span.started_at is None else span.started_at
+        attributes = {"flow": head.flow, "job_id": head.id, "status": head.status}
+        if head.key is not None:
+            attributes["key"] = head.key
+        error = head.error if head.pause_reason is None else f"{head.pause_reason}: {head.error}"
+        tracer.record(
+            span.context(),
+            span.parent_id,
+            head.flow,
+            "job",
+            started_at + offset_s,
+            error,
+            attributes,
+            ended=max(head.stopped_at, started_at) + offset_s,
+        )
+
+
+class Takeover:
+    """Queues the jobs whose owner has no lease, and those that this engine has lost from memory."""
+
+    def __init__(
+        self, connection: StoreConnection, leases: Leases, owned: OwnedJobs, unreadable: Unreadable
+    ) -> None:
+        self._connection = connection
+        self._leases = leases
+        self._owned = owned
+        self._unreadable = unreadable
+        self._own_prefix = keys.owned(leases.engine_id)
+
+    async def recover(self, rows: Sequence[Row]) -> bool:
+        """Queue the lost jobs among these rows of ownership. Returns whether there were any."""
+        connection = self._connection
+        others = {keys.owned(each) for each in self._leases.holders} - {self._own_prefix}
+        job_ids = {
+            row.key: unpack(row.value)[0]
+            for row in rows
+            if keys.with_next_text(row.key, keys.OWNED) not in others
+        }
+        lost = {key: job_id for key, job_id in job_ids.items() if not self._runs_here(key, job_id)}
+        wanted = [keys.head(job_id) for job_id in lost.values()]
+        heads = await connection.get(wanted, retry_config_errors=True)
+        writes = []
+        for key, job in zip(lost, map(self._unreadable.job_of, heads), strict=True):
+            owner = job.head.owner if job else None
+            is_current = owner is not None and key.startswith(keys.owned(owner))
+            if job and is_current and not self._runs_here(key, job.head.id):
+                job.head.has_crashed = True
+                job.enqueue(connection.now())
+                write = job.write(connection.new_row_version())
+                writes.append(connection.write(write, retry_config_errors=True))
+        return any(await asyncio.gather(*writes))
+
+    async def recover_own(self) -> Idle:
+        """Queue the jobs that this engine owns without having them in memory."""
+        own = keys.under(self._own_prefix)
+        async for rows in self._connection.scan(own, retry_config_errors=True):
+            await self.recover(rows)
+        return Idle(self._leases.lease_s, _IDLE_WITH_JOBS_S if self._owned else math.inf)
+
+    def _runs_here(self, ownership_key: bytes, job_id: str) -> bool:
+        return job_id in self._owned and ownership_key.startswith(self._own_prefix)
+
+
+class Timers:
+    """Handles the timer rows and inbox markers that a poll finds."""
+
+    def __init__(
+        self,
+        connection: StoreConnection,
+        leases: Leases,
+        owned: OwnedJobs,
+        unreadable: Unreadable,
+        retention_s: float,
+        spans: JobSpans,
+    ) -> None:
+        self._connection = connection
+        self._leases = leases
+        self._owned = owned
+        self._unreadable = unreadable
+        self._retention_s = retention_s
+        self._spans = spans
+        self._start = keys.TIMERS  # behind the rows that are for other engines
+
+    def due_range(self) -> Range:
+        """Return the range that the next poll reads."""
+        due = keys.until(keys.TIMERS, self._connection.in_seconds(0), _PAGE)
+        return due._replace(start=self._start)
+
+    async def wake_jobs(self, rows: Sequence[Row]) -> bool:
+        """Handle the rows of `due_range`. Returns whether to poll again at once."""
+        is_full = len(rows) == _PAGE
+        self._start = rows[-1].key + b"\x00" if is_full else keys.TIMERS
+        if not rows:
+            return False
+        by_job = self._notify_owned_jobs(rows)
+        wanted = [
+            key
+            for job in by_job
+            for key in (keys.head(job[0]), keys.messages(*job), keys.termination(*job))
+        ]
+        found = await self._connection.get(wanted, retry_config_errors=True)
+        writes = []
+        due_spans: dict[int, Head] = {}  # by the row version of the write that takes each
+        for at, (job, timers) in enumerate(by_job.items()):
+            writes += await self._writes_for(job, timers, due_spans, *found[3 * at : 3 * at + 3])
+        applied = [self._connection.write(write, retry_config_errors=True) for write in writes]
+        results = await asyncio.gather(*applied)
+        for write, is_applied in zip(writes, results, strict=True):
+            if is_applied and write.stamp in due_spans:
+                self._spans.record(due_spans[write.stamp])
+        return any(results) or is_full
+
+    def _notify_owned_jobs(self, rows: Sequence[Row]) -> dict[tuple[str, bytes], list[Row]]:
+        """Pass markers to the jobs in memory. Returns the rows of other jobs, by id and nonce."""
+        others: dict[tuple[str, bytes], list[Row]] = {}
+        for row in rows:
+            job_id, nonce = unpack(row.value)
+            job = self._owned.get(job_id)
+            if job is None or job.head.nonce != nonce:
+                others.setdefault((job_id, nonce), []).append(row)
+            elif row.key.startswith(INBOX_MARKERS):
+                job.note_inbox_marker(row.key)
+        return others
+
+    async def _writes_for(
+        self,
+        wanted: tuple[str, bytes],
+        timers: list[Row],
+        due_spans: dict[int, Head],
+        head_row: Row | None,
+        cancellation: Row | None,
+        termination: Row | None,
+    ) -> list[Write]:
+        connection = self._connection
+        job = self._unreadable.job_of(head_row)
+        if job is None and head_row is not None:
+            return []
+        markers = [each for each in timers if each.key.startswith(INBOX_MARKERS)]
+        if job is None or job.head.nonce != wanted[1]:
+            inbox = keys.under(keys.inbox(*wanted))[:2]
+            return [
+                Write(row.key, row.stamp, connection.new_row_version(), None, clears=[inbox])
+                for row in markers
+            ]
+        head = job.head
+        if head.owner is not None or self._is_other_engine(head.last_owner):
+            return []
+        if head.status not in FINISHED and termination is not None:
+            stopped = await read_records(connection, head.id, retry_config_errors=True)
+            job.terminate(stopped, connection.now(), self._retention_s)
+        elif head.status not in FINISHED:
+            is_cancelled = cancellation is not None
+            records = None
+            if is_cancelled:
+                records = await records_to_stop(
+                    connection, head, self._leases.peers, retry_config_errors=True
+                )
+            decisions.wake(
+                job,
+                connection.now(),
+                self._retention_s,
+                cancel=is_cancelled,
+                has_message=bool(markers),
+                records=records,
+            )
+        has_ended = head.status in FINISHED and not head.is_being_deleted
+        has_span = has_ended and self._spans.tracer() is not None and job.take_due_span()
+        if not job.needs_write:  # its next owner reads the inbox
+            return [
+                Write(each.key, each.stamp, connection.new_row_version(), None) for each in markers
+            ]
+        for each in markers:
+            job.put(each.key, None)
+        write = job.write(connection.new_row_version())
+        if has_span:
+            due_spans[write.stamp] = head
+        return [write]
+
+    def _is_other_engine(self, engine_id: str | None) -> bool:
+        return engine_id != self._leases.engine_id and engine_id in self._leases.holders
+
+
+class StoppingJobs:
+    """Claims the queued jobs that are being stopped, whether or not the engine has free slots.
+    Their parents, or the steps that fill the engine, may wait for them.
+    """
+
+    def __init__(
+        self,
+        connection: StoreConnection,
+        registry: Registry,
+        leases: Leases,
+        capacity: Capacity,
+        unreadable: Unreadable,
+        claim: Claim,
+    ) -> None:
+        self._connection = connection
+        self._registry = registry
+        self._leases = leases
+        self._capacity = capacity
+        self._unreadable = unreadable
+        self._claim = claim
+        self._start = keys.STOPPING  # behind the rows that are for other engines
+
+    def next_range(self) -> Range:
+        """Return the range that the next poll reads."""
+        return Range(self._start, keys.after(keys.STOPPING), _PAGE)
+
+    async def claim_all(self, rows: Sequence[Row]) -> bool:
+        """Claim jobs among the rows of `next_range`. Returns whether to poll again at once."""
+        if rows and not self._capacity.takes_stopping_jobs:
+            return False
+        is_full = len(rows) == _PAGE
+        self._start = rows[-1].key + b"\x00" if is_full else keys.STOPPING
+        own = {}
+        for row in rows:
+            job_id, flow, version = unpack(row.value)
+            if self._registry.flow_for(flow, version, self._leases.peers) is not None:
+                own[keys.head(job_id)] = row
+        connection = self._connection
+        writes = []
+        heads = await connection.get(list(own), retry_config_errors=True)
+        for row, head in zip(own.values(), heads, strict=True):
+            job = self._unreadable.job_of(head)
+            if job is not None and job.head.stopping and job.head.ready_at is not None:
+                writes.append(self._claim(job) if self._capacity.takes_stopping_jobs else None)
+            elif job is not None or head is None:  # an engine of 0.2.0 leaves the row behind
+                deletion = Write(row.key, row.stamp, connection.new_row_version(), None)
+                writes.append(connection.write(deletion, retry_config_errors=True))
+        await asyncio.gather(*(each for each in writes if each is not None))
+        return is_full
+
+
+class UnknownChildren:
+    """Replays the parent of the first queued job of each flow that this engine does not know.
+
+    An engine learns an unregistered flow when it runs the parent. After a restart the parent may be
+    waiting outside of any memory.
+    """
+
+    def __init__(
+        self,
+        connection: StoreConnection,
+        registry: Registry,
+        leases: Leases,
+        unreadable: Unreadable,
+        claim: Claim,
+    ) -> None:
+        self._connection = connection
+        self._registry = registry
+        self._leases = leases
+        self._unreadable = unreadable
+        self._claim = claim
+        self._replayed: set[bytes] = set()  # the nonces of the parents of what is still queued
+
+    def ranges(self) -> list[Range]:
+        """Return the ranges of the first waiting jobs."""
+        return [keys.under(prefix, 1) for prefix in (keys.QUEUE, keys.BACKLOGS, keys.LANES)]
+
+    async def check(self) -> Idle:
+        """Check the waiting jobs of each flow."""
+        parents: set[bytes] = set()
+        registered = [name for lease in self._leases.peers.leases for name, _ in lease.flows]
+        known = {
+            keys.text(name) for name in (*registered, *self._registry.names(self._leases.peers))
+        }
+        ranges = {each.start: each for each in self.ranges()}
+        while ranges:
+            snapshot = await self._connection.read([*ranges.values()], retry_config_errors=True)
+            firsts = {
+                prefix: rows[0] for prefix, rows in zip(ranges, snapshot.rows, strict=True) if rows
+            }
+            ranges = {}
+            for prefix, row in firsts.items():
+                of_flow = keys.with_next_text(row.key, prefix)
+                ranges[prefix] = Range(keys.after(of_flow), keys.after(prefix), 1)
+                is_known = of_flow[len(prefix) :] in known
+                if not is_known and (parent := await self._parent_of(unpack(row.value)[0])):
+                    parents.add(parent.head.nonce)
+                    await self._replay(parent)
+        self._replayed &= parents
+        return Idle(_CHECK_CHILDREN_S)
+
+    async def _parent_of(self, job_id: str) -> JobRows | None:
+        """Return the nearest job above one that this engine can run."""
+        job = await self._job(job_id)
+        while job is not None and job.head.parent is not None:
+            parent_id, nonce = job.head.parent
+            job = await self._job(parent_id)
+            if job is None or job.head.nonce != nonce:
+                break
+            if self._registry.flow_of(job.head, self._leases.peers) is not None:
+                return job
+        return None
+
+    async def _job(self, job_id: str) -> JobRows | None:
+        (row,) = await self._connection.get([keys.head(job_id)], retry_config_errors=True)
+        return self._unreadable.job_of(row)
+
+    async def _replay(self, parent: JobRows) -> None:
+        head = parent.head
+        if head.status == "waiting" and head.owner is None and head.nonce not in self._replayed:
+            claimed = self._claim(parent)
+            if claimed is not None and await claimed:
+                self._replayed.add(head.nonce)
