@@ -1,7 +1,7 @@
 """Decides which jobs an engine owns: its lease, takeovers, timers, the next jobs, and limits."""
 
 from holon_actors.durable.claiming.capacity import Capacity
-from holon_actors.durable.claiming.claimer import Claim, OwnedJob
+from holon_actors.durable.claiming.claimer import Claimer, OwnedJob
 from holon_actors.durable.claiming.leases import Leases, is_gone
 from holon_actors.durable.claiming.limits import PATIENCE_S, Limits, Reservations
 from holon_actors.durable.claiming.next_jobs import NextJobs
@@ -27,7 +27,7 @@ __all__ = [
     "PATIENCE_S",
     "POISON_BLAMES",
     "Capacity",
-    "Claim",
+    "Claimer",
     "CrashedCode",
     "FlowRanges",
     "HeldJobs",

@@ -7,9 +7,7 @@ from collections.abc import Mapping, Sequence
 from itertools import groupby, zip_longest
 from typing import NamedTuple
 
-from holon_actors.durable.claiming.capacity import Capacity
-from holon_actors.durable.claiming.claimer import Claim, OwnedJobs
-from holon_actors.durable.claiming.leases import Leases
+from holon_actors.durable.claiming.claimer import Claimer
 from holon_actors.durable.claiming.limits import Limits, Reservation, Reservations
 from holon_actors.durable.claiming.plan import ClaimRate, Source, own_share_first, plan_claims
 from holon_actors.durable.claiming.queues import (
@@ -22,9 +20,6 @@ from holon_actors.durable.claiming.queues import (
     ReadyJobs,
 )
 from holon_actors.durable.claiming.slots import Release
-from holon_actors.durable.client import Unreadable
-from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.replay import Registry
 from holon_actors.durable.rows import Turn, keys
 from holon_actors.storage.store import Range, Row
 
@@ -69,55 +64,41 @@ class NextJobs:
     """Passes the next jobs to `claim`: those that find a free slot, or a reserved one."""
 
     def __init__(
-        self,
-        *,
-        connection: StoreConnection,
-        registry: Registry,
-        leases: Leases,
-        capacity: Capacity,
-        limits: Limits,
-        reservations: Reservations,
-        held_jobs: HeldJobs,
-        owned: OwnedJobs,
-        unreadable: Unreadable,
-        claim: Claim,
+        self, claimer: Claimer, limits: Limits, reservations: Reservations, held_jobs: HeldJobs
     ) -> None:
-        self._connection = connection
-        self._registry = registry
-        self._leases = leases
-        self._capacity = capacity
+        self._claimer = claimer
         self._engine_limit = limits.of_engine
         self._reservations = reservations
         self._held_jobs = held_jobs
-        self._owned = owned
-        self._unreadable = unreadable
         self._queues = FlowRanges(keys.QUEUE)
         self._lanes = Lanes()
-        self._keyed_jobs = KeyedJobs(connection, registry, leases)
-        self._ready_jobs = ReadyJobs(connection, capacity, limits, unreadable, claim)
+        self._keyed_jobs = KeyedJobs(claimer)
+        self._ready_jobs = ReadyJobs(claimer, limits)
         self._rate = ClaimRate()
         self._served_at = 0.0  # the jobs without a key
 
     def plan_read(self) -> QueueRead:
         """Return what the next poll reads."""
-        if self._capacity.is_draining:
+        if self._claimer.capacity.is_draining:
             return QueueRead({}, 0, None, [], [], [])
         reserved = self._reservations.count(self._engine_limit)
-        limit = min(max(self._capacity.free_slots, 1) + 2 * reserved, _CLAIMS)
-        suspended = self._capacity.suspended
-        names = self._registry.names(self._leases.peers)
+        limit = min(max(self._claimer.capacity.free_slots, 1) + 2 * reserved, _CLAIMS)
+        suspended = self._claimer.capacity.suspended
+        names = self._claimer.flow_names()
         self._queues.set_flows(names)
         continuing = {flow: keys.in_progress(flow) for flow in suspended if flow in names}
         flows = self._queues.in_use | continuing
         quick_turn, engine, engines = None, 0, 1
-        now, free = self._connection.local_time(), self._capacity.free_slots
+        now, free = self._claimer.connection.local_time(), self._claimer.capacity.free_slots
         if self._rate.are_quick(now, free=free, slots=self._engine_limit.size):
             quick_turn = self._keyed_jobs.quick_turn
-            engine, engines = self._leases.peers.position_among(self._leases.engine_id, flows)
+            engine, engines = self._claimer.leases.peers.position_among(
+                self._claimer.leases.engine_id, flows
+            )
             engines = min(engines, _SHARES_MAX)
         return QueueRead(
             flows,
-            limit * engines + len(self._unreadable.keys),
+            limit * engines + len(self._claimer.unreadable.keys),
             suspended.next_range(),
             self._keyed_jobs.ranges(),
             self._lanes.ranges(max(limit, _LANE_ROWS_MIN)),
@@ -128,7 +109,7 @@ class NextJobs:
 
     async def claim_next(self, read: QueueRead, rows: Sequence[Sequence[Row]]) -> bool:
         """Claim jobs among the rows of a read. Returns whether to poll again at once."""
-        capacity = self._capacity
+        capacity = self._claimer.capacity
         offers = _Offers({}, {}, {}, {})
         has_more = is_cut_off = False
         if read.suspended is not None:
@@ -146,7 +127,7 @@ class NextJobs:
                 release()
         capacity.has_backlog = is_cut_off or is_left
         await self._ready_jobs.claim_all(chosen)
-        self._rate.note(self._connection.local_time(), len(chosen))
+        self._rate.note(self._claimer.connection.local_time(), len(chosen))
         may_go_on = capacity.takes_stopping_jobs and capacity.free_slots > 0
         is_fruitful = bool(offers.turns or (chosen and (capacity.has_backlog or offers.held)))
         return has_more or (may_go_on and is_fruitful)
@@ -159,7 +140,7 @@ class NextJobs:
         """Return the jobs to claim, and whether others may be left. It takes slots out of
         `granted`, and waits for further ones.
         """
-        capacity = self._capacity
+        capacity = self._claimer.capacity
         if not capacity.takes_jobs:
             self._reservations.set_wanted({})
             return [], bool(offers.ready or offers.turns)
@@ -179,7 +160,7 @@ class NextJobs:
         by_source = []
         for source in sorted(+numbers, key=lambda each: (-each.priority, each.turn_at)):
             if source in offers.ready:
-                self._served_at = self._connection.now()
+                self._served_at = self._claimer.connection.now()
                 jobs = offers.ready[source][: numbers[source]]
             else:
                 turn = offers.turns[source]
@@ -218,8 +199,8 @@ class NextJobs:
         turns = {
             (turn.flow, turn.key): turn
             for turn in turn_rows
-            if not self._capacity.is_blocked(turn.flow)
-            and turn.flow not in self._capacity.suspended
+            if not self._claimer.capacity.is_blocked(turn.flow)
+            and turn.flow not in self._claimer.capacity.suspended
         }
         sources = {Source(t.priority, t.at, queue, _CLAIMS): t for queue, t in turns.items()}
         offers = _Offers(ready, sources, turn_rows, held)
@@ -235,7 +216,7 @@ class NextJobs:
             prefix = read.flows.get(flow) or keys.queue(flow)
             if not rows:
                 self._queues.note_empty(prefix)
-            elif not self._capacity.is_blocked(flow):
+            elif not self._claimer.capacity.is_blocked(flow):
                 found = await self._first_of_each_version(flow, prefix, rows, read.limit)
                 ranked += (each for each in found if self._is_unowned(each[1]))
                 is_cut_off |= len(found) >= read.limit
@@ -250,10 +231,10 @@ class NextJobs:
         return ready, is_cut_off
 
     def _is_unowned(self, job: ReadyJob) -> bool:
-        if job.id in self._owned:  # and in the queue: it may have been taken over
-            self._owned[job.id].confirm_ownership()
+        if job.id in self._claimer.owned:  # and in the queue: it may have been taken over
+            self._claimer.owned[job.id].confirm_ownership()
             return False
-        skipped = self._unreadable.keys
+        skipped = self._claimer.unreadable.keys
         return not skipped or keys.head(job.id) not in skipped
 
     async def _first_of_each_version(
@@ -266,10 +247,10 @@ class NextJobs:
             for row in rows:
                 of_version = keys.with_next_text(row.key, prefix)
                 version = of_version[len(prefix) :]
-                if self._registry.flow_for(flow, version, self._leases.peers) is not None:
+                if self._claimer.flow_for(flow, version) is not None:
                     found.append((row.key[len(of_version) :], ReadyJob.of(row)))
             if len(rows) < limit:
                 break
             further = Range(keys.after(of_version), keys.after(prefix), limit)
-            (rows,) = (await self._connection.read([further], retry_config_errors=True)).rows
+            (rows,) = (await self._claimer.read([further])).rows
         return found

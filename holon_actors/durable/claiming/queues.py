@@ -8,15 +8,11 @@ from collections.abc import Collection, Mapping, Sequence
 from itertools import chain, islice, pairwise
 from typing import NamedTuple
 
-from holon_actors.durable.claiming.capacity import Capacity
-from holon_actors.durable.claiming.claimer import Claim
-from holon_actors.durable.claiming.leases import Leases
+from holon_actors.durable.claiming.claimer import Claimer
 from holon_actors.durable.claiming.limits import Limits, Reservation
 from holon_actors.durable.claiming.plan import QUICK_TURN, next_quick_turn
 from holon_actors.durable.claiming.slots import Release
-from holon_actors.durable.client import Unreadable
-from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.replay import Limit, Registry
+from holon_actors.durable.replay import Limit
 from holon_actors.durable.rows import (
     Head,
     JobRows,
@@ -155,29 +151,19 @@ class Chosen(NamedTuple):
 class ReadyJobs:
     """Claims the jobs that rows of the queue or of a lane name, and removes outdated rows."""
 
-    def __init__(
-        self,
-        connection: StoreConnection,
-        capacity: Capacity,
-        limits: Limits,
-        unreadable: Unreadable,
-        claim: Claim,
-    ) -> None:
-        self._connection = connection
-        self._capacity = capacity
+    def __init__(self, claimer: Claimer, limits: Limits) -> None:
+        self._claimer = claimer
         self._limits = limits
-        self._unreadable = unreadable
-        self._claim = claim
 
     async def claim_all(self, chosen: Sequence[Chosen]) -> None:
         """Claim jobs. It returns after the commit, or the next poll would find them again."""
         places = [place for each in chosen if (place := each.job.place) is not None]
         wanted = [keys.head(each.job.id) for each in chosen] + places
-        rows = await self._connection.get(wanted, retry_config_errors=True)
+        rows = await self._claimer.get(wanted)
         held_places = {row.key for row in rows[len(chosen) :] if row is not None}
         writes = []
         for each, row in zip(chosen, rows, strict=False):
-            job = self._unreadable.job_of(row)
+            job = self._claimer.unreadable.job_of(row)
             claimed = None
             if each.slot is not None:
                 self._limits.reserve(each.job.id, *each.slot)
@@ -194,7 +180,7 @@ class ReadyJobs:
                 await asyncio.wait([write])
 
     def _claim_one(self, job: JobRows, chosen: Chosen) -> asyncio.Future[bool] | None:
-        capacity = self._capacity
+        capacity = self._claimer.capacity
         if chosen.needs_free_slot and capacity.free_slots <= 0:
             return None
         if capacity.suspended.holds_back(job.head):
@@ -202,13 +188,13 @@ class ReadyJobs:
         if job.head.stopping and not capacity.takes_stopping_jobs:
             return None
         job.put(chosen.job.row_key, None)
-        return self._claim(job)
+        return self._claimer.claim(job)
 
     def _remove(self, ready: ReadyJob, job: JobRows | None) -> asyncio.Future[bool] | None:
         """Remove a row that the job's own writes know nothing of. An admission may follow the
         cancellation of its job, and an engine of 0.2.0 knows only the queue itself.
         """
-        connection = self._connection
+        connection = self._claimer.connection
         if ready.row_version is None or not (ready.admitted_by or ready.row_key[:1] != keys.QUEUE):
             return None
         version = connection.new_row_version()
@@ -221,7 +207,7 @@ class ReadyJobs:
                 for key, value in ((ready.row_key, None), (ready.place, None), notice):
                     job.put(key, value)
                 write = job.write(version)
-        return connection.write(write, retry_config_errors=True)
+        return self._claimer.write(write)
 
 
 def _is_ready(job: JobRows, ready: ReadyJob, held_places: set[bytes]) -> bool:
@@ -252,12 +238,8 @@ class HeldJobs:
     are in the order of their age, and those with keys in an order in which their queues take turns.
     """
 
-    def __init__(
-        self, registry: Registry, leases: Leases, capacity: Capacity, limits: Limits
-    ) -> None:
-        self._registry = registry
-        self._leases = leases
-        self._capacity = capacity
+    def __init__(self, claimer: Claimer, limits: Limits) -> None:
+        self._claimer = claimer
         self._limits = limits
         self._first_ranks: dict[str, int] = {}  # by limit, of the job that is next
         self._last_ranks: dict[str, dict[object, int]] = {}  # by limit and queue
@@ -287,8 +269,10 @@ class HeldJobs:
                 self._first_ranks[first.limit] = max(
                     first.rank, self._first_ranks.get(first.limit, 0)
                 )
-            flow = self._registry.flow_for(first.flow, first.version, self._leases.peers)
-            capacity = 0 if flow is None else self._capacity.slots_for_held_jobs(first.priority)
+            flow = self._claimer.flow_for(first.flow, first.version)
+            capacity = (
+                0 if flow is None else self._claimer.capacity.slots_for_held_jobs(first.priority)
+            )
             ready = [
                 ReadyJob(job.id, job.nonce, row.key, row.stamp)
                 for job, row in zip(jobs, rows, strict=True)
@@ -324,18 +308,16 @@ class _Visit(NamedTuple):
 class KeyedJobs:
     """Gives the queues of keys their turns, and admits their jobs. See `rows.key_queues`."""
 
-    def __init__(self, connection: StoreConnection, registry: Registry, leases: Leases) -> None:
+    def __init__(self, claimer: Claimer) -> None:
+        self._claimer = claimer
         self.has_more = False  # the next poll may find further notices or turns
         self.quick_turn = QUICK_TURN  # see `plan_claims`
-        self._connection = connection
-        self._registry = registry
-        self._leases = leases
         self._starts = [keys.NOTICES, keys.TIMED_NOTICES]  # behind those that were read last
         self._postponed: list[_Visit] = []  # to the `admit` of this poll
 
     def ranges(self) -> list[Range]:
         """Return the ranges of the notices that the next poll reads."""
-        timed = keys.until(keys.TIMED_NOTICES, self._connection.now(), _NOTICES)
+        timed = keys.until(keys.TIMED_NOTICES, self._claimer.connection.now(), _NOTICES)
         passed = Range(keys.NOTICES, self._starts[0], _NOTICES)
         return [
             Range(self._starts[0], keys.after(keys.NOTICES), _NOTICES),
@@ -345,7 +327,7 @@ class KeyedJobs:
 
     def _limits_of(self, flow: str, version: bytes) -> KeyLimits | None:
         """Return the limits of a flow, or None if its jobs are for other engines."""
-        found = self._registry.flow_for(flow, version, self._leases.peers)
+        found = self._claimer.flow_for(flow, version)
         if found is None:
             return None
         rate = found.meta.key_rate
@@ -425,9 +407,9 @@ class KeyedJobs:
         """Read and change queues. Returns those that no other engine has changed meanwhile."""
         if not visits:
             return []
-        connection = self._connection
+        connection = self._claimer.connection
         ranges = [KeyQueue.ranges(each.flow, each.key, each.jobs, each.limits) for each in visits]
-        snapshot = await connection.read([*chain(*ranges)], retry_config_errors=True)
+        snapshot = await self._claimer.read([*chain(*ranges)])
         found = iter(snapshot.rows)
         queues = []
         applied = []
@@ -437,7 +419,7 @@ class KeyedJobs:
             queue.admit(visit.jobs, visit.version, visit.limits)
             writes = queue.writes(visit.seen, connection.new_row_version())
             queues.append(queue)
-            applied.append([connection.write(each, retry_config_errors=True) for each in writes])
+            applied.append([self._claimer.write(each) for each in writes])
         await asyncio.gather(*(future for futures in applied for future in futures))
         return [
             queue

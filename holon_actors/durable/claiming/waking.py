@@ -8,12 +8,9 @@ import asyncio
 import math
 from collections.abc import Callable, Sequence
 
-from holon_actors.durable.claiming.capacity import Capacity
-from holon_actors.durable.claiming.claimer import Claim, OwnedJobs
-from holon_actors.durable.claiming.leases import Leases
-from holon_actors.durable.client import Unreadable, read_records, records_to_stop
+from holon_actors.durable.claiming.claimer import Claimer
+from holon_actors.durable.client import read_records, records_to_stop
 from holon_actors.durable.connection import Idle, StoreConnection
-from holon_actors.durable.replay import Registry
 from holon_actors.durable.rows import (
     INBOX_MARKERS,
     Head,
@@ -85,72 +82,56 @@ class JobSpans:
 class Takeover:
     """Queues the jobs whose owner has no lease, and those that this engine has lost from memory."""
 
-    def __init__(
-        self, connection: StoreConnection, leases: Leases, owned: OwnedJobs, unreadable: Unreadable
-    ) -> None:
-        self._connection = connection
-        self._leases = leases
-        self._owned = owned
-        self._unreadable = unreadable
-        self._own_prefix = keys.owned(leases.engine_id)
+    def __init__(self, claimer: Claimer) -> None:
+        self._claimer = claimer
+        self._own_prefix = keys.owned(claimer.leases.engine_id)
 
     async def recover(self, rows: Sequence[Row]) -> bool:
         """Queue the lost jobs among these rows of ownership. Returns whether there were any."""
-        connection = self._connection
-        others = {keys.owned(each) for each in self._leases.holders} - {self._own_prefix}
+        connection = self._claimer.connection
+        others = {keys.owned(each) for each in self._claimer.leases.holders} - {self._own_prefix}
         job_ids = {
             row.key: unpack(row.value)[0]
             for row in rows
             if keys.with_next_text(row.key, keys.OWNED) not in others
         }
         lost = {key: job_id for key, job_id in job_ids.items() if not self._runs_here(key, job_id)}
-        wanted = [keys.head(job_id) for job_id in lost.values()]
-        heads = await connection.get(wanted, retry_config_errors=True)
         writes = []
-        for key, job in zip(lost, map(self._unreadable.job_of, heads), strict=True):
+        for key, job in zip(lost, await self._claimer.jobs(lost.values()), strict=True):
             owner = job.head.owner if job else None
             is_current = owner is not None and key.startswith(keys.owned(owner))
             if job and is_current and not self._runs_here(key, job.head.id):
                 job.head.has_crashed = True
                 job.enqueue(connection.now())
                 write = job.write(connection.new_row_version())
-                writes.append(connection.write(write, retry_config_errors=True))
+                writes.append(self._claimer.write(write))
         return any(await asyncio.gather(*writes))
 
     async def recover_own(self) -> Idle:
         """Queue the jobs that this engine owns without having them in memory."""
         own = keys.under(self._own_prefix)
-        async for rows in self._connection.scan(own, retry_config_errors=True):
+        async for rows in self._claimer.connection.scan(own, retry_config_errors=True):
             await self.recover(rows)
-        return Idle(self._leases.lease_s, _IDLE_WITH_JOBS_S if self._owned else math.inf)
+        return Idle(
+            self._claimer.leases.lease_s, _IDLE_WITH_JOBS_S if self._claimer.owned else math.inf
+        )
 
     def _runs_here(self, ownership_key: bytes, job_id: str) -> bool:
-        return job_id in self._owned and ownership_key.startswith(self._own_prefix)
+        return job_id in self._claimer.owned and ownership_key.startswith(self._own_prefix)
 
 
 class Timers:
     """Handles the timer rows and inbox markers that a poll finds."""
 
-    def __init__(
-        self,
-        connection: StoreConnection,
-        leases: Leases,
-        owned: OwnedJobs,
-        unreadable: Unreadable,
-        retention_s: float,
-        spans: JobSpans,
-    ) -> None:
-        self._connection = connection
-        self._leases = leases
-        self._owned = owned
-        self._unreadable = unreadable
+    def __init__(self, claimer: Claimer, retention_s: float, spans: JobSpans) -> None:
+        self._claimer = claimer
         self._retention_s = retention_s
         self._spans = spans
         self._start = keys.TIMERS  # behind the rows that are for other engines
 
     def due_range(self) -> Range:
         """Return the range that the next poll reads."""
-        due = keys.until(keys.TIMERS, self._connection.in_seconds(0), _PAGE)
+        due = keys.until(keys.TIMERS, self._claimer.connection.in_seconds(0), _PAGE)
         return due._replace(start=self._start)
 
     async def wake_jobs(self, rows: Sequence[Row]) -> bool:
@@ -165,12 +146,12 @@ class Timers:
             for job in by_job
             for key in (keys.head(job[0]), keys.messages(*job), keys.termination(*job))
         ]
-        found = await self._connection.get(wanted, retry_config_errors=True)
+        found = await self._claimer.get(wanted)
         writes = []
         due_spans: dict[int, Head] = {}  # by the row version of the write that takes each
         for at, (job, timers) in enumerate(by_job.items()):
             writes += await self._writes_for(job, timers, due_spans, *found[3 * at : 3 * at + 3])
-        applied = [self._connection.write(write, retry_config_errors=True) for write in writes]
+        applied = [self._claimer.write(write) for write in writes]
         results = await asyncio.gather(*applied)
         for write, is_applied in zip(writes, results, strict=True):
             if is_applied and write.stamp in due_spans:
@@ -182,7 +163,7 @@ class Timers:
         others: dict[tuple[str, bytes], list[Row]] = {}
         for row in rows:
             job_id, nonce = unpack(row.value)
-            job = self._owned.get(job_id)
+            job = self._claimer.owned.get(job_id)
             if job is None or job.head.nonce != nonce:
                 others.setdefault((job_id, nonce), []).append(row)
             elif row.key.startswith(INBOX_MARKERS):
@@ -198,8 +179,8 @@ class Timers:
         cancellation: Row | None,
         termination: Row | None,
     ) -> list[Write]:
-        connection = self._connection
-        job = self._unreadable.job_of(head_row)
+        connection = self._claimer.connection
+        job = self._claimer.unreadable.job_of(head_row)
         if job is None and head_row is not None:
             return []
         markers = [each for each in timers if each.key.startswith(INBOX_MARKERS)]
@@ -220,7 +201,7 @@ class Timers:
             records = None
             if is_cancelled:
                 records = await records_to_stop(
-                    connection, head, self._leases.peers, retry_config_errors=True
+                    connection, head, self._claimer.leases.peers, retry_config_errors=True
                 )
             decisions.wake(
                 job,
@@ -244,7 +225,10 @@ class Timers:
         return [write]
 
     def _is_other_engine(self, engine_id: str | None) -> bool:
-        return engine_id != self._leases.engine_id and engine_id in self._leases.holders
+        return (
+            engine_id != self._claimer.leases.engine_id
+            and engine_id in self._claimer.leases.holders
+        )
 
 
 class StoppingJobs:
@@ -252,21 +236,8 @@ class StoppingJobs:
     Their parents, or the steps that fill the engine, may wait for them.
     """
 
-    def __init__(
-        self,
-        connection: StoreConnection,
-        registry: Registry,
-        leases: Leases,
-        capacity: Capacity,
-        unreadable: Unreadable,
-        claim: Claim,
-    ) -> None:
-        self._connection = connection
-        self._registry = registry
-        self._leases = leases
-        self._capacity = capacity
-        self._unreadable = unreadable
-        self._claim = claim
+    def __init__(self, claimer: Claimer) -> None:
+        self._claimer = claimer
         self._start = keys.STOPPING  # behind the rows that are for other engines
 
     def next_range(self) -> Range:
@@ -275,25 +246,27 @@ class StoppingJobs:
 
     async def claim_all(self, rows: Sequence[Row]) -> bool:
         """Claim jobs among the rows of `next_range`. Returns whether to poll again at once."""
-        if rows and not self._capacity.takes_stopping_jobs:
+        if rows and not self._claimer.capacity.takes_stopping_jobs:
             return False
         is_full = len(rows) == _PAGE
         self._start = rows[-1].key + b"\x00" if is_full else keys.STOPPING
         own = {}
         for row in rows:
             job_id, flow, version = unpack(row.value)
-            if self._registry.flow_for(flow, version, self._leases.peers) is not None:
+            if self._claimer.flow_for(flow, version) is not None:
                 own[keys.head(job_id)] = row
-        connection = self._connection
+        connection = self._claimer.connection
         writes = []
-        heads = await connection.get(list(own), retry_config_errors=True)
+        heads = await self._claimer.get(list(own))
         for row, head in zip(own.values(), heads, strict=True):
-            job = self._unreadable.job_of(head)
+            job = self._claimer.unreadable.job_of(head)
             if job is not None and job.head.stopping and job.head.ready_at is not None:
-                writes.append(self._claim(job) if self._capacity.takes_stopping_jobs else None)
+                writes.append(
+                    self._claimer.claim(job) if self._claimer.capacity.takes_stopping_jobs else None
+                )
             elif job is not None or head is None:  # an engine of 0.2.0 leaves the row behind
                 deletion = Write(row.key, row.stamp, connection.new_row_version(), None)
-                writes.append(connection.write(deletion, retry_config_errors=True))
+                writes.append(self._claimer.write(deletion))
         await asyncio.gather(*(each for each in writes if each is not None))
         return is_full
 
@@ -305,19 +278,8 @@ class UnknownChildren:
     waiting outside of any memory.
     """
 
-    def __init__(
-        self,
-        connection: StoreConnection,
-        registry: Registry,
-        leases: Leases,
-        unreadable: Unreadable,
-        claim: Claim,
-    ) -> None:
-        self._connection = connection
-        self._registry = registry
-        self._leases = leases
-        self._unreadable = unreadable
-        self._claim = claim
+    def __init__(self, claimer: Claimer) -> None:
+        self._claimer = claimer
         self._replayed: set[bytes] = set()  # the nonces of the parents of what is still queued
 
     def ranges(self) -> list[Range]:
@@ -327,13 +289,13 @@ class UnknownChildren:
     async def check(self) -> Idle:
         """Check the waiting jobs of each flow."""
         parents: set[bytes] = set()
-        registered = [name for lease in self._leases.peers.leases for name, _ in lease.flows]
-        known = {
-            keys.text(name) for name in (*registered, *self._registry.names(self._leases.peers))
-        }
+        registered = [
+            name for lease in self._claimer.leases.peers.leases for name, _ in lease.flows
+        ]
+        known = {keys.text(name) for name in (*registered, *self._claimer.flow_names())}
         ranges = {each.start: each for each in self.ranges()}
         while ranges:
-            snapshot = await self._connection.read([*ranges.values()], retry_config_errors=True)
+            snapshot = await self._claimer.read([*ranges.values()])
             firsts = {
                 prefix: rows[0] for prefix, rows in zip(ranges, snapshot.rows, strict=True) if rows
             }
@@ -350,23 +312,19 @@ class UnknownChildren:
 
     async def _parent_of(self, job_id: str) -> JobRows | None:
         """Return the nearest job above one that this engine can run."""
-        job = await self._job(job_id)
+        (job,) = await self._claimer.jobs([job_id])
         while job is not None and job.head.parent is not None:
             parent_id, nonce = job.head.parent
-            job = await self._job(parent_id)
+            (job,) = await self._claimer.jobs([parent_id])
             if job is None or job.head.nonce != nonce:
                 break
-            if self._registry.flow_of(job.head, self._leases.peers) is not None:
+            if self._claimer.flow_of(job.head) is not None:
                 return job
         return None
-
-    async def _job(self, job_id: str) -> JobRows | None:
-        (row,) = await self._connection.get([keys.head(job_id)], retry_config_errors=True)
-        return self._unreadable.job_of(row)
 
     async def _replay(self, parent: JobRows) -> None:
         head = parent.head
         if head.status == "waiting" and head.owner is None and head.nonce not in self._replayed:
-            claimed = self._claim(parent)
+            claimed = self._claimer.claim(parent)
             if claimed is not None and await claimed:
                 self._replayed.add(head.nonce)

@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 
 from holon_actors.durable.claiming import (
     Capacity,
+    Claimer,
     CrashedCode,
     HeldJobs,
     JobSpans,
@@ -25,7 +26,7 @@ from holon_actors.durable.claiming import (
     Timers,
     UnknownChildren,
 )
-from holon_actors.durable.client import NewJob, Unreadable
+from holon_actors.durable.client import NewJob
 from holon_actors.durable.connection import (
     POLL_S,
     BackgroundTasks,
@@ -102,6 +103,7 @@ class JobRunner:
         steps = self.steps = StepSlots(
             connection, self.tasks, engine, engine_id=self.id, max_concurrency=max_concurrency
         )
+        claimer = self._make_claimer()
         self._services = JobServices(
             connection=connection,
             reads=SharedReads(connection, self.tasks.spawn, _SHARED_READS),
@@ -113,7 +115,7 @@ class JobRunner:
             capacity=self.capacity,
             steps=steps,
             crashed_code=self.crashed_code,
-            held_jobs=HeldJobs(registry, self.leases, self.capacity, steps.limits),
+            held_jobs=HeldJobs(claimer, steps.limits),
             receipts=Receipts(connection, self.id, lease_s),
             report=self.report,
             spans=self._spans,
@@ -122,7 +124,7 @@ class JobRunner:
         self._waiting: dict[Any, None] = {}
         self._is_empty = asyncio.Event()
         self._last_write_deadline: float | None = None
-        self._make_periodic_tasks()
+        self._make_periodic_tasks(claimer)
         registry.on_change = self.leases.renew_soon
         self.tasks.spawn(self._unwind_on_loop_stop())
         if not can_find_cleanup():
@@ -131,44 +133,30 @@ class JobRunner:
                 " `finally` blocks: upgrade Holon, or wrap them in flows.shield"
             )
 
-    def _make_periodic_tasks(self) -> None:
+    def _make_claimer(self) -> Claimer:
+        return Claimer(
+            connection=self.connection,
+            registry=self.registry,
+            leases=self.leases,
+            capacity=self.capacity,
+            owned=self.runs,
+            claim=self.claim,
+        )
+
+    def _make_periodic_tasks(self, claimer: Claimer) -> None:
         connection = self.connection
         leases = self.leases
-        unreadable = Unreadable()
-        takeover = Takeover(connection, leases, self.runs, unreadable)
-        timers = Timers(connection, leases, self.runs, unreadable, self.retention_s, self._spans)
-        limits = self._services.steps.limits
-        next_jobs = NextJobs(
-            connection=connection,
-            registry=self.registry,
-            leases=leases,
-            capacity=self.capacity,
-            limits=limits,
-            reservations=Reservations(limits, self.tasks, self.poll_soon),
-            held_jobs=self._services.held_jobs,
-            owned=self.runs,
-            unreadable=unreadable,
-            claim=self.claim,
-        )
-        children = UnknownChildren(connection, self.registry, leases, unreadable, self.claim)
-        stopping = StoppingJobs(
-            connection, self.registry, leases, self.capacity, unreadable, self.claim
-        )
-        self.poller = Poller(connection, leases, takeover, timers, next_jobs, stopping)
-        self.changed_jobs = ChangedJobs(
-            connection=connection,
-            registry=self.registry,
-            leases=leases,
-            capacity=self.capacity,
-            unreadable=unreadable,
-            report=self.report,
-            engine=self.engine,
-            context=self.context,
-            claim=self.claim,
-        )
+        takeover = Takeover(claimer)
+        timers = Timers(claimer, self.retention_s, self._spans)
+        limits = self.steps.limits
+        reservations = Reservations(limits, self.tasks, self.poll_soon)
+        next_jobs = NextJobs(claimer, limits, reservations, self._services.held_jobs)
+        children = UnknownChildren(claimer)
+        self.poller = Poller(connection, leases, takeover, timers, next_jobs, StoppingJobs(claimer))
+        self.changed_jobs = ChangedJobs(claimer, self.report, self.engine, self.context)
         self._polling = PeriodicTask("poller", self.poller.poll, topics.JOBS)
         upkeep = self.poller.upkeep
-        retention = partial(delete_expired, connection, unreadable)
+        retention = partial(delete_expired, connection, claimer.unreadable)
         self.periodic_tasks = [
             leases.renewal,
             self._polling,
