@@ -17,6 +17,7 @@ from holon_actors.durable.client import read_job
 from holon_actors.durable.connection import Cancellable
 from holon_actors.durable.host.crash_guard import CrashGuard
 from holon_actors.durable.host.final_states import finish_job, pause_job, report_unread_events
+from holon_actors.durable.host.inbox import LINGER_S, Inbox
 from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.large_results import LargeResults
 from holon_actors.durable.host.limit_waits import RECORDS_TO_REPLAY, LimitWait
@@ -30,9 +31,25 @@ from holon_actors.flows import Flow
 
 __all__ = ["JobRun"]
 
-LINGER_S = 50.0  # for which a waiting job stays in memory
 _EXIT_S = 1.0  # for the steps that a shutdown stops
 _RESULTS_PER_TURN = 200
+
+_State = Literal["running", "finishing", "releasing", "leaving", "closing", "closed", "gone"]
+_Event = Literal["finish", "release", "close", "write", "drop"]
+_Reason = Pause | Finished | Literal["released", "terminated"]
+
+# A state ignores the events that it does not list.
+_TRANSITIONS: dict[_State, dict[_Event, _State]] = {
+    "running": {"finish": "finishing", "release": "releasing", "close": "closing", "drop": "gone"},
+    # The code has finished, and the job waits for what it has cancelled.
+    "finishing": {"release": "leaving", "close": "closing", "drop": "gone"},
+    # No further step starts, as the engine shuts down or needs the memory.
+    "releasing": {"finish": "leaving", "close": "closing", "drop": "gone"},
+    "leaving": {"close": "closing", "drop": "gone"},  # both finishing and releasing
+    "closing": {"write": "closed", "drop": "gone"},  # without code; steps may be in flight
+    "closed": {"drop": "gone"},  # the last write is in flight
+    "gone": {},
+}
 
 _log = logging.getLogger("holon_actors.durable")
 
@@ -57,34 +74,36 @@ class JobRun:
         self._reading_results: asyncio.Task[None] | None = None
         self._crash_guard: CrashGuard | None = None  # until it is past the place of a crash
         self._is_scheduled = False
-        self._is_gone = False
+        self._state: _State = "running"
+        self._reason: _Reason = "released"  # why it is finishing or closing
         self.is_undisturbed = True  # it has not been woken or dropped
-        # The inbox: the markers that announce new rows, and the read that is in flight.
-        self._markers: dict[bytes, None] = {}
-        self._must_read = False
-        self._is_unread = False  # it may have rows from before this run
-        self._reading: asyncio.Task[None] | None = None
-        self._timer: Cancellable | None = None
-        self._timer_due: float | None = None
+        self._inbox = Inbox(self, services, self.operations.waits)
+        self._exit_timer: Cancellable | None = None
         self._waiting_since: float | None = None
         self._limit_wait: LimitWait | None = None  # while all its steps wait for limits
         self._held_by: str | None = None  # the limit for which it is released
-        self._finished: Finished | None = None  # the job still waits for what it has cancelled
-        self._is_released = False  # the engine shuts down, or needs the memory
-        # Why the code was closed, and whether the last write has been made.
-        self._close_reason: Pause | Finished | Literal["released", "terminated"] | None = None
-        self._is_closed = False
         self._outcome: Outcome | None = None
+
+    def _can(self, event: _Event) -> bool:
+        return event in _TRANSITIONS[self._state]
+
+    def _move(self, event: _Event, reason: _Reason | None = None) -> bool:
+        """Change the state. Returns False if it ignores the event."""
+        if not self._can(event):
+            return False
+        self._state = _TRANSITIONS[self._state][event]
+        self._reason = reason or self._reason
+        return True
 
     @property
     def is_closing(self) -> bool:
         """True once the job's code will not run again in this engine."""
-        return self._close_reason is not None or self._is_gone
+        return not self._can("close")
 
     @property
     def is_advancing(self) -> bool:
         """True if its code is about to run."""
-        return self._is_scheduled and not self._is_gone
+        return self._is_scheduled and self._state != "gone"
 
     @property
     def due(self) -> float | None:
@@ -117,7 +136,7 @@ class JobRun:
             )
             await self._large_results.read_failed_cleanup()
             await self._services.receipts.close_interrupted(self.head, records)
-            assert given is not None or self._is_gone
+            assert given is not None or self._state == "gone"
             if given is not None:
                 self.start(given, records, output, is_unread=True)
         except Exception as error:  # noqa: BLE001  # a damaged row must not stop other jobs
@@ -135,7 +154,7 @@ class JobRun:
         """Start the job's code. Its inbox may have rows if it `is_unread`."""
         if self.is_closing:
             return
-        self._is_unread = is_unread
+        self._inbox.is_unread = is_unread
         self.journal.note_interruptions([] if first else records)
         self._services.note_start(self.head, given, self._flow)
         context = self.journal.output.added_to(self._services.context)
@@ -162,7 +181,7 @@ class JobRun:
     def wake(self) -> None:
         """Have `_advance` called soon."""
         self.is_undisturbed = False
-        if not self._is_scheduled and not self._is_gone:
+        if not self._is_scheduled and self._state != "gone":
             self._is_scheduled = True
             context = self._services.context.copy()  # the validators of events run in it
             self._services.connection.loop.call_soon(self._on_wake, context=context)
@@ -179,12 +198,9 @@ class JobRun:
 
     def note_inbox_marker(self, key: bytes) -> None:
         """Note a marker that the job's inbox has a new row. The job deletes it after its read."""
-        if key in self._markers:
+        if self._state == "gone" or not self._inbox.add_marker(key):
             return
-        self._markers[key] = None
-        if not self.is_closing:
-            self._must_read = True
-        elif not self._is_closed:  # it waits for a step; the write fails if it was terminated
+        if self._state == "closing":  # it waits for a step; the write fails if it was terminated
             self.journal.rows.is_changed = True
         self.wake()
 
@@ -212,27 +228,29 @@ class JobRun:
 
     def pause(self, pause: Pause) -> None:
         """Pause the job when its steps in flight have finished."""
-        if self._close_reason is not None:
-            return
-        if self.head.may_skip_cleanup and self._finished is None:
+        if not self.head.may_skip_cleanup:
+            self._move("close", pause)
+        elif self._can("finish"):
             self._services.report.skipped_cleanup(self.head, pause)
             self._finish(Finished(None, None, was_cancelled=True))
-        elif not self.head.may_skip_cleanup:
-            self._close_reason = pause
         self.wake()
+
+    def terminate(self) -> None:
+        """Finish the job as cancelled, without its cleanup."""
+        self._move("close", "terminated")
 
     def _finish(self, finished: Finished) -> None:
         """Finish the job once its steps and children have."""
-        self._finished = finished
+        self._move("finish", finished)
         if self._program is None:
-            self._close_reason = finished
+            self._move("close")
         else:
             self._program.close()
             self.operations.cancel_records()
 
     def release(self) -> None:
         """Start no further step, and release the job when those in flight have finished."""
-        self._is_released = True
+        self._move("release")
         for step in self.operations.steps.values():
             step.hold_back()
         self.wake()
@@ -242,19 +260,20 @@ class JobRun:
         the next owner could undo a step that is still running.
         """
         self.release()
-        self._close_reason = self._close_reason or "released"
+        self._move("close", "released")
         steps = self.operations.steps.values()
         for step in steps:
             step.stop()
-        if self._timer is not None:
-            self._timer.cancel()
+        self._inbox.set_timer(None, None)
+        if self._exit_timer is not None:
+            self._exit_timer.cancel()
         delay_s = 0.0 if all(step.is_in_thread for step in steps) else _EXIT_S
-        self._timer = self._services.connection.loop.call_later(
+        self._exit_timer = self._services.connection.loop.call_later(
             delay_s, self._close_without_steps, context=self._services.context
         )
 
     def _close_without_steps(self) -> None:
-        if not self._is_gone:
+        if self._state != "gone":
             self.close_code()
             self._close_rows()
             self.journal.flush()
@@ -263,18 +282,18 @@ class JobRun:
         """Forget the job without another write. No reference cycle is left, so its values are freed
         without the garbage collector.
         """
-        if self._is_gone:
+        if not self._move("drop"):
             return
-        self._is_gone = True
         self.is_undisturbed = False
         self.journal.close()
         self.journal.raised.clear()
         self.operations.close()
+        self._inbox.close()
         self.close_code()
         for step in self.operations.steps.values():
             step.stop()
         self._leave_crash_guard()
-        for handle in (self._timer, self._reading, self._reading_results):
+        for handle in (self._exit_timer, self._reading_results):
             if handle is not None:
                 handle.cancel()
         self._free_permits()
@@ -285,17 +304,17 @@ class JobRun:
         if has_sent_message:
             self._runner.poll_soon()
         if self.journal.is_fenced:
-            if self._program is not None and not self._is_closed and not self._is_gone:
+            if self._program is not None and self._state not in ("closed", "gone"):
                 self._services.report.job_lost(self.head)
             self.drop()
-        elif self._is_closed and self.journal.is_idle:
+        elif self._state == "closed" and self.journal.is_idle:
             if self._outcome is not None and self.head.status == "failed":
                 self._services.report.job_failed(self.head, self._outcome, self.journal.raised)
             self.drop()
             self._runner.job_unloaded(self.head, self._outcome)
             if self._outcome is not None and self.operations.waits.takes_events:
                 self._services.tasks.spawn(report_unread_events(self._services, self.head))
-        elif self._is_closed:
+        elif self._state == "closed":
             self.journal.flush()
         elif self.journal.rows.needs_write:
             self.wake()
@@ -304,16 +323,16 @@ class JobRun:
 
     def _advance(self) -> None:
         self._is_scheduled = False
-        if self._is_gone or self._is_closed:
+        if self._state in ("closed", "gone"):
             return
         try:
-            if self._close_reason is None and self._program is not None:
+            if not self.is_closing and self._program is not None:
                 guard = self._crash_guard
                 if guard is None or guard.may_advance(self.operations):
                     self._run_code(self._program)
-                elif self._is_released:
-                    self._close_reason = "released"
-            if self._close_reason is not None:
+                elif not self._can("release"):
+                    self._move("close", "released")
+            if self.is_closing:
                 self._close()
         except Exception:  # noqa: BLE001  # it must not stop other jobs
             _log.exception("job %r is dropped after an internal error", self.head.id)
@@ -326,7 +345,7 @@ class JobRun:
         operations = self.operations
         is_over = self._services.time_slice.is_over
         for _ in range(_RESULTS_PER_TURN):
-            event = program.advance(is_over) if self._finished is None else None
+            event = program.advance(is_over) if self._can("finish") else None
             operations.take_changes(program)
             if isinstance(event, str):
                 break
@@ -341,19 +360,20 @@ class JobRun:
                 self.pause(event)
             elif event is not None:
                 self._finish(event)
-            elif not (self._finished and operations.has_finished) and not self._make_progress(
-                program
-            ):
+            elif not self._has_finished() and not self._make_progress(program):
                 self._wait()
                 return
-            if self._finished and operations.has_finished:
-                self._close_reason = self._close_reason or self._finished
-            if self._close_reason is not None:
+            if self._has_finished():
+                self._move("close")
+            if self.is_closing:
                 return
             if is_over():
                 break
         self.head.status = "running"  # so that a shutdown queues it
         self.wake()
+
+    def _has_finished(self) -> bool:
+        return not self._can("finish") and self.operations.has_finished
 
     def _read_results_soon(self, needed: ReadResult) -> None:
         self.head.status = "running"  # so that a shutdown queues it
@@ -385,13 +405,13 @@ class JobRun:
         if operations.results:
             self._deliver(program, operations.results.popleft())
             return True
-        if self._is_unread or self._must_read or waits.needs_read:
-            self._read_soon()
-        if self._reading is None and (waits.calls or waits.read_at) and self._take_next(program):
+        inbox = self._inbox
+        inbox.catch_up()
+        if inbox.reading is None and (waits.calls or waits.read_at) and self._take_next(program):
             return True
-        if self._is_unread or self._is_released:
+        if inbox.is_unread or not self._can("release"):
             return False
-        return operations.launch() and bool(operations.results or self._close_reason)
+        return operations.launch() and bool(operations.results or self.is_closing)
 
     def _take_next(self, program: Program) -> bool:
         """Act on the earliest thing that the last read has shown."""
@@ -409,7 +429,7 @@ class JobRun:
 
     def _may_take(self, program: Program, result: WaitResult) -> bool:
         """Return False for the outcome of a child that a replay has still to ask for."""
-        if result.call is not None or self._finished is not None or program.replay.is_complete:
+        if result.call is not None or not self._can("finish") or program.replay.is_complete:
             return True
         waits = self.operations.waits
         return result.key is not None and waits.has_child(waits.nonce_in(result.key))
@@ -424,8 +444,9 @@ class JobRun:
         """Wait for the next thing to happen, in memory or not."""
         operations = self.operations
         head = self.head
+        is_reading = self._inbox.reading is not None
         guard = self._crash_guard
-        if guard is not None and self._reading is None and guard.note_waiting(operations):
+        if guard is not None and not is_reading and guard.note_waiting(operations):
             self._crash_guard = None
         is_busy = operations.is_busy
         is_waiting = not (is_busy or operations.has_work)
@@ -433,27 +454,26 @@ class JobRun:
         now = self._services.connection.local_time()
         self._waiting_since = (self._waiting_since or now) if is_waiting else None
         due = self.due
-        is_settled = is_waiting and self._reading is None and not operations.steps
+        is_settled = is_waiting and not is_reading and not operations.steps
         if is_waiting:
             self._free_permits()
-        if (self._is_released and not is_busy and (self._reading is None or not is_waiting)) or (
-            is_settled and self._has_waited_enough(due, now)
-        ):
-            self._close_reason = "released"
+        must_leave = not (self._can("release") or is_busy or (is_waiting and is_reading))
+        if must_leave or (is_settled and self._has_waited_enough(due, now)):
+            self._move("close", "released")
         else:
-            self._set_timer(due)
+            self._inbox.set_timer(due, self._waiting_since)
         is_blocked = bool(operations.steps) and not self.needing_slots and not self.new_steps
         load = 0 if is_waiting or is_blocked else max(self.needing_slots, 1)
         self._services.capacity.note_use(head, load, is_blocked=is_blocked)
         self._runner.note_waiting(self, is_waiting=is_waiting)
         if is_blocked or self._limit_wait is not None:
             self._watch_limits(is_blocked=is_blocked)
-        if not (self._is_unread or self.new_steps or self._reading or is_blocked):
+        if not (self._inbox.is_unread or self.new_steps or is_reading or is_blocked):
             self._services.steps.limits.free_reserved(head.id)
 
     def _watch_limits(self, *, is_blocked: bool) -> None:
         """Give the job back if it has nothing to do but to wait for one limit."""
-        if not is_blocked or self._is_released:
+        if not is_blocked or not self._can("release"):
             if self._limit_wait is not None:
                 self._limit_wait.close()
             self._limit_wait = None
@@ -473,57 +493,6 @@ class JobRun:
         waits = self.operations.waits
         return is_long or (is_far and waits.has_only_timers and waits.peek() is None)
 
-    def _set_timer(self, due: float | None) -> None:
-        """Read the store when a timer is due, so that its clock decides, or release a job that has
-        waited long.
-        """
-        connection = self._services.connection
-        if self._waiting_since is not None and (due is None or due > connection.now() + LINGER_S):
-            due = -self._waiting_since  # stands for the end of this wait in memory
-        if self._timer is not None and due == self._timer_due:
-            return
-        if self._timer is not None:
-            self._timer.cancel()
-        self._timer = None
-        self._timer_due = due
-        if due is None or self._reading is not None:
-            return
-        if due <= 0:
-            self._timer = connection.call_later(LINGER_S, self._on_timer, self._services.context)
-        else:
-            self._timer = connection.call_at(due, self._on_timer, self._services.context)
-
-    def _on_timer(self) -> None:
-        self._timer = None
-        self._must_read = True
-        self.wake()
-
-    def _read_soon(self) -> None:
-        if self._reading is None:
-            self._reading = self._services.tasks.spawn(self._read())
-
-    async def _read(self) -> None:
-        waits = self.operations.waits
-        head = self.head
-        if not await self.journal.durable():  # so that it does not find what was taken already
-            return
-        self._must_read = False
-        markers = list(self._markers)
-        names, ranges = waits.plan_read()
-        waits.take_read(names, await self._services.reads.read(*ranges))
-        self._reading = None
-        self._is_unread = False
-        if self.is_closing:
-            return
-        if waits.is_terminated:
-            self._close_reason = "terminated"
-        if waits.is_cancelled and not head.stopping:
-            head.stopping = "cancelled"
-        for key in markers:
-            del self._markers[key]
-            self.journal.rows.put(key, None)
-        self.wake()
-
     # --- closing ---
 
     def _close(self) -> None:
@@ -536,13 +505,13 @@ class JobRun:
             step.hold_back()
         self._services.capacity.note_use(self.head, self.needing_slots)
         self._runner.note_waiting(self, is_waiting=False)
-        is_terminated = self._close_reason == "terminated"
+        is_terminated = self._reason == "terminated"
         if not (operations.children.is_busy if is_terminated else operations.is_busy):
             self._close_rows()
 
     def close_code(self) -> None:
         """Unwind the job's code."""
-        self._close_reason = self._close_reason or "released"
+        self._move("close", "released")
         if self._program is not None:
             self._program.close()
 
@@ -557,12 +526,11 @@ class JobRun:
         self.permits.clear()
 
     def _close_rows(self) -> None:
-        if self._is_closed:
+        if not self._move("write"):
             return
-        self._is_closed = True
         journal = self.journal
         journal.output.close()
-        reason = self._close_reason
+        reason = self._reason
         now = self._services.connection.now()
         if isinstance(reason, Finished):
             job_input = ... if self._program is None else self._program.input
@@ -581,13 +549,13 @@ class JobRun:
     def _release_rows(self, now: float) -> None:
         operations = self.operations
         waits = self.operations.waits
-        is_behind = self._is_unread or self._must_read or self._reading is not None
-        has_work = operations.has_work or operations.is_busy or waits.needs_read
+        is_behind = self._inbox.is_behind
+        has_work = operations.has_work or operations.is_busy
         if self._services.capacity.is_draining:
             # The next owner learns the flows of unregistered children by a replay.
             peers = self._services.leases.peers
             has_work |= not all(map(peers.has, waits.flows_of_children))
-        is_held = not (is_behind or waits.needs_read or waits.peek() or operations.results)
+        is_held = not (is_behind or waits.peek() or operations.results)
         if self._held_by is not None and is_held:
             self.journal.rows.hold(self._held_by, waits.due, now)
         elif self.head.status != "waiting" or is_behind or has_work or waits.peek() is not None:
