@@ -481,7 +481,8 @@ class JobRun:
         self._limit_wait = self._limit_wait or LimitWait(self._services, self.head, self.wake)
         limit = self._limit_wait.check(self.operations.steps.values())
         is_small = len(self.journal.replay.records) <= RECORDS_TO_REPLAY
-        if limit is not None and is_small and not any(permit.release for permit in self.permits):
+        may_leave = is_small or self._services.capacity.is_blocked(self.head.flow)
+        if limit is not None and may_leave and not any(permit.release for permit in self.permits):
             self._held_by = limit
             self._services.held_jobs.rank(self.head, limit)
             self.release()
