@@ -8,7 +8,7 @@ from collections.abc import Callable, Hashable, Iterator, Sequence
 from holon_actors.durable.claiming.leases import Leases
 from holon_actors.durable.claiming.plan import slots_due
 from holon_actors.durable.client import suspended_flows
-from holon_actors.durable.rows import Head, keys
+from holon_actors.durable.rows import Head, keys, life_cycle
 from holon_actors.storage.store import Range, Row
 
 __all__ = ["Capacity", "SuspendedFlows"]
@@ -32,8 +32,8 @@ class SuspendedFlows:
         return iter(sorted(self._flows))
 
     def holds_back(self, head: Head) -> bool:
-        """Return whether a job must not be claimed."""
-        return head.flow in self._flows and not head.is_in_progress
+        """Return whether a job must neither be claimed nor start."""
+        return head.flow in self._flows and not life_cycle.is_in_progress(head)
 
     def add(self, flow: str) -> None:
         """Note a suspension that has just been stored."""

@@ -16,8 +16,8 @@ from holon_actors.durable.rows import (
     Peers,
     Record,
     Resumption,
-    decisions,
     keys,
+    life_cycle,
     request_to,
     share_places,
 )
@@ -72,13 +72,13 @@ async def cancel_job(
         row_version = connection.new_row_version()
         if head.status in FINISHED or head.stopping:
             return head, False
-        if head.owner is not None:
+        if head.owner is not None and not life_cycle.has_no_effects(head):
             request = keys.messages(head.id, head.nonce)
             return head, await connection.write(request_to(head, request, row_version))
         records = None
         if head.status == "paused":
             records = await records_to_stop(connection, head, await read_peers(connection))
-        decisions.wake(job, connection.now(), retention_s, cancel=True, records=records)
+        job.wake(connection.now(), retention_s, cancel=True, records=records)
         if await connection.write(job.write(row_version)):
             return head, True
         (row,) = await connection.get([keys.head(head.id)])
@@ -141,7 +141,7 @@ async def _if_in_progress(connection: StoreConnection, job_id: str, nonce: bytes
     (row,) = await connection.get([keys.head(job_id)])
     if row is None or (head := Head.of(row.value)).nonce != nonce:
         return None
-    return head if head.is_in_progress and head.status not in FINISHED else None
+    return head if life_cycle.is_in_progress(head) else None
 
 
 async def _prepare_resume(

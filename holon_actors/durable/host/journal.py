@@ -10,7 +10,7 @@ from holon_actors.durable.codec import dump_error, error_text
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.host.job_output import JobOutput
 from holon_actors.durable.replay import Call, Replay
-from holon_actors.durable.rows import Head, JobRows, Outcome, Record, keys
+from holon_actors.durable.rows import Head, JobRows, Outcome, Record, keys, life_cycle
 from holon_actors.storage.store import Write
 
 __all__ = [
@@ -88,6 +88,8 @@ class Journal:
         """Start a write, unless one is in flight or there is nothing to write."""
         if self._in_flight is not None or self.is_fenced:
             return
+        if self.head.status == "waiting" or self.output.has_values:
+            self._start()
         if not self.rows.needs_write:
             self._waiting, self._waiting_next = self._waiting_next, []
             self._notify_waiters()
@@ -100,6 +102,10 @@ class Journal:
             self.written_head = write.value
         self._in_flight = self._connection.write(write, retry_config_errors=True)
         self._in_flight.add_done_callback(self._written)
+
+    def _start(self) -> None:
+        if not life_cycle.is_in_progress(self.head):
+            self.rows.start(self._connection.now())
 
     def _write_output(self) -> None:
         self.rows.is_changed = True
@@ -116,6 +122,8 @@ class Journal:
                 rows.put(key, value)
             return None
         assert self.written_head is not None
+        if life_cycle.move(written := Head.of(self.written_head), "start"):
+            self.written_head = written.packed()
         expected, rows.row_version = rows.row_version, row_version
         return Write(keys.head(rows.head.id), expected, row_version, self.written_head, puts)
 
@@ -150,6 +158,8 @@ class Journal:
 
     def start_attempt(self, call: Call, status: str, *, at_most_once: bool = False) -> Record:
         """Record an attempt of a call."""
+        if call.kind not in life_cycle.BOOKKEEPING:
+            self._start()
         record = call.record
         if record is None:
             seq, now = self.replay.next_number(), self._connection.now()
@@ -249,6 +259,7 @@ class Journal:
             name=self.head.stopping or "",
             at=self._connection.now(),
         )
+        self._start()
         self.head.may_skip_cleanup = False
         self.replay.add(record)
         self.receive(record)

@@ -75,6 +75,7 @@ class SingleStepRun:
         record.attempts = 1
         record.may_have_run = True
         self._rows.save(record)
+        self._rows.start(now)
         written = self._write()
         written.add_done_callback(self._call_step, context=call.context)
         return written

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from hashlib import blake2b
 
 from holon_actors.durable.codec import dump_error, error_text
-from holon_actors.durable.rows import keys
+from holon_actors.durable.rows import keys, life_cycle
 from holon_actors.durable.rows.entity_layouts import Name, Stored, delivery
 from holon_actors.durable.rows.job_span import JobSpan
 from holon_actors.durable.rows.key_queues import DueJob, backlog_row, notice_for
@@ -92,20 +92,21 @@ def _waiting_rows(head: Head) -> dict[bytes, bytes]:
         rank = head.held_rank
         lane = keys.lane(head.flow, version, head.held_by + ("" if rank is None else ", by key"))
         key = lane + (by_age if rank is None else priority + keys.number(rank) + name)
-        return {
-            key: pack(head.id, head.nonce, head.flow, version, head.held_by, head.priority, rank)
-        }
+        job = head.id, head.nonce, head.flow, version, head.held_by, head.priority, rank
+        return {key: pack(*job, life_cycle.is_starting(head))}
     if head.ready_at is None:
         return {}
     ready = keys.queue(head.flow) + version + by_age
-    if head.needs_place and head.key is not None:
-        return dict([backlog_row(head, head.key, version, ready)])
-    rows = {ready: pack(head.id, head.nonce, head.ready_at)}
-    if head.is_in_progress:
-        rows[keys.in_progress(head.flow) + version + by_age] = rows[ready]
-    if head.stopping:
+    rows = {}
+    if head.stopping and not life_cycle.waits_for_place(head):
         rows[keys.STOPPING + name] = pack(head.id, head.flow, version)
-    elif head.key is not None:  # it has a place, and waits only for the turn of its queue
+    if head.needs_place and head.key is not None:
+        rows.update([backlog_row(head, head.key, version, ready)])
+        return rows
+    rows[ready] = pack(head.id, head.nonce, head.ready_at)
+    if life_cycle.is_in_progress(head):
+        rows[keys.in_progress(head.flow) + version + by_age] = rows[ready]
+    if head.key is not None and not head.stopping:  # it waits only for the turn of its queue
         del rows[ready]
         rows.update([backlog_row(head, head.key, version, ready)])
     return rows
@@ -132,6 +133,7 @@ class JobRows:
         self._rows: dict[bytes, bytes | None] = {}
         self._records: dict[int, Record] = {}
         self._recipients: dict[bytes, None] = {}
+        self._clears: Sequence[tuple[bytes, bytes]] = ()
         self._has_due_span = False  # the next write has to announce that
 
     @classmethod
@@ -216,7 +218,9 @@ class JobRows:
         expected, self.row_version = self.row_version, row_version
         puts = [(key, value) for key, value in rows.items() if value is not None]
         deletes = [key for key, value in rows.items() if value is None]
-        return Write(self._prefix + b"h", expected, row_version, self.head.packed(), puts, deletes)
+        clears, self._clears = self._clears, ()
+        head = self.head.packed()
+        return Write(self._prefix + b"h", expected, row_version, head, puts, deletes, clears)
 
     def _update_key_queue(
         self, key: str, before: dict[bytes, bytes], rows: dict[bytes, bytes | None], version: int
@@ -231,7 +235,7 @@ class JobRows:
             if not head.has_place:
                 rows[place] = None
         has_left_place = place in before and not head.has_place
-        if has_left_place or (was_due != is_due and head.owner is None):
+        if has_left_place or (was_due != is_due and (head.owner is None or head.needs_place)):
             rows.update([notice_for(head.flow, key, version)])
             self.has_sent_message = True
 
@@ -258,19 +262,64 @@ class JobRows:
         head.ready_at = None
         head.wake_at = None
         head.status = "running"
-        head.has_started = True
         head.small_input = None
-        head.starts_again = False
-        head.has_place |= head.needs_place
+        head.has_place |= life_cycle.waits_for_place(head)
+        life_cycle.move(head, "claim")
         self._forget_stop()
+
+    def start(self, now: float) -> None:
+        """Note that the next write starts the job, unless it has started."""
+        if life_cycle.move(self.head, "start"):
+            self.head.last_start_at = now
+            self.is_changed = True
+
+    def reset(self, now: float) -> None:
+        """Queue a job without effects as if its code had never run. An owner loses it."""
+        head = self.head
+        if life_cycle.is_starting(head):
+            self.enqueue(now)
+        if head.started_at is not None:
+            self._clears = [keys.under(keys.records(head.id))[:2]]
+            head.started_at = head.held_at = head.held_rank = None
+
+    def wake(
+        self,
+        now: float,
+        retention_s: float,
+        *,
+        cancel: bool,
+        has_message: bool = False,
+        records: Sequence[Record] | None = None,
+    ) -> None:
+        """Bring an unfinished job up to date. It has no owner, or no effects.
+
+        A job that has started is stopped by an engine, which runs its cleanup. Pass `records` to
+        stop it here instead, unless it has children to wait for.
+        """
+        head = self.head
+        action = life_cycle.wake(head, now, cancel=cancel, has_message=has_message)
+        has_no_children = records is not None and not any(each.has_open_child for each in records)
+        if action == "stop" and life_cycle.has_no_effects(head):
+            self._dismiss_owner()
+            self.reset(now)
+            self.finish_stopped((), now, retention_s)
+        elif action == "stop" and has_no_children:
+            self.finish_stopped(records or (), now, retention_s)
+        elif action != "stay":
+            self.enqueue(now)
 
     def enqueue(self, now: float) -> None:
         """Put the job into the queue, without an owner."""
         head = self.head
-        head.owner = None
         head.wake_at = None
         head.ready_at = now if head.ready_at is None else head.ready_at
-        head.starts_again |= head.status == "failed"
+        if head.status == "failed":
+            life_cycle.move(head, "resume")
+        elif head.stopping and life_cycle.is_starting(head):  # an engine has to stop it
+            self.start(now)
+        elif life_cycle.move(head, "requeue"):
+            head.has_place = False
+        head.owner = None
         head.status = "waiting" if head.status == "waiting" else "queued"
         self._forget_stop()
 
@@ -339,11 +388,15 @@ class JobRows:
                 self._send_termination(record.child, child_nonce(head, record.child))
         self.cancel_unfinished(records, now)
         head.stopping = "cancelled"
+        self._dismiss_owner()
+        error = dump_error(JobCancelled(f"job {head.id!r} was terminated"))
+        return self.finish("cancelled", error, now, retention_s)
+
+    def _dismiss_owner(self) -> None:
+        head = self.head
         head.last_owner = head.owner
         if head.owner is not None:
             self._send_termination(head.id, head.nonce)
-        error = dump_error(JobCancelled(f"job {head.id!r} was terminated"))
-        return self.finish("cancelled", error, now, retention_s)
 
     def _send_termination(self, job_id: str, nonce: bytes) -> None:
         self.put(keys.termination(job_id, nonce), _REQUEST)
@@ -382,6 +435,7 @@ class JobRows:
 
     def _stop(self, status: JobStatus, error: str, now: float) -> None:
         head = self.head
+        self.start(now)  # its code may have got here without a call
         head.status = status
         head.error = error
         head.stopped_at = now

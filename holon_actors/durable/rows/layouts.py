@@ -108,7 +108,7 @@ class Head(Layout):
     owner: str | None = None  # the engine that has it in memory
     ready_at: float | None = None  # since when it is in the queue
     wake_at: float | None = None  # when it returns to the queue, unless a message comes first
-    has_started: bool = False
+    has_started: bool = False  # or is only claimed; see `life_cycle`
     has_crashed: bool = False  # its last owner has not released it
     is_forced: bool = False  # a change of its flow is accepted
     stopping: str | None = None  # "cancelled" or "timeout"
@@ -143,10 +143,12 @@ class Head(Layout):
     is_unique: bool = False  # it was submitted with `if_queued`
     span: list[Any] | None = None  # a `JobSpan`, if the job belongs to a trace
     tags: list[str] | None = None
-    starts_again: bool = False  # it has failed and was resumed, and has not been claimed since
+    starts_again: bool = False  # it has failed and was resumed, and has not started since
     deletes_descendants: bool = False  # it is being deleted by a caller, and not for its expiry
     started_at: float | None = None  # when its code first ran
     small_input: bytes | None = None  # a copy of its input row until its claim, which saves a read
+    is_only_claimed: bool = False
+    last_start_at: float | None = None  # which counts for `key_rate`
     paused_child: str | None = field(default=None, init=False)  # not stored: a reader looks it up
 
     def packed(self, format_number: int = FORMAT) -> bytes:
@@ -157,7 +159,7 @@ class Head(Layout):
     @property
     def is_in_progress(self) -> bool:
         """True if the unfinished job has started, so that a claim only continues it."""
-        return self.has_started and not self.starts_again
+        return self.has_started and not self.starts_again and not self.is_only_claimed
 
     @property
     def is_untouched(self) -> bool:
