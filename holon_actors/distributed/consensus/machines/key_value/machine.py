@@ -90,6 +90,8 @@ class KeyValue(StateMachine):
 
     def wait_topic(self, request: Any) -> str | None:
         """Return the topic of a watch, or of a lease that waits for a lock."""
+        if type(self).query is not KeyValue.query:  # it may wait for other keys
+            return None
         if type(request) is GetEvents:
             return KEY_TOPIC + request.prefix
         return lease_topic(request.lease) if type(request) is GetTicket else None
