@@ -7,7 +7,7 @@ from typing import Protocol
 
 from holon_actors.flows.running import current_step
 
-__all__ = ["OutputSink", "current_sink", "emit", "set_progress"]
+__all__ = ["OutputSink", "Retries", "current_retries", "current_sink", "emit", "set_progress"]
 
 
 class OutputSink(Protocol):
@@ -22,6 +22,9 @@ class OutputSink(Protocol):
 
 # It counts only together with `current_step`, which a server or an engine within a step resets.
 current_sink: ContextVar[OutputSink | None] = ContextVar("holon_output_sink", default=None)
+# The running calls of `retry`: an id of each, and a number that grows with its attempts.
+Retries = tuple[tuple[str, int], ...]
+current_retries: ContextVar[Retries] = ContextVar("holon_retries", default=())
 
 
 def emit(value: object) -> None:
@@ -35,6 +38,9 @@ def emit(value: object) -> None:
     The value is stored as it is at the call. A class that no type hint names is read back as a
     dict. In a durable function, the output has the `step` None and the `attempt` 1. Nothing is
     stored while a step blocks the engine's event loop or holds its GIL.
+
+    A `retry` within a step raises the `attempt` too, and the step's other values are repeated with
+    it. If there are such values and the step has emitted 256 KB, the `attempt` stays the same.
 
     A thread that a step starts needs `contextvars.copy_context()`. The call does nothing in a
     `batch` of several jobs, or in a thread that has outlived its step or lost to a timeout.

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import inspect
+import math
+import os
 from collections.abc import Callable
 from contextlib import suppress
 from contextvars import ContextVar, copy_context
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
+from itertools import count
 from typing import Any, NamedTuple, get_origin
 
 from holon_actors.errors import HolonError, is_retried
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import add_note
+from holon_actors.flows.job_output import current_retries
 from holon_actors.flows.running import earlier_attempts
 from holon_actors.typed_values.setting_checks import require
 from holon_actors.util.annotations import signature_of
@@ -36,11 +40,12 @@ _GIVEN_UP = "holon_given_up"  # True, also in a stored copy and on another node
 _GIVEN_UP_BY = "_holon_given_up_by"  # equal to nothing in a copy
 
 _outer_numbers: ContextVar[AttemptNumbers | None] = ContextVar("holon_outer_retry", default=None)
+_calls = count()
 
 
 class AttemptNumbers:
-    """Sets `earlier_attempts` for one call of a `retry`, until `close`. A retry around others
-    continues behind their highest number.
+    """Sets `earlier_attempts` and `current_retries` for one call of a `retry`, until `close`. A
+    retry around others continues behind their highest number.
     """
 
     def __init__(self, *, has_inner_retry: bool = False) -> None:
@@ -48,11 +53,14 @@ class AttemptNumbers:
         self._highest = earlier_attempts.get()
         self._number_token = earlier_attempts.set(self._highest)
         self._outer_token = _outer_numbers.set(self if has_inner_retry else self._outer)
+        self._id = f"{os.getpid()}:{next(_calls)}"
+        self._retries_token = current_retries.set((*current_retries.get(), (self._id, 0)))
 
     def start_next(self, ahead: int = 1) -> None:
         """Give the code that follows the next number, or a later one."""
         number = self._highest + ahead
         earlier_attempts.set(number)
+        current_retries.set((*current_retries.get()[:-1], (self._id, number)))
         each: AttemptNumbers | None = self
         while each is not None:
             each._highest = max(each._highest, number)
@@ -63,6 +71,7 @@ class AttemptNumbers:
         with suppress(ValueError):  # the garbage collector closes a coroutine in another context
             earlier_attempts.reset(self._number_token)
             _outer_numbers.reset(self._outer_token)
+            current_retries.reset(self._retries_token)
 
 
 class Backoff(NamedTuple):
@@ -88,11 +97,10 @@ class RetryAfter(HolonError):
 
     Args:
         duration_or_datetime: seconds, a string such as "2m", a `timedelta`, or a `datetime` with a
-            time zone. A time in the past does not wait.
+            time zone. A negative duration or a time in the past does not wait.
 
     Raises:
-        ConfigError: the duration is invalid, negative or above 100 years, or the `datetime` has no
-            time zone.
+        ConfigError: the duration is invalid or above 100 years, or the `datetime` has no time zone.
     """
 
     # Only plain values under public names reach another node.
@@ -106,6 +114,9 @@ class RetryAfter(HolonError):
             self.holon_until = datetime.isoformat(given)
             super().__init__(f"retry at {self.holon_until}")
         else:
+            number = given.total_seconds() if isinstance(given, timedelta) else given
+            if isinstance(number, int | float) and -math.inf < number < 0:
+                given = 0
             self.seconds = float(seconds_of(setting, given, zero=True))
             require(setting, given, self.seconds <= WAIT_MAX_S, "at most 100 years")
             super().__init__(f"retry after {self.seconds:.10g} s")

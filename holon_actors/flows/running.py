@@ -106,7 +106,9 @@ class CallInfo:
 
     @property
     def job_key(self) -> str | None:
-        """The `key` with which the running job or its ancestor was submitted, or None."""
+        """The `key` with which the running job or its ancestor was submitted, or None. It is also
+        None in a run that jobs with other keys may share, as under `memoize`.
+        """
         return self._job_key
 
     @property

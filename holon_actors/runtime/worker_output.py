@@ -19,6 +19,8 @@ from collections.abc import Callable
 from functools import cache
 from typing import TYPE_CHECKING, Any, Protocol
 
+from holon_actors.flows.job_output import Retries, current_retries
+from holon_actors.flows.running import earlier_attempts
 from holon_actors.runtime._worker_codec import is_plain
 
 if TYPE_CHECKING:
@@ -67,8 +69,8 @@ class RemoteSink(Protocol):
     def is_behind(self) -> bool:
         """True while the worker should wait for the store."""
 
-    def add(self, data: bytes) -> None:
-        """Add a serialized value to the output."""
+    def add(self, data: bytes, retries: Retries, earlier: int) -> None:
+        """Add a serialized value, with its `current_retries` and `earlier_attempts`."""
 
     def add_progress(self, data: bytes) -> None:
         """Replace the progress by a serialized value."""
@@ -111,7 +113,8 @@ class OutputSender:
             self._notify(None)
 
     def _notify(self, data: bytes | None) -> None:
-        self._send(pickle.dumps((0, "job", (self._number, data))))
+        message = self._number, data, current_retries.get(), earlier_attempts.get()
+        self._send(pickle.dumps((0, "job", message)))
 
     def _dump(self, value: object, function: str) -> bytes:
         if is_plain(value):
@@ -150,6 +153,7 @@ class OutputReceiver:
         self._file = _file_without_name()
         self._number = 0
         self._sink: RemoteSink | None = None
+        self._retries: Retries = ()  # around the request
         self._state = b""
         self._progress = b""
         self._timer: asyncio.TimerHandle | None = None  # once the request has sent something
@@ -158,22 +162,23 @@ class OutputReceiver:
         """Return the descriptor that the process has to inherit."""
         return self._file
 
-    def direct_to(self, sink: RemoteSink) -> tuple[int, int, bytes]:
+    def direct_to(self, sink: RemoteSink, retries: Retries) -> tuple[int, int, bytes]:
         """Pass the values of the next request to a sink. Returns the request's field `job`."""
         self.finish()
         self._number += 1
         self._sink = sink
+        self._retries = retries
         self._progress = b""
         self._write_state(sink)
         return self._number, self._file, pickle.dumps(sink.codec)
 
-    def receive(self, number: int, data: bytes | None) -> None:
+    def receive(self, number: int, data: bytes | None, retries: Retries, earlier: int) -> None:
         """Take a message of the process: a value of the output, or None for its first progress."""
         sink = self._sink
         if sink is None or number != self._number:
             return
         if data is not None:
-            sink.add(_serialized(data, sink, "emit"))
+            sink.add(_serialized(data, sink, "emit"), self._retries + retries, earlier)
             self._write_state(sink)
         if self._timer is None:
             self._poll(sink)

@@ -21,7 +21,7 @@ import psutil
 
 from holon_actors.flows import ResourceError, current_context
 from holon_actors.flows.current_time import store_clock
-from holon_actors.flows.job_output import current_sink
+from holon_actors.flows.job_output import current_retries, current_sink
 from holon_actors.flows.running import (
     NO_ORIGIN,
     current_caller,
@@ -454,8 +454,9 @@ def _pack_step(execution: Call) -> tuple[Any, ...] | None:
 
 def _direct_job_output(execution: Call, worker: WorkerProcess) -> tuple[int, int, bytes] | None:
     sink: Any = execution.context.get(current_sink)
+    retries = execution.context.get(current_retries, ())
     # The sink of a durable function, or of this process if it is a worker, is no `RemoteSink`.
-    return worker.job_output.direct_to(sink) if hasattr(sink, "codec") else None
+    return worker.job_output.direct_to(sink, retries) if hasattr(sink, "codec") else None
 
 
 def _result(flow: str, reply: WorkerReply) -> Outcome:

@@ -120,3 +120,30 @@ async def test_a_process_waits_for_a_store_that_is_behind_and_stops_at_the_limit
         with pytest.raises(ValueTooLarge, match="has reached its limit"):
             await handle
         assert 3_000 <= len(await values_of(handle)) < 4_000
+
+
+@pytest.mark.parametrize("isolation", ["thread", "process"])
+async def test_a_reader_drops_just_the_values_that_a_retry_within_a_step_repeats(isolation):
+    def report():
+        failures = {"one": 2, "two": 0, "three": 1}
+
+        def section(word):
+            flows.emit(word)
+            failures[word] -= 1
+            if failures[word] >= 0:
+                raise ConnectionError
+
+        flows.emit("title")
+        for word in failures:
+            flows.retry(section, delay=0)(word)
+        if current_call().attempt == 1:
+            raise ConnectionError
+
+    job = flow(flows.retry(flow(report, isolation=isolation), 1, delay=0), name="job")
+    shown, attempts = {}, {}
+    async with DurableEngine(":memory:", [job]) as engine:
+        async for output in (await engine.submit(job)).stream():
+            if output.attempt > attempts.get(output.step, 0):
+                shown[output.step], attempts[output.step] = [], output.attempt
+            shown[output.step].append(output.value)
+    assert [*shown.values()] == [["title", "one", "two", "three"]]

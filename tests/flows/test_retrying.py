@@ -55,6 +55,11 @@ def steady(part, times, delay=1, **options):
 # --- RetryAfter ---
 
 
+@pytest.mark.parametrize("given", [-0.001, -5, timedelta(-1)])
+def test_retry_after_a_negative_duration_does_not_wait(given):
+    assert RetryAfter(given).seconds == 0
+
+
 @pytest.mark.parametrize("given", [7_200, 7_200.0, "2h", "7200", timedelta(hours=2)])
 def test_retry_after_overrides_retry_on_jitter_and_max_delay(given):
     script = Script(RetryAfter(given))
@@ -99,7 +104,7 @@ def test_a_flow_may_raise_the_same_retry_after_in_each_call():
 
 @pytest.mark.parametrize(
     "given",
-    [-1, math.nan, math.inf, 1e300, 10**400, timedelta(-1), timedelta.max, "soon", None, True],
+    [-math.inf, math.nan, math.inf, 1e300, 10**400, timedelta.max, "soon", None, True],
     ids=lambda given: repr(given)[:20],
 )
 def test_retry_after_rejects_what_is_no_duration(given):

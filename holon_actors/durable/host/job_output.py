@@ -11,12 +11,14 @@ from contextvars import Context
 from holon_actors.durable.codec import OutputCodec
 from holon_actors.durable.replay import Call, Replay, is_running_job_code
 from holon_actors.durable.rows import OutputBuffer, OutputState, Source
-from holon_actors.flows.job_output import current_sink
+from holon_actors.flows.job_output import Retries, current_retries, current_sink
+from holon_actors.flows.running import earlier_attempts
 
 __all__ = ["JobOutput", "StepOutput"]
 
 _WRITE_DELAY_S = 0.1  # in which values collect; with a commit and a reader's poll, below 0.5 s
 _STEP_KEY_CHARACTERS = 12
+_REPEATED_BYTES = 256 << 10
 _FUNCTION = Source(step=None, attempt=1)
 
 
@@ -124,10 +126,17 @@ class JobOutput:
 
     # --- for it and for steps ---
 
-    def add(self, source: Source, data: bytes) -> None:
+    @property
+    def extra_attempts(self) -> int:
+        """See `OutputState`."""
+        return self._buffer.state.extra_attempts
+
+    def add(self, source: Source, data: bytes, extra_attempts: int = 0) -> None:
         """Add a value to the output."""
         with self._lock:
             if self._write is not None:
+                if extra_attempts:
+                    self._buffer.state.extra_attempts = max(self.extra_attempts, extra_attempts)
                 self._buffer.append(source, data)
                 self._write_soon()
 
@@ -195,7 +204,7 @@ class StepOutput:
     those of the next attempt.
     """
 
-    __slots__ = ("_attempt", "_job", "_source", "call")
+    __slots__ = ("_attempt", "_job", "_shown", "call")
 
     codec = OutputCodec
 
@@ -203,7 +212,7 @@ class StepOutput:
         self._job = job
         self.call: Call | None = call  # None once the attempt has finished
         self._attempt = attempt
-        self._source: Source | None = None
+        self._shown: _ShownValues | None = None
 
     @property
     def is_full(self) -> bool:
@@ -221,24 +230,61 @@ class StepOutput:
         self._job.wait_if_behind()
         if self._job.is_full:
             raise OutputCodec.full_error()
-        self.add(data)
+        self.add(data, current_retries.get(), earlier_attempts.get())
 
     def set_progress(self, value: object) -> None:
         """See `flows.set_progress`."""
         self.add_progress(OutputCodec.dump(value, "set_progress"))
 
-    def add(self, data: bytes) -> None:
-        """Add a serialized value to the output."""
+    def add(self, data: bytes, retries: Retries, earlier: int) -> None:
+        """See `RemoteSink.add`."""
         call = self.call
         if call is None or call.is_abandoned:
             return
-        if self._source is None:
-            step = f"{call.name}:{call.key.text[:_STEP_KEY_CHARACTERS]}"
-            self._source = Source(step, self._attempt)
-        self._job.add(self._source, data)
+        with self._job._lock:
+            if self._shown is None:
+                step = f"{call.name}:{call.key.text[:_STEP_KEY_CHARACTERS]}"
+                # Earlier attempts may have used the next numbers for their retries.
+                skipped = self._job.extra_attempts if self._attempt > 1 else 0
+                self._shown = _ShownValues(Source(step, self._attempt + skipped + earlier), retries)
+            for value in self._shown.add(data, retries):
+                source = self._shown.source
+                self._job.add(source, value, source.attempt - self._attempt)
 
     def add_progress(self, data: bytes) -> None:
         """Replace the progress by a serialized value."""
         call = self.call
         if call is not None and not call.is_abandoned:
             self._job.add_progress(data)
+
+
+class _ShownValues:
+    """The values of a step that a reader has. It drops all of them at a higher attempt, so after a
+    `retry` within the step, those from outside of that retry are repeated.
+    """
+
+    def __init__(self, source: Source, retries: Retries) -> None:
+        self.source = source
+        self._attempts: dict[str, int] = {}  # by retry
+        self._around_all = {retry for retry, _ in retries}
+        self._values: list[tuple[bytes, Retries]] = []
+        self._size = 0  # with the repeated values, which must not multiply the output
+
+    def add(self, data: bytes, retries: Retries) -> list[bytes]:
+        """Return what to emit for a new value."""
+        emitted = [data]
+        self._around_all.intersection_update(dict(retries))
+        for retry, attempt in retries:
+            ahead = attempt - self._attempts.setdefault(retry, attempt)
+            if ahead < 0:  # of a thread that has lost to a timeout
+                return []
+            self._attempts[retry] = attempt
+            if ahead and (self._size <= _REPEATED_BYTES or retry in self._around_all):
+                self.source = self.source._replace(attempt=self.source.attempt + ahead)
+                self._values = [each for each in self._values if retry not in dict(each[1])]
+                emitted = [*(value for value, _ in self._values), data]
+        self._size += sum(map(len, emitted))
+        self._values.append((data, retries))
+        if self._size > _REPEATED_BYTES:
+            self._values.clear()
+        return emitted

@@ -63,6 +63,8 @@ class OutputState(Layout):
     size: int = 0  # in bytes
     order: int = 0
     calls: int = 0
+    # The most by which a `retry` within a step has raised an attempt above the recorded one.
+    extra_attempts: int = 0
 
 
 def state_key(job_id: str) -> bytes:
@@ -109,7 +111,7 @@ class OutputBuffer:
         self.size = state.size
         self.step_bytes = 0  # of the waiting values of steps
         self._job_id = job_id
-        self._state = state  # as of the last write
+        self.state = state  # as of the last write
         self._position = state.order, state.calls  # of the function's last call
         self._values: deque[tuple[Source, bytes]] = deque()
         self._progress: bytes | None = None
@@ -163,7 +165,7 @@ class OutputBuffer:
 
     def take_all(self) -> list[tuple[bytes, bytes]]:
         """Return the rows for all changes, for a write that has the job's records too."""
-        state = self._state
+        state = self.state
         if not self.has_changes:
             return []
         state.order, state.calls = self._position
@@ -176,7 +178,7 @@ class OutputBuffer:
         return rows
 
     def _rows_of(self, values: list[tuple[Source, bytes]]) -> list[tuple[bytes, bytes]]:
-        state = self._state
+        state = self.state
         prefix = _chunks(self._job_id)
         rows = []
         for count, runs in _in_chunks(values):

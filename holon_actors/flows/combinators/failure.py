@@ -28,6 +28,7 @@ from holon_actors.flows.decorator import Several, to_flow
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, SyncFlow, SyncFunction, build
+from holon_actors.flows.job_output import current_sink
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.results import Err, Ok
 from holon_actors.flows.retrying import (
@@ -132,7 +133,8 @@ class RetryBody(Body):
 
         def run(value: Any) -> Any:
             failed = 0
-            numbers = AttemptNumbers(has_inner_retry=True) if has_inner_retry else None
+            is_tracked = has_inner_retry or current_sink.get() is not None
+            numbers = AttemptNumbers(has_inner_retry=has_inner_retry) if is_tracked else None
             try:
                 while True:
                     try:
@@ -161,7 +163,8 @@ class RetryBody(Body):
 
         async def run(value: Any) -> Any:
             failed = 0
-            numbers = AttemptNumbers(has_inner_retry=True) if has_inner_retry else None
+            is_tracked = has_inner_retry or current_sink.get() is not None
+            numbers = AttemptNumbers(has_inner_retry=has_inner_retry) if is_tracked else None
             try:
                 while True:
                     try:
