@@ -28,6 +28,7 @@ from holon_actors.storage.store import (
     Snapshot,
     StoreFailure,
     Write,
+    locked_stores,
 )
 from holon_actors.util.green_threads import call_in_native_thread, halt_if_forked, threads_are_green
 
@@ -145,7 +146,15 @@ class ThreadedStore:
         worker = self._workers.get("writer")
         if worker is None or _process.pid != os.getpid() or _process.is_green:
             return None
-        return worker.run_here(run)
+        if locked_stores.get():
+            return None
+        locked: list[object] = []
+        try:
+            locked_stores.set(locked)
+            locked.append(self.name if self._close_before_fork else self)  # SQLite locks its file
+            return worker.run_here(run)
+        finally:
+            locked.clear()
 
     @property
     def is_listening(self) -> bool:

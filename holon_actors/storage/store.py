@@ -8,6 +8,7 @@ Queues, timers and leases are rows, and all their logic is in `holon_actors.dura
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextvars import ContextVar
 from typing import NamedTuple, Protocol
 
 from holon_actors.errors import HolonError
@@ -23,10 +24,15 @@ __all__ = [
     "Store",
     "StoreFailure",
     "Write",
+    "locked_stores",
 ]
 
 FORMAT = 1  # of the tables, the keys and the rows of a store
 ABSENT = 0  # the stamp of a row that does not exist
+
+# The store whose connection the calling thread holds, as a signal handler may find. The list is
+# emptied afterwards, because the context may have been copied.
+locked_stores: ContextVar[Sequence[object]] = ContextVar("holon_locked_stores", default=())
 
 
 @wire_named("holon.StoreFailure")

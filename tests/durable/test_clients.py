@@ -144,3 +144,20 @@ def test_the_exported_errors_are_holon_errors_and_can_be_pickled():
     ):
         copy = pickle.loads(pickle.dumps(error))
         assert (type(copy), str(copy), vars(copy)) == (type(error), str(error), vars(error))
+
+
+def test_code_that_interrupts_a_commit_can_read_and_gets_an_error_for_a_write(tmp_path):
+    client, other = (blocking.DurableEngine(str(tmp_path / "jobs.db")) for _ in range(2))
+    job = client.submit("first")
+
+    def handler(connection):
+        for write in (job.cancel, lambda: client.submit("a"), lambda: other.submit("b", key="k")):
+            with pytest.raises(HolonError, match="signal handler"):
+                write()
+        return client.jobs()[0].status
+
+    while (status := client._engine._store.run_here(handler)) is None:
+        pass  # its thread still has the connection
+    assert status == "queued"
+    client.submit("last")
+    assert [each.flow for each in other.jobs()] == ["last", "first"]

@@ -21,7 +21,15 @@ from holon_actors.durable.rows import keys, topics
 from holon_actors.errors import ConfigError
 from holon_actors.storage.notifications import can_notify
 from holon_actors.storage.shared_table import SharedTable, is_shared
-from holon_actors.storage.store import Range, Row, Snapshot, Store, StoreFailure, Write
+from holon_actors.storage.store import (
+    Range,
+    Row,
+    Snapshot,
+    Store,
+    StoreFailure,
+    Write,
+    locked_stores,
+)
 from holon_actors.util.backoff import backoff_s
 from holon_actors.util.loop_clock import is_simulated, precise_clock
 
@@ -189,6 +197,12 @@ class StoreConnection:
         has another version than expected, also if another writer has changed it since this write
         was applied without a response.
         """
+        locked = not retry_config_errors and locked_stores.get()
+        if locked and (self.store in locked or self.store.name in locked):
+            raise ConfigError(
+                "a signal handler cannot write to the store while it interrupts a submit: set a"
+                " flag in the handler, or write from a thread that it does not wait for"
+            )
         queued = QueuedWrite(write, self.loop.create_future(), retry_config_errors)
         self._queue.waiting.append(queued)
         self._start_committer()
