@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from holon_actors import blocking, current_call, flow, flows
+from holon_actors import blocking, current_call, flow, flows, testing
 from holon_actors.durable import (
     CodecError,
     ConfigError,
@@ -441,3 +441,38 @@ def test_a_blocking_client_stores_a_schedule_that_an_engine_fires(store_url):
         assert client.job(last).result() == 42
     assert client.schedules() == []
     client.shutdown()
+
+
+async def test_a_schedule_that_is_deleted_and_put_again_waits_for_its_last_job():
+    @flow(durable=True)
+    async def export() -> None:
+        await flows.wait_for_event("go")
+
+    schedule = Schedule(export, every="1h", name="export")
+    async with testing.TestEngine([export]) as engine:
+        for _ in range(3):
+            await engine.put_schedule(schedule)
+            await engine.advance("2h")
+            assert await engine.delete_schedule("export")
+            assert not await engine.delete_schedule("export")
+            assert await engine.schedules() == []
+            await engine.advance("1h")
+        (job,) = await engine.jobs()
+        await engine.put_schedule(schedule)
+        await engine.job(job.id).send("go")
+        await engine.advance("2h")
+        assert len(await engine.jobs()) == 2
+
+
+async def test_a_submit_by_flow_finds_the_job_of_a_stored_schedule_with_its_input():
+    @flow
+    async def bill(customer: Customer) -> int:
+        return customer.number
+
+    async with testing.TestEngine([bill]) as engine:
+        await engine.put_schedule(Schedule(bill, every="1h", name="bill", input=Customer(7)))
+        await engine.advance("1h")
+        (job,) = await engine.jobs()
+        assert await engine.execute(bill, Customer(7), id=job.id) == 7
+        with pytest.raises(KeyReused):
+            await engine.submit(bill, Customer(8), id=job.id)

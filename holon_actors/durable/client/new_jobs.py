@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
+from holon_transports import CodecError
+
 from holon_actors.durable.client.drivers import open_driver
 from holon_actors.durable.client.submit_options import SubmitOptions
-from holon_actors.durable.codec import encode_input, values
+from holon_actors.durable.codec import encode_input, value_digest, values
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.replay import compiled
 from holon_actors.durable.rows import Head, JobInput, JobRows, JobSpan, Record, child_nonce
@@ -80,6 +83,12 @@ class NewJob(JobRows):
         """Return whether a stored job has the same flow, key and input."""
         head = self.head
         has_same_input = not set(other.digests).isdisjoint(head.digests)
+        if not has_same_input and len(other.digests) == 1 and not head.any_version:
+            # A job by name has only the digest of its input without classes.
+            with suppress(CodecError):
+                has_same_input = other.digests == [
+                    value_digest(values.load_plain(self.given.value))
+                ]
         return has_same_input and (other.flow, other.key) == (head.flow, head.key)
 
     def check_same_as(self, other: Head) -> None:

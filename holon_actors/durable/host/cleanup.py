@@ -6,7 +6,8 @@ import asyncio
 
 from holon_actors.durable.client import Deletion, Unreadable
 from holon_actors.durable.connection import Idle, StoreConnection
-from holon_actors.durable.rows import keys, unpack
+from holon_actors.durable.rows import job_id_of, keys, schedule_rows, time_of, unpack
+from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import Range, Write
 
 __all__ = ["delete_expired", "expired_range"]
@@ -32,6 +33,7 @@ async def delete_expired(connection: StoreConnection, unreadable: Unreadable) ->
         for row in rows
         if row.key[at : at + 1] == b"r"
     ]
+    writes = [await _renewal(connection, unreadable, each.deletes[0]) or each for each in writes]
     applied = [connection.write(write, retry_config_errors=True) for write in writes]
     has_deleted = any(await asyncio.gather(*applied))
     heads = [keys.head(unpack(row.value)[0]) for row in rows if row.key[at : at + 1] == b"j"]
@@ -43,3 +45,18 @@ async def delete_expired(connection: StoreConnection, unreadable: Unreadable) ->
     if jobs:
         has_deleted |= any(await Deletion(connection, unreadable, is_background=True).delete(jobs))
     return 0.0 if len(rows) == _EXPIRED and has_deleted else Idle(_EVERY_S, timers=[keys.EXPIRIES])
+
+
+async def _renewal(connection: StoreConnection, unreadable: Unreadable, key: bytes) -> Write | None:
+    """Return the write that keeps the row of a deleted schedule, if its last job is unfinished."""
+    if not key.startswith(schedule_rows.STORED):
+        return None
+    (row,) = await connection.get([key], retry_config_errors=True)
+    match row and unpack(row.value):
+        case [None, _, int(last), name]:
+            wanted = keys.head(job_id_of(name, last))
+            job = unreadable.job_of(*await connection.get([wanted], retry_config_errors=True))
+            if job is not None and job.head.status not in FINISHED:
+                now = time_of(connection.now())
+                return schedule_rows.reservation(name, row, now, connection.new_row_version(), last)
+    return None

@@ -99,6 +99,13 @@ def schedule_in(row: Row | None) -> StoredSchedule | None:
     return StoredSchedule.of(row.value)
 
 
+def last_in(row: Row | None) -> int | None:
+    """Return the time of the last job that a row under `STORED` knows of."""
+    if (schedule := schedule_in(row)) is not None:
+        return schedule.last
+    return None if row is None else next(iter(unpack(row.value)[2:]), None)
+
+
 def _dependent_keys(row: Row | None) -> list[bytes]:
     """Return the keys that go when a row under `STORED` is replaced, apart from its input."""
     if row is None:
@@ -107,15 +114,21 @@ def _dependent_keys(row: Row | None) -> list[bytes]:
     return [unpack(row.value)[1]] if schedule is None else schedule.due_keys
 
 
-def reservation(name: str, found: Row | None, now: int, row_version: int) -> Write:
+def reservation(
+    name: str, found: Row | None, now: int, row_version: int, last: int | None
+) -> Write:
     """Return the first of the two writes that create a schedule. A single one would expect that
     there is no row, so a late copy of it could bring back a schedule that has been deleted since.
+
+    A reservation also replaces a deleted schedule whose `last` job the next one has to wait for.
+    Engines renew it until that job has finished.
     """
     key = stored_key(name)
-    expiry = expiry_of(key, now / SECOND + _RESERVED_S)
+    age_s = 0.0 if last is None else (now - last) / SECOND
+    expiry = expiry_of(key, now / SECOND + max(_RESERVED_S, age_s / 10))
     expected = ABSENT if found is None else found.stamp
     outdated = [each for each in _dependent_keys(found) if each != expiry[0]]
-    return Write(key, expected, row_version, pack(None, expiry[0]), [expiry], outdated)
+    return Write(key, expected, row_version, pack(None, expiry[0], last, name), [expiry], outdated)
 
 
 def change(

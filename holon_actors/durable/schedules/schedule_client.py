@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import replace
 from hashlib import blake2b
 from typing import NamedTuple
@@ -11,9 +12,11 @@ from holon_actors.durable.codec import encode_input
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.replay import Registry
 from holon_actors.durable.rows import (
+    Head,
     Peers,
     ScheduleRow,
     declared_by,
+    job_id_of,
     keys,
     pack,
     schedule_key,
@@ -22,7 +25,10 @@ from holon_actors.durable.rows import (
 )
 from holon_actors.durable.schedules.planning import replacing
 from holon_actors.durable.schedules.schedule import Schedule
-from holon_actors.durable.schedules.scheduled_jobs import warn_if_time_replaces_default
+from holon_actors.durable.schedules.scheduled_jobs import (
+    holds_up_schedule,
+    warn_if_time_replaces_default,
+)
 from holon_actors.errors import ConfigError
 from holon_actors.flows import FlowInputError
 from holon_actors.storage.store import Row, Write
@@ -46,6 +52,12 @@ class _Found(NamedTuple):
     @property
     def declared_keys(self) -> list[bytes]:
         return [] if self.declared is None else [self.declared.key]
+
+    @property
+    def last(self) -> int | None:
+        """The time of the last job under this name."""
+        declared = None if self.declared is None else ScheduleRow.of(self.declared.value).last
+        return max(declared or 0, schedule_rows.last_in(self.stored) or 0) or None
 
 
 class ScheduleClient(JobClient):
@@ -73,7 +85,7 @@ class ScheduleClient(JobClient):
     async def delete_schedule(self, name: str) -> bool:
         """Delete a schedule, and return whether there was one. It creates no job after this has
         returned, and those that it has created continue. It may also be a schedule that engines
-        have stopped declaring.
+        have stopped declaring. Without `overlap`, a new one with its name waits for its last job.
 
         Raises:
             ConfigError: a running engine declares a schedule with this name.
@@ -161,8 +173,8 @@ async def _put(connection: StoreConnection, definition: _Definition) -> None:
         if guard is None:
             continue
         changed = replacing(new, old, found.now)
-        if old is None and found.declared is not None:  # its last job may be unfinished
-            changed = replace(changed, last=ScheduleRow.of(found.declared.value).last)
+        if old is None:  # the last job of an earlier schedule may be unfinished
+            changed = replace(changed, last=found.last)
         key = schedule_rows.input_key(new.name)
         puts = [] if input_row is None else [(key, input_row)]
         deletes = found.declared_keys + ([key] if input_row is None else [])
@@ -176,7 +188,8 @@ async def _reserve(connection: StoreConnection, name: str, found: _Found) -> Row
     whose late copy could write the same row version again.
     """
     failed = connection.failed_commits
-    write = schedule_rows.reservation(name, found.stored, found.now, connection.new_row_version())
+    row_version = connection.new_row_version()
+    write = schedule_rows.reservation(name, found.stored, found.now, row_version, found.last)
     if await connection.write(write) and connection.failed_commits == failed:
         return Row(write.key, write.stamp, write.value or b"")
     return None
@@ -192,5 +205,16 @@ async def _delete(connection: StoreConnection, name: str) -> bool:
             write = Write(found.declared.key, found.declared.stamp, row_version, None)
         else:
             return False
+        if found.last is not None and await _is_unfinished(connection, job_id_of(name, found.last)):
+            kept = schedule_rows.reservation(name, found.stored, found.now, row_version, found.last)
+            deletes = sorted({*kept.deletes, *write.deletes, *found.declared_keys})
+            write = kept._replace(deletes=deletes)
         if await connection.write(write):
             return True
+
+
+async def _is_unfinished(connection: StoreConnection, job_id: str) -> bool:
+    (row,) = await connection.get([keys.head(job_id)])
+    with suppress(ConfigError):  # engines skip such a job
+        return row is not None and holds_up_schedule(Head.of(row.value))
+    return False

@@ -200,9 +200,8 @@ class _Declared:
             )
             return 0.0
         stored_row = next(iter(snapshot.rows[2]), None)
-        stored = schedule_rows.schedule_in(stored_row)
-        if stored is not None and stored.last is not None and stored.last > (row.last or 0):
-            row = replace(row, decided=max(row.decided, stored.last), last=stored.last)
+        if (last := schedule_rows.last_in(stored_row) or 0) > (row.last or 0):
+            row = replace(row, decided=max(row.decided, last), last=last)
         due = self.times.next_after(row.decided)
         if due is None or due > now or not fire:
             due_s = math.inf if due is None else max(due / SECOND - snapshot.now, 1e-3)
