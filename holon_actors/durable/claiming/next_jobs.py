@@ -107,8 +107,11 @@ class NextJobs:
             (engine % engines, engines),
         )
 
-    async def claim_next(self, read: QueueRead, rows: Sequence[Sequence[Row]]) -> bool:
+    async def claim_next(
+        self, read: QueueRead, rows: Sequence[Sequence[Row]], next_timer: bytes
+    ) -> bool:
         """Claim jobs among the rows of a read. Returns whether to poll again at once."""
+        self._keyed_jobs.next_timer = next_timer
         capacity = self._claimer.capacity
         offers = _Offers({}, {}, {}, {})
         has_more = is_cut_off = False

@@ -131,7 +131,9 @@ class Poller:
             has_more |= await self._takeover.recover([*chain(*orphans)])
         has_more |= await self._timers.wake_jobs(timers)
         has_more |= await self._stopping_jobs.claim_all(stopping)
-        has_more |= await self._next_jobs.claim_next(queue, queued)
+        if self._timers.is_catching_up:
+            return 0.0
+        has_more |= await self._next_jobs.claim_next(queue, queued, self._timers.handled_until)
         if has_more:
             return 0.0
         has_work = any((timers, stopping, *orphans, *queued[1:]))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from itertools import chain, islice, pairwise
@@ -18,6 +19,7 @@ from holon_actors.durable.rows import (
     JobRows,
     KeyLimits,
     KeyQueue,
+    QueueState,
     Turn,
     keys,
     notice_for,
@@ -33,6 +35,7 @@ _GAP_ROWS = 32
 _RANKS_MAX = 100_000  # that are remembered for one limit
 
 _NOTICES = 256  # in one range
+_STATES = 1_000  # of queues, that one poll checks for changed limits
 _MANY_TURNS = 20  # enough for a batch of quick jobs
 _ANY_VERSION = keys.version(None, is_any=True)
 
@@ -314,6 +317,10 @@ class KeyedJobs:
         self.quick_turn = QUICK_TURN  # see `plan_claims`
         self._starts = [keys.NOTICES, keys.TIMED_NOTICES]  # behind those that were read last
         self._postponed: list[_Visit] = []  # to the `admit` of this poll
+        self._unchecked: bytes | None = None  # where `_apply_changed_limits` continues
+        self._flows: Sequence[str] = ()
+        self._engines: set[str] = set()
+        self.next_timer = keys.TIMERS  # see `Timers.handled_until`
 
     def ranges(self) -> list[Range]:
         """Return the ranges of the notices that the next poll reads."""
@@ -347,6 +354,7 @@ class KeyedJobs:
             flow, key = unpack(row.value)[:2]
             by_queue.setdefault((flow, key), []).append(row)
         self._move_starts(*notices)
+        self.has_more |= await self._apply_changed_limits()
         flows = {flow for flow, _ in by_queue}
         limits_by_flow = {flow: self._limits_of(flow, _ANY_VERSION) for flow in flows}
         visits = [
@@ -366,6 +374,35 @@ class KeyedJobs:
         turns.update((turn, ()) for turn in changed.values() if turn is not None)
         own = {lane for lane in {turn[:2] for turn in turns} if self._limits_of(*lane)}
         return {turn: rows for turn, rows in turns.items() if turn[:2] in own}
+
+    async def _apply_changed_limits(self) -> bool:
+        """Visit the next queues that are held back by other limits than this engine's. All are
+        checked when it gets a flow, and when an engine has left, which may have had the old limits.
+        Returns whether to poll again at once.
+        """
+        claimer = self._claimer
+        flows, engines = claimer.flow_names(), set(claimer.leases.holders)
+        if flows != self._flows or self._engines - engines:
+            self._unchecked = keys.KEY_QUEUES
+        self._flows, self._engines = flows, engines
+        if self._unchecked is None:
+            return False
+        wanted = Range(self._unchecked, keys.after(keys.KEY_QUEUES), _STATES)
+        (rows,) = (await claimer.read([wanted])).rows
+        own = {keys.text(flow): self._limits_of(flow, _ANY_VERSION) for flow in flows}
+        changed = {}  # by the range of a job, as only that has a long key in full
+        for row in rows:
+            state, name = QueueState.of(row.value), row.key[1:]
+            limits = own.get(keys.with_next_text(name, b""))
+            if limits and state.held_by and state.limits != limits.stored:
+                changed[keys.under(keys.BACKLOGS + name, 1)] = limits
+        if changed:
+            firsts = zip((await claimer.read([*changed])).rows, changed.values(), strict=True)
+            by_job = {unpack(found[0].value)[0]: limits for found, limits in firsts if found}
+            heads = [job.head for job in await claimer.jobs(by_job) if job]
+            await self._visit([_Visit(*h.queue, by_job[h.id], ()) for h in heads if h.queue])
+        self._unchecked = rows[-1].key + b"\x00" if len(rows) == _STATES else None
+        return bool(changed or self._unchecked)
 
     def _move_starts(
         self, notices: Sequence[Row], timed: Sequence[Row], passed: Sequence[Row] = ()
@@ -409,14 +446,18 @@ class KeyedJobs:
             return []
         connection = self._claimer.connection
         ranges = [KeyQueue.ranges(each.flow, each.key, each.jobs, each.limits) for each in visits]
-        snapshot = await self._claimer.read([*chain(*ranges)])
+        timer = Range(self.next_timer, keys.after(keys.TIMERS), 1)
+        snapshot = await self._claimer.read([timer, *chain(*ranges)])
         found = iter(snapshot.rows)
+        # A due timer may be that of an earlier job. Its key is two microseconds late.
+        timers = (keys.time_of(row.key[1:]) for row in next(found))
+        due_before = next((at - 3e-6 for at in timers if at <= snapshot.now), math.inf)
         queues = []
         applied = []
         for visit, wanted in zip(visits, ranges, strict=True):
             rows = [*islice(found, len(wanted))]
             queue = KeyQueue(visit.flow, visit.key, rows, snapshot.now)
-            queue.admit(visit.jobs, visit.version, visit.limits)
+            queue.admit(visit.jobs, visit.version, visit.limits, due_before)
             writes = queue.writes(visit.seen, connection.new_row_version())
             queues.append(queue)
             applied.append([self._claimer.write(each) for each in writes])

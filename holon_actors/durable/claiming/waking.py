@@ -31,6 +31,8 @@ __all__ = ["JobSpans", "StoppingJobs", "Takeover", "Timers", "UnknownChildren"]
 _IDLE_WITH_JOBS_S = 600.0  # as a job can be lost without a write
 
 _PAGE = 256  # rows in one poll
+_CATCH_UP_PAGES = 16  # of due timers, for which claims wait
+_FIRST_TIMER = keys.after(INBOX_MARKERS)
 
 _CHECK_CHILDREN_S = 2.0
 
@@ -128,16 +130,27 @@ class Timers:
         self._retention_s = retention_s
         self._spans = spans
         self._start = keys.TIMERS  # behind the rows that are for other engines
+        self._end = keys.TIMERS  # of the last `due_range`
+        self._pages = 1  # full ones in a row; a new engine may be behind too
+        self.is_catching_up = False  # the queues, as this poll has read them, lack overdue jobs
+        self.handled_until = _FIRST_TIMER  # the jobs of the timers before this key are queued
 
     def due_range(self) -> Range:
         """Return the range that the next poll reads."""
         due = keys.until(keys.TIMERS, self._claimer.connection.in_seconds(0), _PAGE)
+        self._end = due.end
         return due._replace(start=self._start)
 
     async def wake_jobs(self, rows: Sequence[Row]) -> bool:
         """Handle the rows of `due_range`. Returns whether to poll again at once."""
         is_full = len(rows) == _PAGE
         self._start = rows[-1].key + b"\x00" if is_full else keys.TIMERS
+        now = keys.until(keys.TIMERS, self._claimer.connection.now(), 1).end
+        self.handled_until = max(min(self._start if is_full else self._end, now), _FIRST_TIMER)
+        has_timers = bool(rows) and rows[-1].key >= _FIRST_TIMER
+        is_behind = has_timers and (is_full or self._pages > 0) and self._pages < _CATCH_UP_PAGES
+        self._pages = self._pages + 1 if is_full else 0
+        self.is_catching_up = False
         if not rows:
             return False
         by_job = self._notify_owned_jobs(rows)
@@ -156,6 +169,7 @@ class Timers:
         for write, is_applied in zip(writes, results, strict=True):
             if is_applied and write.stamp in due_spans:
                 self._spans.record(due_spans[write.stamp])
+        self.is_catching_up = is_behind and bool(writes)
         return any(results) or is_full
 
     def _notify_owned_jobs(self, rows: Sequence[Row]) -> dict[tuple[str, bytes], list[Row]]:

@@ -37,6 +37,8 @@ class DirectSubmits:
         run_here = getattr(self._store, "run_here", None)
         if run_here is None or options.if_queued != "append" or schedule_of(job.head.id):
             return None
+        if job.head.key is not None and options.start_at is not None:  # it needs a rank
+            return None
         head: Head | None = run_here(partial(self._store_job, job, options))
         return head
 

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Sequence
+from dataclasses import dataclass, field
+from itertools import takewhile
+from weakref import WeakValueDictionary
 
 from holon_actors.durable.client.new_jobs import NewJob
 from holon_actors.durable.client.submit_options import SubmitOptions
@@ -10,10 +14,23 @@ from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import Head, JobRows, QueueState, keys, pack, unpack
 from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import ABSENT, Range, Row, Write
+from holon_actors.util.backoff import backoff_s
 
 __all__ = ["KeyedSubmits", "last_in_queue", "time_in", "why_held"]
 
 _POSTPONED_MAX = 10  # times the delay, from the first submit
+_RANKS_MAX = 10_000  # due times whose last rank is remembered
+
+_Submit = tuple[NewJob, SubmitOptions]
+
+
+@dataclass
+class _Burst:
+    """The concurrent submits with `if_queued` to one queue. The first stores those behind it."""
+
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    waiting: dict[NewJob, SubmitOptions] = field(default_factory=dict)
+    stored: dict[NewJob, Head] = field(default_factory=dict)
 
 
 class KeyedSubmits:
@@ -22,17 +39,33 @@ class KeyedSubmits:
     def __init__(self, connection: StoreConnection) -> None:
         self._connection = connection
         self._last = 0.0
+        self._last_ranks: dict[Range, int] = {}  # also of submits that are still in flight
+        self._bursts = WeakValueDictionary[bytes, _Burst]()
 
-    async def next_times(self, heads: Sequence[Head | None]) -> list[float]:
-        """Return increasing times from the store's on, so that each job is behind all of its queue
-        that were stored before. An estimate would depend on the clock of the client.
+    async def next_times(self, submits: Sequence[_Submit | Head | None]) -> list[float]:
+        """Return increasing times from the store's on, and set each job's `rank`, so that it is
+        behind all of its queue that were stored before. An estimate would depend on the clock of
+        the client.
         """
-        ranges = [*{last_in_queue(head): None for head in heads if head and head.key is not None}]
+        keyed = [
+            each for each in submits if isinstance(each, tuple) and each[0].head.key is not None
+        ]
+        queues = {last_in_queue(job.head): None for job, _ in keyed}
+        queues |= {last_in_queue(each): None for each in submits if isinstance(each, Head)}
+        ties = {job: job.last_rank_at(how.start_at) for job, how in keyed if how.start_at}
+        ranges = [*queues, *dict.fromkeys(ties.values())]
         snapshot = await self._connection.read(ranges)
-        for wanted, rows in zip(ranges, snapshot.rows, strict=True):
-            self._last = max([self._last, *(time_in(wanted, row) for row in rows)])
+        found = dict(zip(ranges, snapshot.rows, strict=True))
+        for wanted in queues:
+            self._last = max([self._last, *(time_in(wanted, row) for row in found[wanted])])
+        ranks = self._last_ranks
+        if len(ranks) > _RANKS_MAX:
+            ranks.clear()
+        for job, wanted in ties.items():
+            stored = (unpack(row.value)[0] for row in found[wanted])
+            job.rank = ranks[wanted] = max([ranks.get(wanted, -1), *stored]) + 1
         times = []
-        for _ in heads:
+        for _ in submits:
             self._last = max(snapshot.now, self._last + 2e-6)
             times.append(self._last)
         return times
@@ -42,36 +75,59 @@ class KeyedSubmits:
 
         One row of the queue names that job, and guards its creation.
         """
-        connection = self._connection
         assert job.head.key is not None
         key = keys.unique_job(job.head.flow, job.head.key)
-        while True:
-            (now,) = await self.next_times([job.head])
-            (row,) = await connection.get([key])
-            (found,) = await connection.get([keys.head(unpack(row.value)[0])]) if row else [None]
-            queued = JobRows.of(found) if found else None
-            if queued is not None and queued.head.nonce == job.head.nonce:
-                return queued.head  # a write without a response was applied
-            if queued is not None and _has_not_started(queued.head):
-                if options.if_queued == "skip":
-                    return queued.head
-                _replace(queued, job, now, options)
-                write = queued.write(connection.new_row_version())
-                if await job.commit(connection, queued.head, write):
-                    return queued.head
-                continue
-            attempt = job.attempt()
-            attempt.head.is_unique = True
-            attempt.schedule(now, delay_s=options.delay_from(now), timeout_s=options.timeout_s)
-            write = attempt.write(connection.new_row_version())
-            puts = [(write.key, attempt.head.packed()), *write.puts]
-            expected = ABSENT if row is None else row.stamp
-            guarded = Write(key, expected, write.stamp, pack(job.head.id), puts)
-            if await job.commit(connection, attempt.head, guarded):
-                return attempt.head
-            (own,) = await connection.get([write.key])
-            if own is not None:  # as above, and another job has followed it
-                return Head.of(own.value)
+        burst = self._bursts.setdefault(key, _Burst())
+        burst.waiting[job] = options
+        try:
+            async with burst.lock:
+                if job not in burst.stored:
+                    await self._store_first(key, burst, job)
+                return burst.stored[job]
+        finally:
+            del burst.waiting[job]
+            burst.stored.pop(job, None)
+
+    async def _store_first(self, key: bytes, burst: _Burst, first: NewJob) -> None:
+        # A submit with a `writer` needs a write of its own.
+        shared = dict(takewhile(lambda each: each[0].writer is None, burst.waiting.items()))
+        batch = shared if first in shared else {first: burst.waiting[first]}
+        conflicts = 0
+        while (head := await self._store_as_one(key, [*batch.items()])) is None:
+            if conflicts:
+                delay_s = backoff_s(conflicts, 0.01, 1.0, "exponential")
+                await asyncio.sleep(self._connection.rng.uniform(0, delay_s))
+            conflicts += 1
+        burst.stored.update((job, head) for job in batch if job in burst.waiting)
+
+    async def _store_as_one(self, key: bytes, submits: Sequence[_Submit]) -> Head | None:
+        """Write what the submits would leave one by one. Returns None after a conflict."""
+        connection = self._connection
+        job, options = submits[0]
+        timed = [*zip(submits, await self.next_times(submits), strict=True)]
+        (row,) = await connection.get([key])
+        (found,) = await connection.get([keys.head(unpack(row.value)[0])]) if row else [None]
+        queued = JobRows.of(found) if found else None
+        if queued is not None and queued.head.nonce == job.head.nonce:
+            return queued.head  # a write without a response was applied
+        if queued is None or not _has_not_started(queued.head):
+            queued = job.attempt()
+            queued.head.is_unique = True
+            queued.schedule_as(options, timed.pop(0)[1], connection)
+        for (new, how), now in timed:
+            if how.if_queued == "replace":
+                _replace(queued, new, now, how)
+        if not queued.is_changed:
+            return queued.head
+        write = queued.write(connection.new_row_version())
+        if isinstance(queued, NewJob):
+            puts = [(write.key, queued.head.packed()), *write.puts]
+            write = Write(key, row.stamp if row else ABSENT, write.stamp, pack(job.head.id), puts)
+        if await job.commit(connection, queued.head, write):
+            return queued.head
+        # As above, and another job may have followed it.
+        (own,) = await connection.get([keys.head(job.head.id)])
+        return None if own is None else Head.of(own.value)
 
 
 def last_in_queue(head: Head) -> Range:
@@ -94,9 +150,11 @@ def _replace(queued: JobRows, new: NewJob, now: float, options: SubmitOptions) -
     for name in ("digests", "caller", "priority", "version", "any_version", "span", "tags"):
         setattr(head, name, getattr(new.head, name))
     queued.set_input(new.given.packed())
-    start = now + options.delay_from(now)
+    start = now + new.ranked_delay(options, now, queued)
+    was_due = head.due_at or now
     if options.start_at is None:
-        start = max(min(start, head.created_at + _POSTPONED_MAX * options.delay_s), now)
+        latest = max(head.created_at + _POSTPONED_MAX * options.delay_s, was_due, now)
+        start = min(start, latest)
     head.timeout_s = timeout_s = options.timeout_s
     head.deadline = None if timeout_s is None else start + timeout_s
     if start > now:
@@ -104,7 +162,7 @@ def _replace(queued: JobRows, new: NewJob, now: float, options: SubmitOptions) -
         head.wake_at = head.due_at = start
     elif head.ready_at is None:
         head.wake_at = None
-        head.ready_at = head.due_at = now
+        head.ready_at = head.due_at = min(was_due, now)
 
 
 async def why_held(connection: StoreConnection, head: Head) -> str:

@@ -75,7 +75,7 @@ class ManySubmits:
         connection = self._connection
         jobs = [*chain(*batches)]
         async with connection.time_limit():
-            times = iter(await self._keyed.next_times([job.head for job in jobs]))
+            times = iter(await self._keyed.next_times([(job, self._options) for job in jobs]))
         applied: list[bool] = []
         writes = [self._write_of(job, next(times)) for job in batches[0]]
         for following in batches[1:]:
@@ -106,19 +106,19 @@ class ManySubmits:
         return {job.head.id: await self._submit(job, self._options) for job in jobs}
 
     async def _store_unless_queued(self, jobs: Sequence[NewJob]) -> list[Head]:
-        """Submit the jobs of each key one by one. Different keys share their commits."""
-        by_key: dict[str | None, list[NewJob]] = {}
+        """Submit the one job of each key that counts. Different keys share their commits."""
+        by_key: dict[str | None, NewJob] = {}
         for job in jobs:
-            by_key.setdefault(job.head.key, []).append(job)
-        queues = [*by_key.values()]
-        stored: dict[str, Head] = {}
-        for at in range(0, len(queues), _COMMIT_JOBS):
-            work = map(self._store_each, queues[at : at + _COMMIT_JOBS])
+            if self._options.if_queued == "replace" or job.head.key not in by_key:
+                by_key[job.head.key] = job
+        stored: dict[str | None, Head] = {}
+        for batch in _batches([*by_key.values()]):
+            work = (self._submit(job, self._options) for job in batch)
             for found in await asyncio.gather(*work, return_exceptions=True):
                 if isinstance(found, BaseException):
                     raise found
-                stored.update(found)
-        return [stored[job.head.id] for job in jobs]
+                stored[found.key] = found
+        return [stored[job.head.key] for job in jobs]
 
 
 def distinct_jobs(jobs: Sequence[NewJob]) -> list[NewJob]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
+from hashlib import blake2b
 from typing import Any
 
 from holon_transports import CodecError
@@ -14,12 +15,22 @@ from holon_actors.durable.client.submit_options import SubmitOptions
 from holon_actors.durable.codec import encode_input, value_digest, values
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.replay import compiled
-from holon_actors.durable.rows import Head, JobInput, JobRows, JobSpan, Record, child_nonce
+from holon_actors.durable.rows import (
+    Head,
+    JobInput,
+    JobRows,
+    JobSpan,
+    Record,
+    child_nonce,
+    expiry_of,
+    keys,
+    pack,
+)
 from holon_actors.flows import Flow, current_context
 from holon_actors.flows.running import current_caller
 from holon_actors.serving.catalog import Catalog, module_of
 from holon_actors.serving.errors import KeyReused
-from holon_actors.storage.store import Write
+from holon_actors.storage.store import Range, Write
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import require
 
@@ -32,20 +43,23 @@ __all__ = [
     "new_job",
 ]
 
+_RANK_KEPT_S = 5.0  # after its due time
+
 
 class NewJob(JobRows):
     """A job that is not stored yet."""
 
-    def __init__(self, head: Head, given: JobInput) -> None:
+    def __init__(self, head: Head, given: JobInput, rank: int | None = None) -> None:
         super().__init__(head)
         self.given = given
+        self.rank = rank  # among the jobs of its queue with the same datetime as their delay
         # Commits the write that stores the job, or gives its input to the job with another `Head`.
         self.writer: Callable[[Head, Write], Awaitable[bool]] | None = None
         self.set_input(given.packed())
 
     def attempt(self) -> NewJob:
         """Return a copy, for one attempt to store the job."""
-        return NewJob(replace(self.head), self.given)
+        return NewJob(replace(self.head), self.given, self.rank)
 
     def commit(self, connection: StoreConnection, head: Head, write: Write) -> Awaitable[bool]:
         """Commit a write for this submit. `head` is the job that the submit then returns."""
@@ -64,10 +78,30 @@ class NewJob(JobRows):
 
     def schedule_as(self, options: SubmitOptions, now: float, connection: StoreConnection) -> None:
         """Set the job's times for a submit. A duration is never too short, even if clocks drift."""
-        delay_s = options.delay_from(now)
-        if options.delay_s:
+        delay_s = self.ranked_delay(options, now, self)
+        if options.delay_s and self.head.key is None:  # with a key, `now` is no estimate
             delay_s = max(connection.due_in(delay_s) - now, delay_s)
         self.schedule(now, delay_s=delay_s, timeout_s=options.timeout_s)
+
+    def ranked_delay(self, options: SubmitOptions, now: float, rows: JobRows) -> float:
+        """Return the delay of this submit, and record its rank in `rows`. A backlog orders equal
+        times by id, so each rank adds two microseconds.
+        """
+        if options.start_at is None or self.rank is None:
+            return options.delay_from(now)
+        delay_s = max(options.start_at + self.rank * 2e-6 - now, 0.0)
+        if delay_s:
+            prefix = self.last_rank_at(options.start_at).start
+            rows.put(prefix + keys.number(self.rank) + self.head.nonce, pack(self.rank))
+        return delay_s
+
+    def last_rank_at(self, due: float) -> Range:
+        """Return the range of the last rank in the job's queue for a due time. A rank is stored as
+        the expiry of a row that does not exist, so engines of any release delete it.
+        """
+        queue = blake2b(pack(self.head.queue), digest_size=8).digest()
+        prefix, _ = expiry_of(keys.RANKS + queue, due + _RANK_KEPT_S)
+        return Range(prefix, keys.after(prefix), 1, reverse=True)
 
     def set_parent(self, parent: Head) -> None:
         """Make it a child job."""

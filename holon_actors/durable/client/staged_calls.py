@@ -199,9 +199,9 @@ class StagedCalls:
             return await self._submit_alone(batch[0], first)
         rows = await self._connection.get([each.subject for each in batch if each.subject])
         found = {row.key: row for row in rows if row is not None}
-        heads = [each.call.job.head if isinstance(each.call, _Submit) else None for each in batch]
+        submits = [each.call if isinstance(each.call, _Submit) else None for each in batch]
         effects: list[_Effect] = []
-        for staged, now in zip(batch, await self._keyed.next_times(heads), strict=True):
+        for staged, now in zip(batch, await self._keyed.next_times(submits), strict=True):
             call = staged.call
             try:
                 if isinstance(call, StagedSend):

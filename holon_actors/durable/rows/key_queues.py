@@ -36,6 +36,11 @@ class KeyLimits(NamedTuple):
     places: int | None = None
     rate: Rate | None = None
 
+    @property
+    def stored(self) -> list[float | None]:
+        """Its form in a `QueueState`."""
+        return [self.places, *(self.rate or ())]
+
 
 @dataclass(slots=True)
 class QueueState(Layout):
@@ -47,6 +52,22 @@ class QueueState(Layout):
     held_by: str | None = None  # "key_concurrency" or "key_rate"
     served_at: float = 0.0
     paced_until: float = 0.0  # when its starts so far would be over at an even pace
+    # An engine of 0.3.0 drops the following.
+    paced_at: float | None = None  # the last start
+    distance_s: float | None = None  # of the rate at that start
+    limits: list[float | None] | None = None  # from which `next_row` and `held_by` follow
+
+    def paced_by(self, rate: Rate) -> float:
+        """Return `paced_until` for a rate that may have changed. At most one burst counts."""
+        at = self.paced_at or self.served_at
+        scale = rate.distance_s / (self.distance_s or rate.distance_s)
+        return at + min((self.paced_until - at) * scale, rate.seconds)
+
+    def count_start(self, rate: Rate, now: float) -> None:
+        """Use up one start of a rate."""
+        self.paced_until = max(self.paced_by(rate), now) + rate.distance_s
+        self.paced_at = now
+        self.distance_s = rate.distance_s
 
     @property
     def waits_for_rate(self) -> bool:
@@ -117,13 +138,16 @@ class KeyQueue:
             wanted.append(keys.under(keys.places(flow, key), limits.places))
         return wanted
 
-    def admit(self, jobs: int, version: bytes, limits: KeyLimits) -> None:
-        """Admit up to so many of the first jobs, if they have a version and one priority."""
+    def admit(self, jobs: int, version: bytes, limits: KeyLimits, due_before: float) -> None:
+        """Admit up to so many of the first jobs, if they have a version and one priority. The
+        backlog may still lack jobs that were not `due_before`.
+        """
         state = self._state
+        state.paced_at = state.paced_at or state.served_at
         # Without a row, the guard could hold although the queue has been used in the meantime.
         for _ in range(jobs if self._row_version != ABSENT else 0):
             section = self._next_section(limits)
-            if section is None:
+            if section is None or (section is self._new and section[0].due_at >= due_before):
                 break
             job = section[0]
             if (job.version, job.priority) != (version, (self.admitted or section)[0].priority):
@@ -134,13 +158,13 @@ class KeyQueue:
                 self._placed.append(job)
                 self._places += 1
             if limits.rate is not None and section is not self._continuing:
-                state.paced_until = max(state.paced_until, self._now) + limits.rate.distance_s
+                state.count_start(limits.rate, self._now)
         self._plan_next(limits)
 
     def _sections(self, limits: KeyLimits) -> list[tuple[deque[DueJob], str | None]]:
         """Return the sections that have jobs, each with the limit that holds it back."""
         rate = limits.rate
-        is_early = rate is not None and self._state.paced_until - rate.burst_s > self._now
+        is_early = rate is not None and self._state.paced_by(rate) - rate.burst_s > self._now
         by_rate = "key_rate" if is_early else None
         is_full = self._places >= (limits.places or math.inf)
         sections = (
@@ -159,16 +183,18 @@ class KeyQueue:
         held_by = [limit for _, limit in self._sections(limits)]
         state.held_by = held_by[-1] if held_by else None
         state.next_row = None
+        state.limits = limits.stored
+        paced_until = state.paced_by(limits.rate) if limits.rate else state.paced_until
         if (section := self._next_section(limits)) is not None:
             first = section[0]
             at = max(first.due_at, state.served_at)
             self.turn = Turn(self.flow, first.version, self.key, first.priority, at)
             state.next_row = self.turn.row_key
         elif "key_rate" in held_by and limits.rate is not None:
-            due = state.paced_until - limits.rate.burst_s
+            due = paced_until - limits.rate.burst_s
             state.next_row = keys.timed_notice(due, self.flow, self.key)
-        elif not held_by and state.paced_until > self._now:
-            state.next_row = keys.timed_notice(state.paced_until, self.flow, self.key)
+        elif not held_by and paced_until > self._now:
+            state.next_row = keys.timed_notice(paced_until, self.flow, self.key)
 
     def writes(self, seen: Sequence[Row], row_version: int) -> list[Write]:
         """Return the writes of the changes. They delete the notices and turns that were `seen`

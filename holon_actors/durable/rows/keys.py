@@ -16,7 +16,7 @@
     a k KEY | a t TAG, then as `l`    the jobs with a key, or with a tag
     p FLOW TIME ID                    the jobs that are paused because their flow has changed
     u NONCE NONCE                     the paused child jobs, by their topmost ancestor
-    x TIME ...                        what expires
+    x TIME ...                        what expires; with `r v o`, the order of equal due times
     e ENGINE                          leases
     g STEP NUMBER                     the slots of `global_concurrency`
     v d LIMIT SIZE | v r STEP         demands for global limits, and the state of `global_rate`
@@ -40,12 +40,14 @@ BACKLOGS = b"b"
 CHANGED = b"p"
 EXPIRIES = b"x"
 IN_PROGRESS = b"f"
+KEY_QUEUES = b"k"
 LANES = b"w"
 LEASES = b"e"
 LISTS = b"l"
 NOTICES = b"n"
 OWNED = b"o"
 QUEUE = b"q"
+RANKS = b"vo"
 SCHEDULES = b"c"
 SECRET_FLOWS = b"vs"
 STOPPING = b"t"
@@ -241,7 +243,7 @@ def places(flow: str, key: str) -> bytes:
 
 def key_queue(flow: str, key: str) -> bytes:
     """Return the key of a queue's state."""
-    return b"k" + text(flow) + text(key)
+    return KEY_QUEUES + text(flow) + text(key)
 
 
 def unique_job(flow: str, key: str) -> bytes:
