@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import weakref
 from typing import Protocol
 
 from holon_actors.durable.connection import Cancellable
@@ -25,7 +26,7 @@ class Inbox:
     def __init__(self, run: _Recipient, services: JobServices, waits: Waits) -> None:
         self.is_unread = False  # it may have rows from before this run
         self.reading: asyncio.Task[None] | None = None
-        self._run = run
+        self._run: _Recipient = weakref.proxy(run)  # a job is freed without the garbage collector
         self._services = services
         self._waits = waits
         self._markers: dict[bytes, None] = {}  # they announce new rows
@@ -96,8 +97,7 @@ class Inbox:
         self._run.wake()
 
     def close(self) -> None:
-        """Stop reading, and forget the job."""
+        """Stop reading."""
         self.set_timer(None, None)
         if self.reading is not None:
             self.reading.cancel()
-        del self._run
