@@ -240,3 +240,84 @@ async def test_a_job_does_not_report_the_paused_job_of_a_sibling(world):
     await family.start(world)
     (sibling,) = await world.client.jobs(flow="other")
     assert await world.client.job(sibling.id) is None
+
+
+def paying(world, depth=1):
+    """Return a job whose descendant `pay` charges, and then fails once."""
+    mail = world.step("mail", seconds=5, failures=1)
+    job = flow(world.step("charge", idempotent=False) | mail, name="pay")
+    for name in ["between", "job"][-depth:]:
+        job = flow(flows.child(job) | flows.identity, name=name)
+    return job
+
+
+@pytest.mark.parametrize("key", [None, "a"])
+@pytest.mark.parametrize("depth", [1, 2])
+@pytest.mark.parametrize("loss", ["deleted", "reused", "cancelled"])
+@simulated
+async def test_a_lost_descendant_that_may_not_repeat_needs_force(world, loss, depth, key):
+    await world.start(paying(world, depth), world.step("other"))
+    job = await world.client.submit("job", 7, id="job", key=key)
+    await world.until_ran("mail")
+    (child,) = await world.client.jobs(flow="pay")
+    if loss == "cancelled":
+        await world.client.cancel(child.id)
+    await world.until(job, "failed")
+    if loss != "cancelled":
+        await world.client.delete(child.id)
+    if loss == "reused":
+        await world.client.execute("other", 8, id=child.id)
+    with pytest.raises(ConfigError, match=r"child 'pay' was .* with force"):
+        await resumed(world)
+    assert await resumed(world, force=True) == 7
+    assert world.runs["charge"] == 2
+
+
+@pytest.mark.parametrize("is_reused", [False, True])
+@simulated
+async def test_a_child_that_expires_between_resume_and_replay_does_not_run_again(world, is_reused):
+    await world.start(paying(world), world.step("other"), retention=20)
+    job = await world.client.submit("job", 7, id="job", key="a")
+    await world.until(job, "failed")
+    (child,) = await world.client.jobs(flow="pay")
+    await world.client.suspend("job")
+    await asyncio.sleep(5)
+    await world.client.resume("job")
+    await asyncio.sleep(120)
+    if is_reused:
+        await world.client.execute("other", 8, id=child.id)
+    await world.client.unsuspend("job")
+    with pytest.raises(JobNotFound, match="the child job"):
+        await world.client.job("job")
+    assert world.runs["charge"] == 1
+    assert await resumed(world, force=True) == 7
+
+
+@pytest.mark.parametrize("parent", ["continues", "fails", "is resumed"])
+@pytest.mark.parametrize("is_direct", [True, False])
+@simulated
+async def test_a_descendant_shares_only_the_place_of_a_job_that_waits(world, is_direct, parent):
+    fail, work = world.step("fail", failures=1), world.step("work", seconds=20)
+
+    @flow(durable=True)
+    async def between(name):
+        for _ in range(2):
+            await flows.child(tree)(name)
+
+    @flow(durable=True, key_concurrency=1)
+    async def tree(name):
+        if name == "parent":
+            with suppress(ValueError if parent == "continues" else ()):
+                await flows.child(tree if is_direct else between)("child")
+        await (fail | work)(name)
+
+    await world.start(tree, between)
+    first, _ = await world.client.submit_many(tree, ["parent", "next"], key="a")
+    await world.until_ran("work")
+    jobs = await world.client.jobs(flow=tree if is_direct else between, status="failed")
+    child = await world.client.resume(next(each.id for each in jobs if each.id != first.id))
+    await asyncio.sleep(10)
+    assert world.runs["work"] == 1
+    if parent == "is resumed":
+        await (await world.client.resume(first.id))
+    await child

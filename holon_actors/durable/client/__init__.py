@@ -12,7 +12,7 @@ from holon_actors.durable.client.job_streams import (
     StreamUpdate,
     progress_of,
 )
-from holon_actors.durable.client.job_trees import plan_resume, resume_tree
+from holon_actors.durable.client.job_trees import plan_resume, renew_places, resume_tree
 from holon_actors.durable.client.keyed_jobs import why_held
 from holon_actors.durable.client.keywords import (
     JobFilters,
@@ -115,6 +115,7 @@ __all__ = [
     "read_schedules",
     "records_to_stop",
     "reject_connection",
+    "renew_places",
     "resume_tree",
     "set_open_driver",
     "suspended_flows",

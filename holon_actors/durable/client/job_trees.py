@@ -16,6 +16,7 @@ from holon_actors.durable.rows import (
     Peers,
     Record,
     Resumption,
+    child_nonce,
     keys,
     life_cycle,
     request_to,
@@ -28,12 +29,15 @@ __all__ = [
     "find_job",
     "plan_resume",
     "read_peers",
+    "renew_places",
     "resume_tree",
     "terminate_tree",
     "write_resumes",
 ]
 
 _AT_ONCE = 256  # descendants that are terminated
+# In the `shared_places` of a job that was resumed without an ancestor, and of its descendants.
+_DETACHED = ""
 
 
 async def find_job(connection: StoreConnection, job_id: str) -> JobRows:
@@ -46,10 +50,16 @@ async def find_job(connection: StoreConnection, job_id: str) -> JobRows:
 
 
 async def _children_of(
-    connection: StoreConnection, records: Sequence[Record]
-) -> dict[Record, JobRows | None]:
+    connection: StoreConnection, parent: Head, records: Sequence[Record]
+) -> dict[Record, JobRows]:
+    """Return the children that still exist. Another job may have taken the id of a deleted one."""
     rows = await connection.get([keys.head(record.child or "") for record in records])
-    return {record: row and JobRows.of(row) for record, row in zip(records, rows, strict=True)}
+    jobs = {record: JobRows.of(row) for record, row in zip(records, rows, strict=True) if row}
+    return {
+        record: job
+        for record, job in jobs.items()
+        if job.head.nonce == child_nonce(parent, job.head.id) and not job.head.is_being_deleted
+    }
 
 
 async def read_peers(connection: StoreConnection) -> Peers:
@@ -89,13 +99,19 @@ async def cancel_job(
 # --- resuming ---
 
 
-async def resume_tree(connection: StoreConnection, job_id: str, *, force: bool) -> Head:
+async def resume_tree(
+    connection: StoreConnection, job_id: str, *, force: bool, parent: Head | None = None
+) -> Head:
     """Queue a failed or paused job again, and the descendants that it depends on. Of any other
     unfinished job, it resumes the paused descendants. Raises `ConfigError` and `JobNotFound`.
+    `parent` is given by a job that resumes its own child.
     """
     while True:
         job = await find_job(connection, job_id)
-        if all(await write_resumes(connection, [await plan_resume(connection, job, force=force)])):
+        if parent is not None and job.head.nonce != child_nonce(parent, job_id):
+            raise not_found(job_id)
+        plan = await plan_resume(connection, job, force=force, parent=parent)
+        if all(await write_resumes(connection, [plan])):
             return job.head
 
 
@@ -121,27 +137,53 @@ async def write_resumes(
 
 
 async def plan_resume(
-    connection: StoreConnection, job: JobRows, *, force: bool
+    connection: StoreConnection, job: JobRows, *, force: bool, parent: Head | None = None
 ) -> list[list[JobRows]]:
     """Return the changed jobs by their depth, without writing anything."""
-    if job.head.key is not None and job.head.parent is not None:
-        share_places(job.head, await _if_in_progress(connection, *job.head.parent))
     changed = []
-    generation = [job]
+    generation = {job: await _places_above(connection, job.head, parent)}
     while generation:
-        following = []
-        changed.append([each for each in generation if _has_stopped(each.head) or each.needs_write])
-        for each in generation:
-            following += await _prepare_resume(connection, each, force=force)
+        following = {}
+        for each, places in generation.items():
+            share_places(each.head, places)
+            for child in await _prepare_resume(connection, each, force=force):
+                following[child] = [*places, each.head.flow]
+        changed.append([each for each in generation if each.needs_write])
         generation = following
     return changed
 
 
-async def _if_in_progress(connection: StoreConnection, job_id: str, nonce: bytes) -> Head | None:
-    (row,) = await connection.get([keys.head(job_id)])
-    if row is None or (head := Head.of(row.value)).nonce != nonce:
-        return None
-    return head if life_cycle.is_in_progress(head) else None
+async def _places_above(connection: StoreConnection, head: Head, parent: Head | None) -> list[str]:
+    """Return the flows of the ancestors that have a place and wait for a job, as `parent` does."""
+    if head.key is None or head.parent is None:
+        return []
+    if parent is None:
+        (row,) = await connection.get([keys.head(head.parent[0])])
+        parent = None if row is None else Head.of(row.value)
+        if parent is None or parent.nonce != head.parent[1] or parent.status in FINISHED:
+            return [_DETACHED]
+        records = () if parent.needs_place else await read_records(connection, parent.id)
+        if not any(each.child == head.id and each.has_open_child for each in records):
+            return [_DETACHED]
+    above = await _places_above(connection, parent, None) if _is_detached(parent) else []
+    return parent.places_for_children + above
+
+
+async def renew_places(connection: StoreConnection, parent: Head, record: Record) -> None:
+    """Let a stored child share the place of an ancestor that was resumed after its parent. Or the
+    two would wait for each other.
+    """
+    while _is_detached(parent):
+        if (child := (await _children_of(connection, parent, [record])).get(record)) is None:
+            return
+        share_places(child.head, await _places_above(connection, child.head, parent))
+        version = connection.new_row_version()
+        if not child.needs_write or await connection.write(child.write(version)):
+            return
+
+
+def _is_detached(head: Head) -> bool:
+    return _DETACHED in (head.shared_places or ())
 
 
 async def _prepare_resume(
@@ -149,29 +191,35 @@ async def _prepare_resume(
 ) -> list[JobRows]:
     """Change a job if it has stopped. Returns the children that may have to change too."""
     records = await read_records(connection, job.head.id)
-    running = await _children_of(connection, [each for each in records if each.has_open_child])
+    awaited = [each for each in records if each.has_open_child]
     following = [
         child
-        for child in running.values()
-        if child is not None and child.head.status not in FINISHED
-        if child.head.status == "paused" or child.head.has_children
+        for child in (await _children_of(connection, job.head, awaited)).values()
+        if child.head.status not in FINISHED
+        if child.head.status == "paused" or child.head.has_children or _is_detached(child.head)
     ]
-    if _has_stopped(job.head):
-        resumption = Resumption(job, records, force=force)
-        failed = await _children_of(connection, resumption.failed_children)
-        for record, child in failed.items():
-            if child is None:
-                continue
-            is_queued = child.head.starts_again and child.head.status == "queued"
-            if is_queued or resumption.resumes_child(record, child.head):
-                share_places(child.head, job.head)
+    if not _has_stopped(job.head):
+        return [] if job.head.needs_place else following
+    resumption = Resumption(job, records, force=force)
+    failed = resumption.failed_children
+    found = await _children_of(connection, job.head, [*failed])
+    heads: dict[Record, Head | None] = {each: None for each in failed if each not in found}
+    for record in heads:
+        resumption.check_replacement(record, "was deleted or has expired")
+    for record, child in found.items():
+        head = child.head
+        if head.stopping == "cancelled" and head.status != "done":
+            steps = await read_records(connection, head.id)  # a loop deletes its earlier ones
+            if any(each.at_most_once or each.kind == "loop" for each in steps):
+                resumption.check_replacement(record, "was cancelled")
+        if failed[record] or head.status == "cancelled":
+            heads[record] = head
+            is_queued = head.starts_again and head.status == "queued"
+            if is_queued or resumption.resumes_child(record, head):
                 following.append(child)
-        heads = {record: child.head if child else None for record, child in failed.items()}
-        resumption.apply(heads, connection.now())
-        later = [each for each in records if each.resume_with_force is False]
-        for child in (await _children_of(connection, later)).values():
-            if child is not None and child.head.status == "failed":
-                await plan_resume(connection, child, force=False)  # it raises if that needs force
+        elif head.status == "failed" and not force:  # this raises if the child needs force
+            await plan_resume(connection, child, force=False, parent=job.head)
+    resumption.apply(heads, connection.now())
     return following
 
 
@@ -220,9 +268,11 @@ async def _terminate_child(
     connection: StoreConnection, parent: Head, record: Record, retention_s: float
 ) -> tuple[Head, list[Record]]:
     while True:
-        child = (await _children_of(connection, [record]))[record]
-        if child is not None:
-            return await _terminate(connection, child, retention_s)
         child = cancelled_child(parent, record, connection.now(), retention_s)
+        (row,) = await connection.get([keys.head(child.head.id)])
+        if row is not None:
+            if (stored := JobRows.of(row)).head.nonce != child.head.nonce:  # its id was reused
+                return child.head, []
+            return await _terminate(connection, stored, retention_s)
         if await connection.write(child.write(connection.new_row_version())):
             return child.head, []

@@ -9,8 +9,15 @@ from typing import Any
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable.client import ID_MAX, NewJob, cancelled_child, child_job, resume_tree
-from holon_actors.durable.codec import load_error
+from holon_actors.durable.client import (
+    ID_MAX,
+    NewJob,
+    cancelled_child,
+    child_job,
+    renew_places,
+    resume_tree,
+)
+from holon_actors.durable.codec import dump_error, load_error
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_run import RunningJob
 from holon_actors.durable.host.waits import Waits
@@ -30,7 +37,7 @@ class Children:
 
     A record is written before its child job, so one that is not "waiting" may have none. If such a
     child is cancelled, it is stored as cancelled. Then it cannot be created any more, and its
-    parent gets an outcome like any other.
+    parent gets an outcome like any other. An "interrupted" record had a child before a `resume`.
     """
 
     def __init__(
@@ -107,13 +114,14 @@ class Children:
             run.pause(pause_for(error, f"the input of child {call.name!r}", call.name))
             return
         at_most_once = _may_not_repeat(call.subject)
-        record = self._journal.start_attempt(call, "running", at_most_once=at_most_once)
+        status = "running" if is_new or call.record is None else call.record.status
+        record = self._journal.start_attempt(call, status, at_most_once=at_most_once)
         record.child = job_id
         run.head.has_children = True
         if is_new:
             self._waits.add(call, job.head.nonce)
         self._creating[record] = None
-        self._services.tasks.spawn(self._create(run, record, job))
+        self._services.tasks.spawn(self._create(run, record, job, is_new=is_new))
 
     def _new_id(self, call: Call) -> str:
         """Return an id that no earlier attempt has had, whether of a retry or of a `resume`."""
@@ -125,14 +133,14 @@ class Children:
         suffix = f"/{call.name[:64]}/{blake2b(unique.encode(), digest_size=6).hexdigest()}"
         return self._journal.head.id[: ID_MAX - len(suffix)] + suffix
 
-    async def _create(self, run: RunningJob, record: Record, job: NewJob) -> None:
+    async def _create(self, run: RunningJob, record: Record, job: NewJob, *, is_new: bool) -> None:
         try:
             if not await self._journal.durable():
                 return
-            is_wanted = not record.is_stopping
-            if is_wanted and record.resume_with_force is not None:
-                await self._resume(record)
+            is_wanted = not record.is_stopping and (is_new or await self._continue(record))
             is_created = is_wanted and await self._create_job(job, retry_config_errors=True)
+            with suppress(ConfigError):
+                await renew_places(self._services.connection, run.head, record)
             if is_created and not record.is_stopping:
                 self._note_waiting(record)
             else:
@@ -141,16 +149,27 @@ class Children:
             del self._creating[record]
             run.wake()
 
-    async def _resume(self, record: Record) -> None:
+    async def _continue(self, record: Record) -> bool:
+        """Resume an earlier child if that is due. Returns whether it has to be stored."""
         assert record.child is not None
-        # If it cannot be resumed, the check finds its error. If it has expired, it is created anew.
-        with suppress(ConfigError, JobNotFound):
-            connection = self._services.connection
-            await resume_tree(connection, record.child, force=bool(record.resume_with_force))
-        record.resume_with_force = None
+        connection = self._services.connection
+        force = record.resume_with_force
+        may_repeat = record.status != "interrupted" or not record.at_most_once or bool(force)
+        if force is not None:
+            with suppress(ConfigError, JobNotFound):  # then the check finds an error
+                await resume_tree(connection, record.child, force=force, parent=self._journal.head)
+            record.resume_with_force = None
+        rows = await connection.get(self._keys_of(record), retry_config_errors=True)
+        return may_repeat and not (any(rows) or record.has_result or record.status == "cancelled")
+
+    def _keys_of(self, record: Record) -> list[bytes]:
+        """Return the keys of a child, of its outcome, and of the copy of that in the inbox."""
+        head, child = self._journal.head, record.child or ""
+        message = keys.messages(head.id, head.nonce) + self._nonce_of(record)
+        return [keys.head(child), keys.outcome(child), message]
 
     def _note_waiting(self, record: Record) -> None:
-        if record.status == "running":
+        if record.status in ("running", "interrupted"):
             record.status = "waiting"
             self._journal.save(record)
 
@@ -208,16 +227,17 @@ class Children:
                 if not await is_durable:
                     return
                 records, self._unchecked = list(self._unchecked), {}
-                ids = [record.child or "" for record in records]
-                wanted = [key(job_id) for job_id in ids for key in (keys.head, keys.outcome)]
+                wanted = [key for record in records for key in self._keys_of(record)]
                 rows = await connection.get(wanted, retry_config_errors=True)
-                for record, head, outcome in zip(records, rows[::2], rows[1::2], strict=True):
-                    await self._check(record, head, outcome)
+                for at, record in enumerate(records):
+                    await self._check(record, *rows[3 * at : 3 * at + 3])
         finally:
             self._is_checking = False
             run.wake()
 
-    async def _check(self, record: Record, head: Row | None, outcome: Row | None) -> None:
+    async def _check(
+        self, record: Record, row: Row | None, outcome: Row | None, message: Row | None
+    ) -> None:
         """Make sure that an outcome of a child arrives."""
         connection = self._services.connection
         journal = self._journal
@@ -225,8 +245,11 @@ class Children:
         if not self._waits.has_child(nonce):
             return
         self._note_waiting(record)
-        if outcome is not None:  # the job may have taken the first copy before a `resume`
-            journal.rows.send(journal.head.id, journal.head.nonce, nonce, outcome.value)
+        head = None if row is None else Head.of(row.value)
+        is_own = head is not None and head.nonce == nonce and not head.is_being_deleted
+        # The job may have taken the first copy before a `resume`.
+        if (found := outcome if is_own else message) is not None:
+            journal.rows.send(journal.head.id, journal.head.nonce, nonce, found.value)
         elif head is None and record.is_stopping:
             job = cancelled_child(
                 journal.head, record, connection.now(), self._services.retention_s
@@ -234,7 +257,12 @@ class Children:
             write = job.write(connection.new_row_version())
             if not await connection.write(write, retry_config_errors=True):
                 self._unchecked[record] = None
-        elif head is not None and record.is_stopping and not Head.of(head.value).stopping:
+        elif head is None or not is_own:
+            kind = JobCancelled if record.is_stopping else JobNotFound
+            error = kind(f"the child job {record.child!r} was deleted or has expired")
+            lost = Outcome(is_error=True, data=dump_error(error), at=connection.now())
+            journal.rows.send(journal.head.id, journal.head.nonce, nonce, lost.packed())
+        elif record.is_stopping and not head.stopping:
             journal.rows.cancel_child(record)
 
 

@@ -115,12 +115,8 @@ class Resumption:
             )
         for each in self._affected:
             is_replaced = each.status == "cancelled" or each.failed_in_cleanup
-            is_wanted = each.is_cleanup or not self._keeps_stopping
-            if each.child and each.at_most_once and is_replaced and is_wanted:
-                raise _only_with_force(
-                    f"{job}: child {each.name!r} was cancelled, and may have run steps with"
-                    f" idempotent=False; {advice} it again from its start"
-                )
+            if each.child and is_replaced:
+                self.check_replacement(each, "was cancelled")
         if not self._causes:
             return
         # Other branches continue after a failure, so for the further ones only cleanup counts.
@@ -131,6 +127,15 @@ class Resumption:
             raise _only_with_force(
                 f"{job}: step {later[0].name!r} ran after the failure, and may have undone earlier"
                 f" steps; {advice} the job anyway"
+            )
+
+    def check_replacement(self, record: Record, why: str) -> None:
+        """Raise `ConfigError` if a new job may replace the child of a record only with `force`."""
+        is_wanted = record.is_cleanup or not self._keeps_stopping
+        if record.at_most_once and is_wanted and not self._force:
+            raise _only_with_force(
+                f"job {self.job.head.id!r}: child {record.name!r} {why}, and may have run steps"
+                " with idempotent=False; resume it with force to run it again from its start"
             )
 
     def _later_effects(self, cause: Record) -> list[Record]:
@@ -154,19 +159,18 @@ class Resumption:
     # --- children ---
 
     @property
-    def failed_children(self) -> list[Record]:
-        """The records of the child jobs whose failures are repeated at once. One that has started
-        after another failure is resumed only when the code gets there again. So are those of a job
-        with a key, which has to get its place back first.
+    def failed_children(self) -> dict[Record, bool]:
+        """The records of the child jobs whose failures are repeated, and whether at once. One that
+        has started after another failure is resumed only when the code gets there again. So are
+        those of a job with a key, which has to get its place back first.
         """
         later = set(self._later(self._causes))
         failed = (each for each in self._repeated if each.child and each.status == "failed")
         has_no_place = self.job.head.key is not None
-        return [
-            each
+        return {
+            each: each not in later and (each.failed_in_cleanup or not has_no_place)
             for each in failed
-            if each not in later and (each.failed_in_cleanup or not has_no_place)
-        ]
+        }
 
     @staticmethod
     def resumes_child(record: Record, child: Head) -> bool:
@@ -179,7 +183,7 @@ class Resumption:
     # --- changes ---
 
     def apply(self, children: Mapping[Record, Head | None], now: float) -> None:
-        """Put the job into the queue. `children` has the jobs of `failed_children`."""
+        """Put the job into the queue. `children` are those that are resumed or replaced at once."""
         job = self.job
         head = job.head
         exempt = self._later(self._causes) + self._affected
@@ -201,6 +205,7 @@ class Resumption:
                 record.finished_at = now
                 record.is_stopping = child is not None and _will_report(record, child)
             record.failed_in_cleanup = False
+            record.resume_with_force = None
         if not self._keeps_stopping:
             head.stopping = None
             if head.timeout_s is not None and head.deadline is not None and head.deadline <= now:
@@ -235,16 +240,11 @@ class Resumption:
             self.job.save_result(record, b"")
 
 
-def share_places(child: Head, parent: Head | None) -> None:
-    """Let a resumed child share the places of a parent that waits for it. Without one, it needs a
-    place of its own in the queue of its key.
-    """
-    if child.key is None or not (child.status == "failed" or child.starts_again):
-        return
-    if parent is None:
-        child.shared_places = [flow for flow in child.shared_places or () if flow != child.flow]
-    else:
-        child.shared_places = parent.places_for_children
+def share_places(child: Head, places: Sequence[str]) -> None:
+    """Let a child that has no place share those of the ancestors that wait for it."""
+    is_waiting = child.status == "queued" and child.owner is None and child.needs_place
+    if child.key is not None and child.parent and (child.status == "failed" or is_waiting):
+        child.shared_places = sorted(set(places))
 
 
 def _will_report(record: Record, child: Head) -> bool:
