@@ -168,9 +168,11 @@ async def test_a_send_with_the_id_of_an_ask_in_flight_is_not_applied(world, sent
     assert ["another message" in each for each in errors] == [True] * (sent.amount == 7)
 
 
-@pytest.mark.parametrize(("of_host", "of_client"), [(1_000, 10), (10, 1_000)])
+@pytest.mark.parametrize(("of_host", "of_client"), [(1_000, 10), (10, 1_000), (1_000, "7d")])
 @simulated
-async def test_the_id_of_a_send_lasts_for_the_longer_retention(world, of_host, of_client):
+async def test_the_id_of_a_send_lasts_for_the_longer_retention_that_was_set(
+    world, of_host, of_client
+):
     await host_of(world, Account, retention=of_host)
     ref = DurableEngine(world.sim.store(), retention=of_client).ref(Account, "ada")
     for wait_s, amount in ((0, 1), (900, 1), (200, 2)):

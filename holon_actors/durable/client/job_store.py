@@ -232,15 +232,20 @@ class JobStore:
 
     async def cancel(self, job_id: str) -> Head:
         """Store the request to cancel a job. One that has not started is cancelled at once."""
-        head, _ = await cancel_job(self.connection, await self.find(job_id), self._retention_s)
+        job = await self.find(job_id)
+        head, _ = await cancel_job(self.connection, job, await self._retention_of(job))
         self._poll_soon()
         return head
 
     async def terminate(self, job_id: str) -> Head:
         """Finish a job and its descendants as cancelled. Raises `JobNotFound`."""
-        head = await terminate_tree(self.connection, job_id, self._retention_s)
+        retention_s = await self._retention_of(await self.find(job_id))
+        head = await terminate_tree(self.connection, job_id, retention_s)
         self._poll_soon()
         return head
+
+    async def _retention_of(self, job: JobRows) -> float:
+        return (await read_peers(self.connection)).retention_s(job.head.flow, self._retention_s)
 
     async def resume(self, job_id: str, *, force: bool) -> Head:
         """Continue a job and its descendants. Raises `ConfigError` and `JobNotFound`."""

@@ -10,11 +10,12 @@ import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Container, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import NamedTuple
 
 from holon_actors.durable.client.deletion import Deletion
 from holon_actors.durable.client.job_lists import JobFilter, JobLists
-from holon_actors.durable.client.job_trees import cancel_job, plan_resume, write_resumes
+from holon_actors.durable.client.job_trees import cancel_job, plan_resume, read_peers, write_resumes
 from holon_actors.durable.client.outcomes import not_found
 from holon_actors.durable.client.unreadable import Unreadable
 from holon_actors.durable.connection import StoreConnection
@@ -86,8 +87,10 @@ class Selections:
             group = [job for job in wanted if job.is_in_progress == is_in_progress]
             async for jobs in self._batches(group, _BATCH):
                 async with self._connection.time_limit():
-                    work = (cancel_job(self._connection, job, self._retention_s) for job in jobs)
-                    results = await asyncio.gather(*work)
+                    peers = await read_peers(self._connection)
+                    kept_s = (peers.retention_s(job.head.flow, self._retention_s) for job in jobs)
+                    cancel = partial(cancel_job, self._connection)
+                    results = await asyncio.gather(*map(cancel, jobs, kept_s))
                 changed += sum(found.sizes[head.nonce] for head, is_new in results if is_new)
                 self._on_change()
         return changed

@@ -33,6 +33,7 @@ PAGE = 64  # turns, after which the inbox is read again
 _PAGE_S = 1.0
 _PAGE_WITH_ASKS_S = 0.05
 _MARKERS_MAX = 1_000
+_DEFAULT_RETENTION_S = 7 * 86_400  # a sender that has it leaves the choice to the host
 
 _log = logging.getLogger("holon_actors.durable")
 
@@ -224,7 +225,7 @@ class Inbox:
         if due.reminder is None:
             self._markers.pop(entity_layouts.marker_of(self._buffer.name, due.key), None)
         if due.stored.id is not None:
-            self._renew_id(SendId(*due.stored.id), is_applied=is_applied)
+            self._renew_id(SendId(*due.stored.id), due.stored.sent_at, is_applied=is_applied)
 
     # --- ids ---
 
@@ -243,13 +244,15 @@ class Inbox:
             self._buffer.put(entity_layouts.id_expiry(key, given.expires_at), None)
         return True
 
-    def _renew_id(self, given: SendId, *, is_applied: bool) -> None:
-        """Keep the id of a message for the retention of this host, if its sender's is shorter."""
+    def _renew_id(self, given: SendId, sent_at: float, *, is_applied: bool) -> None:
+        """Keep the id for the retention of this host, or a longer one that its sender has set."""
         key = self._buffer.name.id_key(given.id)
         if given.expires_at is not None:
             self._buffer.put(entity_layouts.id_expiry(key, given.expires_at), None)
         used = UsedId(given.digest, None, given.job, is_applied)
-        self._activation.use_id(key, used, given.expires_at or 0.0)
+        until = given.expires_at or 0.0
+        is_default = round(until - sent_at) == _DEFAULT_RETENTION_S
+        self._activation.use_id(key, used, 0.0 if is_default else until)
 
     # --- failures ---
 

@@ -44,7 +44,7 @@ from holon_actors.durable.host.single_step_run import SingleStepRun
 from holon_actors.durable.host.step_slots import StepSlots
 from holon_actors.durable.host.time_slice import TimeSlice
 from holon_actors.durable.replay import Registry, can_find_cleanup, single_step_of
-from holon_actors.durable.rows import Head, JobInput, JobRows, Outcome, topics
+from holon_actors.durable.rows import Head, JobInput, JobRows, Outcome, Peers, topics
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.flows.running import current_step
@@ -99,6 +99,7 @@ class JobRunner:
             on_acquired=self.poll_soon,
             running_steps=self._running_steps,
         )
+        self.leases.capabilities[Peers.RETENTION] = retention_s
         self.capacity = Capacity(max_concurrency, self.leases, self.poll_soon)
         steps = self.steps = StepSlots(
             connection, self.tasks, engine, engine_id=self.id, max_concurrency=max_concurrency

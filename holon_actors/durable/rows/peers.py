@@ -14,6 +14,8 @@ __all__ = ["Peers"]
 class Peers:
     """The engines whose leases have not expired, in the order in which they started."""
 
+    RETENTION = "retention"  # in `Lease.capabilities`, in seconds; an engine of 0.3.0 has none
+
     def __init__(self, leases: Iterable[Lease] = ()) -> None:
         self.leases = sorted(leases, key=lambda lease: (lease.started_at, lease.engine))
         # By flow: the versions that some engine has, with the one registered last at the end.
@@ -30,6 +32,11 @@ class Peers:
     def has(self, flow: str) -> bool:
         """Return whether some engine may run a flow."""
         return flow in self._versions
+
+    def retention_s(self, flow: str, default: float) -> float:
+        """Return the longest retention among the engines that may run a flow."""
+        hosts = (each for each in self.leases if any(name == flow for name, _ in each.flows))
+        return max((e.capabilities.get(self.RETENTION, default) for e in hosts), default=default)
 
     def position_among(self, engine: str, flows: Container[str]) -> tuple[int, int]:
         """Return the index of an engine among those with any of some flows, and their number."""
