@@ -173,7 +173,7 @@ class JobStore:
                     connection.now() if is_client else connection.in_seconds(0)
                 )
             else:
-                (now,) = await self._keyed.next_times([head])
+                (now,) = await self._keyed.next_times([(attempt, options)])
             attempt.schedule_as(options, now, connection)
             if schedule and (guard := schedule[0] or schedule[1]):
                 is_created = await self._create_for_schedule(job, attempt, guard)
