@@ -42,16 +42,13 @@ class KeyedSubmits:
         self._last_ranks: dict[Range, int] = {}  # also of submits that are still in flight
         self._bursts = WeakValueDictionary[bytes, _Burst]()
 
-    async def next_times(self, submits: Sequence[_Submit | Head | None]) -> list[float]:
+    async def next_times(self, submits: Sequence[_Submit | None]) -> list[float]:
         """Return increasing times from the store's on, and set each job's `rank`, so that it is
         behind all of its queue that were stored before. An estimate would depend on the clock of
         the client.
         """
-        keyed = [
-            each for each in submits if isinstance(each, tuple) and each[0].head.key is not None
-        ]
+        keyed = [each for each in submits if each and each[0].head.key is not None]
         queues = {last_in_queue(job.head): None for job, _ in keyed}
-        queues |= {last_in_queue(each): None for each in submits if isinstance(each, Head)}
         ties = {job: job.last_rank_at(how.start_at) for job, how in keyed if how.start_at}
         ranges = [*queues, *dict.fromkeys(ties.values())]
         snapshot = await self._connection.read(ranges)
