@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from holon_actors import flow, flows
-from holon_actors.durable import JobCancelled, JobNotFound
+from holon_actors.durable import DurableEngine, JobCancelled, JobNotFound
 from holon_actors.durable.client import job_trees
 from holon_actors.testing.delays import Exponential
 from holon_actors.testing.profiles import StoreProfile
@@ -135,3 +135,23 @@ async def test_a_finished_job_stays_as_it_is_and_an_unknown_one_is_an_error(worl
         assert await world.client.describe(job_id) == before
     with pytest.raises(JobNotFound):
         await world.client.terminate("third")
+
+
+@pytest.mark.parametrize("of_others", [1, "7d"])
+@simulated
+async def test_a_job_that_others_stop_stays_for_the_retention_of_its_flows_engine(world, of_others):
+    host = await world.start(world.step("report"), retention=100)
+    await world.start(world.step("other"), retention=of_others)
+    client = DurableEngine(world.sim.store(), retention=of_others)
+    await asyncio.sleep(2)
+    world.sim.pause(host)
+    jobs = [await client.submit("report", delay="1h") for _ in range(3)]
+    await client.cancel(jobs[0].id)
+    await client.terminate(jobs[1].id)
+    await client.cancel_all(flow="report")
+    await world.until(await client.submit("report", timeout=0.1), "failed")
+    world.sim.resume(host)
+    await asyncio.sleep(90)
+    assert await client.count() == 4
+    await asyncio.sleep(20)
+    assert await client.count() == 0

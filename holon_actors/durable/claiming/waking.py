@@ -207,9 +207,10 @@ class Timers:
         head = job.head
         if head.owner is not None or self._is_other_engine(head.last_owner):
             return []
+        retention_s = self._claimer.leases.peers.retention_s(head.flow, self._retention_s)
         if head.status not in FINISHED and termination is not None:
             stopped = await read_records(connection, head.id, retry_config_errors=True)
-            job.terminate(stopped, connection.now(), self._retention_s)
+            job.terminate(stopped, connection.now(), retention_s)
         elif head.status not in FINISHED:
             is_cancelled = cancellation is not None
             records = None
@@ -220,7 +221,7 @@ class Timers:
             decisions.wake(
                 job,
                 connection.now(),
-                self._retention_s,
+                retention_s,
                 cancel=is_cancelled,
                 has_message=bool(markers),
                 records=records,
