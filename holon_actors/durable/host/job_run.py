@@ -156,7 +156,9 @@ class JobRun:
             return
         self._inbox.is_unread = is_unread
         self.journal.note_interruptions([] if first else records)
-        self._services.note_start(self.head, given, self._flow)
+        if (pause := self._services.note_start(self.head, given, self._flow)) is not None:
+            self.pause(pause)
+            return
         context = self.journal.output.added_to(self._services.context)
         self._program = Program(self._flow, self.head, given, records, context, first)
         self.journal.replay = self._program.replay

@@ -307,7 +307,8 @@ class JobRunner:
         single = single_step_of(flow)
         if single is None or head.deadline or steps.stand_in or steps.is_in_process(single.step):
             return None
-        self._services.note_start(head, given, flow)
+        if self._services.note_start(head, given, flow) is not None:
+            return None
         call = single.first_call(flow, head, given, self.context.copy())
         if call is None or (free_slot := steps.limits.take_free_slot(head)) is None:
             return None

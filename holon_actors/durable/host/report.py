@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from holon_actors.durable.codec import error_text, load_error
-from holon_actors.durable.replay import Pause, Step
+from holon_actors.durable.replay import Pause, Step, defines_another
 from holon_actors.durable.rows import Event, Head, Outcome
 from holon_actors.errors import Rejected
 from holon_actors.flows import Flow
@@ -37,7 +37,7 @@ class Report:
         self.invalid_events: Counter[str] = Counter()  # by flow
         self.missed: Counter[str] = Counter()  # by schedule
         self._mislabelled: set[str] = set()
-        self._modules: set[tuple[str, str]] = set()  # that were checked, with the flow's name
+        self._modules: dict[tuple[object, ...], Pause | None] = {}  # results of `check_module`
 
     def job_unloaded(self, head: Head) -> None:
         """Note a job that has finished or paused."""
@@ -86,23 +86,26 @@ class Report:
                 head.flow,
             )
 
-    def check_module(self, head: Head, submitted: str | None, flow: Flow[Any, Any]) -> None:
-        """Warn once if jobs were submitted for another module's flow of this name. They run, as the
-        flow may only have moved.
+    def check_module(self, head: Head, submitted: str | None, flow: Flow[Any, Any]) -> Pause | None:
+        """Warn once if jobs were submitted for another module's flow of this name. It may only have
+        moved, so the result is a pause only if that module still has it.
         """
-        if submitted is None or (head.flow, submitted) in self._modules:
-            return
-        self._modules.add((head.flow, submitted))
+        key = head.flow, submitted, flow
+        if submitted is None or key in self._modules:
+            return self._modules.get(key)
+        self._modules[key] = None
         own = module_of(flow)
         if own is not None and not _may_be_one_module(submitted, own):
-            _log.warning(
-                "job %r was submitted for the flow %r of the module %r, but runs that of %r: unless"
-                " the flow has moved, give one of them a different name with @flow(name=...)",
-                head.id,
-                head.flow,
-                submitted,
-                own,
+            origin = f"was submitted for the flow {head.flow!r} of the module {submitted!r}"
+            advice = (
+                "unless the flow has moved, give one of them a different name with @flow(name=...)"
             )
+            if defines_another(submitted, own, head.flow):
+                detail = f"it {origin}, and needs force to run that of {own!r}: {advice}"
+                self._modules[key] = Pause("flow-changed", None, detail)
+            else:
+                _log.warning("job %r %s, but runs that of %r: %s", head.id, origin, own, advice)
+        return self._modules[key]
 
     def continued(self, head: Head) -> None:
         """Note a paused job that matches this engine's code."""

@@ -21,7 +21,7 @@ from holon_actors.durable.host.receipts import Receipts
 from holon_actors.durable.host.report import Report
 from holon_actors.durable.host.step_slots import StepSlots
 from holon_actors.durable.host.time_slice import TimeSlice
-from holon_actors.durable.replay import Registry
+from holon_actors.durable.replay import Pause, Registry
 from holon_actors.durable.rows import Head, JobInput, Outcome
 from holon_actors.flows import Flow
 
@@ -50,11 +50,16 @@ class JobServices:
     spans: JobSpans
     retention_s: float
 
-    def note_start(self, head: Head, given: JobInput, flow: Flow[Any, Any]) -> None:
-        """Note that a job's code is about to run."""
-        self.report.check_module(head, given.module, flow)
+    def note_start(self, head: Head, given: JobInput, flow: Flow[Any, Any]) -> Pause | None:
+        """Note that a job's code is about to run, or return a pause if it is another flow's."""
+        pause = self.report.check_module(head, given.module, flow)
+        if pause and not (head.started_at or head.is_forced or self.registry.allows_stand_ins):
+            is_new_version = flow.meta.version not in (None, head.version)
+            if not is_new_version:
+                return pause
         head.started_at = head.started_at or self.connection.now()
         self.spans.open(head, given)
+        return None
 
 
 class Runner(Protocol):

@@ -2,6 +2,7 @@
 
 from typing import TYPE_CHECKING
 
+from holon_actors.durable.replay.same_flows import defines_another
 from holon_actors.util.lazy_names import on_first_use
 
 if TYPE_CHECKING:
@@ -38,6 +39,7 @@ __all__ = [
     "Submission",
     "can_find_cleanup",
     "compiled",
+    "defines_another",
     "flows_named_in",
     "is_running_job_code",
     "is_submission",

@@ -7,7 +7,7 @@ from typing import Any
 
 from holon_actors.durable.codec import globals_named, names_in, values
 from holon_actors.durable.replay.compiling import compiled
-from holon_actors.durable.replay.same_flows import have_one_source, is_same_flow
+from holon_actors.durable.replay.same_flows import have_one_source, is_same_flow, only_guards
 from holon_actors.durable.rows import Head, Peers, keys
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
@@ -36,6 +36,7 @@ class Registry:
     ) -> None:
         self.labels = frozenset(labels)
         self._is_exclusive = is_exclusive  # it runs only flows that require one of its labels
+        self.allows_stand_ins = False  # True in the engine of a test
         self.catalog = Catalog(flows)
         # The flows that the engine may not run, each with the labels that it lacks, if any.
         self.missing_labels: dict[str, list[str]] = {}
@@ -141,9 +142,11 @@ class Registry:
             raise _name_conflict(flow)
 
     def _check_name(self, flow: AnyFlow) -> None:
-        """A registered flow may stand in for one that is defined elsewhere, as in a test."""
+        """In a test, a registered flow may stand in for one that is defined elsewhere."""
         known = self._known.get((flow.meta.name, flow.meta.version), flow)
-        is_stand_in = known in self._names and not have_one_source(known, flow)
+        is_stand_in = known in self._names and (
+            only_guards(known, flow) or (self.allows_stand_ins and not have_one_source(known, flow))
+        )
         if not is_stand_in and not is_same_flow(known, flow):
             raise _name_conflict(flow)
 

@@ -7,8 +7,12 @@ the same composition. Their options do not count.
 
 from __future__ import annotations
 
+import ast
+import sys
 from collections.abc import Iterator
+from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from types import CellType, CodeType, FunctionType, ModuleType
 from typing import Any
 
@@ -17,9 +21,10 @@ from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.resources import Resource
 
-__all__ = ["have_one_source", "is_same_flow"]
+__all__ = ["defines_another", "have_one_source", "is_same_flow", "only_guards"]
 
 _PLAIN = (str, bytes, int, bool, type(None))
+_GUARDS = ("retry", "timeout", "rate_limit", "throttle", "memoize", "shield")
 
 
 def is_same_flow(first: Flow[Any, Any], second: Flow[Any, Any]) -> bool:
@@ -44,6 +49,39 @@ def is_same_flow(first: Flow[Any, Any], second: Flow[Any, Any]) -> bool:
         except Exception:  # noqa: BLE001  # their sizes differ, or an object hides its state
             return False
     return True
+
+
+def only_guards(outer: Flow[Any, Any], inner: Flow[Any, Any]) -> bool:
+    """Return whether a flow is another within combinators that keep its result, such as `retry`."""
+    parts = [part.flow for part in outer.body.parts if outer.body.kind in _GUARDS]
+    return any(is_same_flow(part, inner) or only_guards(part, inner) for part in parts)
+
+
+def defines_another(module: str, own_module: str, name: str) -> bool:
+    """Return whether a module still has a flow of this name, of which that in `own_module` is no
+    copy. It reads their source, as a name from the store must not cause an import.
+    """
+    return _definition_in(module, name) not in (None, _definition_in(own_module, name))
+
+
+def _definition_in(module: str, name: str) -> str | None:
+    path = module.replace(".", "/").lstrip("/")
+    files = [Path(root, path + end) for root in sys.path for end in ("/__init__.py", ".py")]
+    for file in filter(None, [getattr(sys.modules.get(module), "__file__", None), *files]):
+        with suppress(OSError, SyntaxError, ValueError):
+            statements = ast.parse(Path(file).read_bytes()).body
+            return next((ast.dump(each) for each in statements if _flow_name(each) == name), None)
+    return None
+
+
+def _flow_name(statement: ast.stmt) -> object:
+    """Return the name of the flow that a statement makes with `flow`, or None."""
+    calls = [statement.value] if isinstance(statement, ast.Assign) else []
+    for call in getattr(statement, "decorator_list", calls):
+        if ast.unparse(getattr(call, "func", call)).rpartition(".")[2] == "flow":
+            names = [each.value for each in getattr(call, "keywords", ()) if each.arg == "name"]
+            return getattr(names[0], "value", None) if names else getattr(statement, "name", None)
+    return None
 
 
 def have_one_source(first: Flow[Any, Any], second: Flow[Any, Any]) -> bool:
