@@ -38,6 +38,7 @@ class StoredSchedule(ScheduleRow):
     input_hash: bytes | None = None  # None if the input is the scheduled time
     input_size: int = 0
     check_at: int | None = None  # the time of its row under `DUE`; None if no time is left
+    module: str | None = None  # of its flow, unless that was given by name
 
     def is_defined_as(self, other: StoredSchedule) -> bool:
         """Return whether two schedules differ only in how far they have come."""
@@ -47,6 +48,7 @@ class StoredSchedule(ScheduleRow):
             last=other.last,
             missed=other.missed,
             check_at=other.check_at,
+            module=self.module or other.module,  # 0.3.0 stores none
         )
 
     def is_due(self, now: int) -> bool:

@@ -117,7 +117,7 @@ def _definition_of(schedule: Schedule, registry: Registry) -> _Definition:
     """Check a schedule, and return what to store. Its input is kept as it was given, because the
     version of the flow that runs a job validates it.
     """
-    flow = schedule.flow
+    flow, module = schedule.flow, None
     if not isinstance(flow, str):
         try:
             job = new_job("", b"", flow, schedule._input_at(0, flow), name=registry.name_of(flow))
@@ -126,7 +126,7 @@ def _definition_of(schedule: Schedule, registry: Registry) -> _Definition:
             raise
         if not schedule._has_input:
             warn_if_time_replaces_default(schedule.name, flow, registry.warned_schedules)
-        flow = job.head.flow
+        flow, module = job.head.flow, job.given.module
     input_row = pack(*encode_input(None, schedule._input)) if schedule._has_input else None
     times = schedule._times
     stored = schedule_rows.StoredSchedule(
@@ -143,6 +143,7 @@ def _definition_of(schedule: Schedule, registry: Registry) -> _Definition:
         tags=list(schedule.tags),
         input_hash=None if input_row is None else blake2b(input_row, digest_size=16).digest(),
         input_size=len(input_row or b""),
+        module=module,
     )
     return _Definition(stored, input_row)
 

@@ -363,4 +363,4 @@ def _job(firing: _Firing, job_id: str, time: int, given: Row | None, nonce: byte
         digests=digests,
         created_at=0.0,
     )
-    return NewJob(head, JobInput(data))
+    return NewJob(head, JobInput(data, module=schedule.module))
