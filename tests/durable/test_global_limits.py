@@ -291,3 +291,23 @@ async def test_jobs_pass_two_limits_as_fast_as_the_slower_one_allows(world, limi
     await world.start(job)
     async with asyncio.timeout(12 * max(seconds, 2) * 1.25):
         await asyncio.gather(*(world.client.execute(job, number) for number in range(12)))
+
+
+@pytest.mark.parametrize(("records", "limits"), [(205, 1), (0, 2)])
+@simulated
+async def test_jobs_that_wait_for_limits_in_memory_block_no_others(world, records, limits):
+    think = world.step("think")
+    limited = [world.step(f"send{n}", seconds=30, global_concurrency=1) for n in range(limits)]
+
+    @flow(durable=True)
+    async def job(is_limited):
+        if is_limited:
+            await think.map()(range(records))
+            await asyncio.gather(*(step() for step in limited))
+
+    await world.start(job, max_concurrency=3)
+    jobs = await world.client.submit_many(job, [True] * 6)
+    await asyncio.sleep(15)
+    await world.client.execute(job, False)
+    assert world.runs["send0"] == 1
+    await asyncio.gather(*jobs)

@@ -16,7 +16,8 @@ from holon_actors.durable.rows import Head
 
 __all__ = ["RECORDS_TO_REPLAY", "LimitWait"]
 
-RECORDS_TO_REPLAY = 200  # a job with more stays in memory, as it would replay them for each step
+# A job with more would replay them for each step. It leaves memory only if it blocks other jobs.
+RECORDS_TO_REPLAY = 200
 
 
 class LimitWait:
@@ -31,13 +32,18 @@ class LimitWait:
         self._is_over = False
 
     def check(self, steps: Iterable[StepRun]) -> str | None:
-        """Return the name of the limit that all these steps wait for, if that takes too long."""
+        """Return the name of the limit that all these steps wait for, if that takes too long. Of
+        several limits it returns one, if the engine would else take no other job of the flow.
+        """
         limits = self._services.steps.limits
         awaited = {step.awaited_limit for step in steps}
         if awaited != {None}:
             # Its slot is of a limit that comes later, for which the holders of this one may wait.
             limits.free_reserved(self._head.id)
-        limit = awaited.pop() if len(awaited) == 1 else None
+        limit = min(filter(None, awaited), key=lambda each: each.name, default=None)
+        is_blocking = self._services.capacity.is_blocked(self._head.flow)
+        if None in awaited or (len(awaited) > 1 and not is_blocking):
+            limit = None
         if limit != self._limit:
             self._start(limit)
         if limit is None:
