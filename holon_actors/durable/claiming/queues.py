@@ -25,6 +25,7 @@ from holon_actors.durable.rows import (
     notice_for,
     unpack,
 )
+from holon_actors.errors import ConfigError
 from holon_actors.flows.rates import parse_rate
 from holon_actors.storage.store import Range, Row, Write
 
@@ -392,7 +393,10 @@ class KeyedJobs:
         own = {keys.text(flow): self._limits_of(flow, _ANY_VERSION) for flow in flows}
         changed = {}  # by the range of a job, as only that has a long key in full
         for row in rows:
-            state, name = QueueState.of(row.value), row.key[1:]
+            try:
+                state, name = QueueState.of(row.value), row.key[1:]
+            except ConfigError:  # an unreadable row must not stop the other queues
+                continue
             limits = own.get(keys.with_next_text(name, b""))
             if limits and state.held_by and state.limits != limits.stored:
                 changed[keys.under(keys.BACKLOGS + name, 1)] = limits
