@@ -25,7 +25,7 @@ from tests.durable.simulation.referee import Referee
 from tests.support.soak import runs
 from tests.support.waiting import until
 
-DIFFERING = ("started_at", "finished_at", "stopped_at", "expires_at", "due")
+DIFFERING = ("started_at", "last_start_at", "finished_at", "stopped_at", "expires_at", "due")
 
 
 @dataclass

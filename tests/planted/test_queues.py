@@ -1,8 +1,7 @@
 """The random tests of keys find a bug in each of their rules."""
 
 from holon_actors.durable.claiming import plan
-from holon_actors.durable.client import keyed_jobs
-from holon_actors.durable.rows import job_rows
+from holon_actors.durable.rows import job_rows, life_cycle
 from holon_actors.durable.rows.key_queues import KeyLimits, KeyQueue
 from tests.durable.simulation.queues import random_queues, turns_of_queues
 from tests.planted.kit import assert_found
@@ -52,7 +51,7 @@ def test_a_free_place_that_is_not_announced_is_found(monkeypatch):
 
 
 def test_a_second_queued_job_with_if_queued_is_found(monkeypatch):
-    monkeypatch.setattr(keyed_jobs, "_has_not_started", lambda head: False)
+    monkeypatch.setattr(life_cycle, "takes_submits", lambda head, now: False)
     finds("are queued together")
 
 

@@ -73,7 +73,7 @@ class NextJobs:
         self._queues = FlowRanges(keys.QUEUE)
         self._lanes = Lanes()
         self._keyed_jobs = KeyedJobs(claimer)
-        self._ready_jobs = ReadyJobs(claimer, limits)
+        self._ready_jobs = ReadyJobs(claimer, limits, held_jobs.order)
         self._rate = ClaimRate()
         self._served_at = 0.0  # the jobs without a key
 

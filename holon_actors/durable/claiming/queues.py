@@ -13,15 +13,16 @@ from holon_actors.durable.claiming.claimer import Claimer
 from holon_actors.durable.claiming.limits import Limits, Reservation
 from holon_actors.durable.claiming.plan import QUICK_TURN, next_quick_turn
 from holon_actors.durable.claiming.slots import Release
+from holon_actors.durable.claiming.start_order import StartOrder
 from holon_actors.durable.replay import Limit
 from holon_actors.durable.rows import (
-    Head,
     JobRows,
     KeyLimits,
     KeyQueue,
     QueueState,
     Turn,
     keys,
+    life_cycle,
     notice_for,
     unpack,
 )
@@ -32,8 +33,6 @@ from holon_actors.storage.store import Range, Row, Write
 __all__ = ["Chosen", "FlowRanges", "HeldJobs", "KeyedJobs", "Lanes", "ReadyJob", "ReadyJobs"]
 
 _GAP_ROWS = 32
-
-_RANKS_MAX = 100_000  # that are remembered for one limit
 
 _NOTICES = 256  # in one range
 _STATES = 1_000  # of queues, that one poll checks for changed limits
@@ -155,9 +154,10 @@ class Chosen(NamedTuple):
 class ReadyJobs:
     """Claims the jobs that rows of the queue or of a lane name, and removes outdated rows."""
 
-    def __init__(self, claimer: Claimer, limits: Limits) -> None:
+    def __init__(self, claimer: Claimer, limits: Limits, order: StartOrder) -> None:
         self._claimer = claimer
         self._limits = limits
+        self._order = order
 
     async def claim_all(self, chosen: Sequence[Chosen]) -> None:
         """Claim jobs. It returns after the commit, or the next poll would find them again."""
@@ -178,6 +178,7 @@ class ReadyJobs:
                 writes.append(self._remove(each.job, job))
             if each.slot is not None and claimed is None:
                 self._limits.free_reserved(each.job.id)
+        self._order.note_claims(each.job.id for each in chosen)
         # Unlike `gather`, a cancelled poll cancels no claim.
         for write in reversed(writes):
             if write is not None and not write.done():
@@ -188,7 +189,12 @@ class ReadyJobs:
         if chosen.needs_free_slot and capacity.free_slots <= 0:
             return None
         if capacity.suspended.holds_back(job.head):
-            return None
+            if job.head.held_by is None:
+                return None
+            # In the lane it would hide the jobs that continue.
+            self._limits.free_reserved(job.head.id)
+            job.enqueue(self._claimer.connection.now())
+            return self._claimer.write(job.write(self._claimer.connection.new_row_version()))
         if job.head.stopping and not capacity.takes_stopping_jobs:
             return None
         job.put(chosen.job.row_key, None)
@@ -220,7 +226,7 @@ def _is_ready(job: JobRows, ready: ReadyJob, held_places: set[bytes]) -> bool:
         return False
     if ready.row_key[:1] == keys.LANES:
         return head.held_by is not None
-    if ready.row_key[:1] == keys.IN_PROGRESS and not head.is_in_progress:
+    if ready.row_key[:1] == keys.IN_PROGRESS and not life_cycle.is_in_progress(head):
         return False
     return head.ready_at is not None and (not head.needs_place or ready.place in held_places)
 
@@ -235,6 +241,7 @@ class _Held(NamedTuple):
     limit: str
     priority: int
     rank: int | None  # only with a key
+    is_starting: bool = False
 
 
 class HeldJobs:
@@ -245,20 +252,8 @@ class HeldJobs:
     def __init__(self, claimer: Claimer, limits: Limits) -> None:
         self._claimer = claimer
         self._limits = limits
-        self._first_ranks: dict[str, int] = {}  # by limit, of the job that is next
-        self._last_ranks: dict[str, dict[object, int]] = {}  # by limit and queue
-
-    def rank(self, head: Head, limit: str) -> None:
-        """Give a job with a key its position among those that wait for a limit: behind the last one
-        of its queue. It keeps that, so that a job with many steps finishes before later ones start.
-        """
-        if head.key is None or head.held_rank is not None:
-            return
-        first = self._first_ranks.get(limit, 0)
-        ranks = self._last_ranks.setdefault(limit, {})
-        if len(ranks) >= _RANKS_MAX:
-            ranks.clear()
-        head.held_rank = ranks[head.queue] = max(first, ranks.get(head.queue, 0)) + 1
+        self.order = StartOrder(claimer)
+        self._early: dict[bytes, str] = {}  # by lane, the last job that was claimed without a slot
 
     def choose(
         self, lanes: Mapping[bytes, Sequence[Row]], granted: dict[Reservation, list[Release]]
@@ -267,12 +262,9 @@ class HeldJobs:
         chosen: list[Chosen] = []
         wanted: Counter[Reservation] = Counter()
         for lane, rows in lanes.items():
-            jobs = [_Held(*unpack(row.value)[:7]) for row in rows]
+            jobs = [_Held(*unpack(row.value)[:8]) for row in rows]
             first = jobs[0]
-            if first.rank is not None:
-                self._first_ranks[first.limit] = max(
-                    first.rank, self._first_ranks.get(first.limit, 0)
-                )
+            self.order.note_next(first.limit, first.rank)
             flow = self._claimer.flow_for(first.flow, first.version)
             capacity = (
                 0 if flow is None else self._claimer.capacity.slots_for_held_jobs(first.priority)
@@ -282,6 +274,15 @@ class HeldJobs:
                 for job, row in zip(jobs, rows, strict=True)
                 if job.priority == first.priority
             ]
+            if (
+                flow is not None
+                and first.is_starting
+                and first.flow in self._claimer.capacity.suspended
+            ):
+                chosen += (
+                    Chosen(each) for each, job in zip(ready, jobs, strict=False) if job.is_starting
+                )
+                continue
             limit = self._limits.by_name.get(first.limit)
             if limit is None:  # the engine learns it from a job
                 chosen += map(Chosen, ready[: min(capacity, 1)])
@@ -294,7 +295,12 @@ class HeldJobs:
             # A limit whose slots are often freed would be idle during each claim.
             early = max(min(self._limits.spare_turns(limit) // 2, capacity), 0)
             chosen += map(Chosen, ready[:early])
-            wanted[reservation] = min(len(ready) - early, limit.size, capacity - early)
+            if early and ready and first.is_starting:
+                self._early[lane] = ready[:early][-1].id
+                continue
+            last = self._claimer.owned.get(self._early.get(lane, ""))
+            if last is None or not life_cycle.is_starting(last.head):  # or it would be overtaken
+                wanted[reservation] = min(len(ready) - early, limit.size, capacity - early)
         return chosen, +wanted
 
 
@@ -338,8 +344,10 @@ class KeyedJobs:
         found = self._claimer.flow_for(flow, version)
         if found is None:
             return None
-        rate = found.meta.key_rate
-        return KeyLimits(found.meta.key_concurrency, None if rate is None else parse_rate(rate))
+        meta = found.meta
+        rate = None if meta.key_rate is None else parse_rate(meta.key_rate)
+        burst = None if meta.global_rate is None else parse_rate(meta.global_rate).starts
+        return KeyLimits(meta.key_concurrency, rate, meta.global_concurrency or burst)
 
     async def next_turns(
         self, notices: Sequence[Sequence[Row]], turn_rows: Sequence[Row], *, is_quick: bool
@@ -456,14 +464,19 @@ class KeyedJobs:
         # A due timer may be that of an earlier job. Its key is two microseconds late.
         timers = (keys.time_of(row.key[1:]) for row in next(found))
         due_before = next((at - 3e-6 for at in timers if at <= snapshot.now), math.inf)
-        queues = []
+        queues = [
+            KeyQueue(visit.flow, visit.key, [*islice(found, len(wanted))], snapshot.now)
+            for visit, wanted in zip(visits, ranges, strict=True)
+        ]
+        rows = await self._claimer.get([key for each in queues for key in chain(*each.starting)])
+        jobs = map(self._claimer.unreadable.job_of, rows[::2])
+        heads = {job.head.nonce: job.head for job in jobs if job is not None}
+        ready = {row.key for row in rows[1::2] if row is not None}
         applied = []
-        for visit, wanted in zip(visits, ranges, strict=True):
-            rows = [*islice(found, len(wanted))]
-            queue = KeyQueue(visit.flow, visit.key, rows, snapshot.now)
+        for visit, queue in zip(visits, queues, strict=True):
+            queue.note_starts(heads, ready, visit.limits.rate)
             queue.admit(visit.jobs, visit.version, visit.limits, due_before)
             writes = queue.writes(visit.seen, connection.new_row_version())
-            queues.append(queue)
             applied.append([self._claimer.write(each) for each in writes])
         await asyncio.gather(*(future for futures in applied for future in futures))
         return [

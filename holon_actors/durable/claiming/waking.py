@@ -17,7 +17,6 @@ from holon_actors.durable.rows import (
     JobInput,
     JobRows,
     JobSpan,
-    decisions,
     keys,
     unpack,
 )
@@ -218,8 +217,7 @@ class Timers:
                 records = await records_to_stop(
                     connection, head, self._claimer.leases.peers, retry_config_errors=True
                 )
-            decisions.wake(
-                job,
+            job.wake(
                 connection.now(),
                 retention_s,
                 cancel=is_cancelled,

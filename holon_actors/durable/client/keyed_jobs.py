@@ -11,8 +11,7 @@ from weakref import WeakValueDictionary
 from holon_actors.durable.client.new_jobs import NewJob
 from holon_actors.durable.client.submit_options import SubmitOptions
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import Head, JobRows, QueueState, keys, pack, unpack
-from holon_actors.jobs import FINISHED
+from holon_actors.durable.rows import Head, JobRows, QueueState, keys, life_cycle, pack, unpack
 from holon_actors.storage.store import ABSENT, Range, Row, Write
 from holon_actors.util.backoff import backoff_s
 
@@ -107,7 +106,7 @@ class KeyedSubmits:
         queued = JobRows.of(found) if found else None
         if queued is not None and queued.head.nonce == job.head.nonce:
             return queued.head  # a write without a response was applied
-        if queued is None or not _has_not_started(queued.head):
+        if queued is None or not life_cycle.takes_submits(queued.head, timed[-1][1]):
             queued = job.attempt()
             queued.head.is_unique = True
             queued.schedule_as(options, timed.pop(0)[1], connection)
@@ -138,11 +137,8 @@ def time_in(wanted: Range, row: Row) -> float:
     return keys.time_of(row.key[len(wanted.start) :])
 
 
-def _has_not_started(head: Head) -> bool:
-    return head.is_unique and not head.has_started and head.status not in FINISHED
-
-
 def _replace(queued: JobRows, new: NewJob, now: float, options: SubmitOptions) -> None:
+    queued.reset(now)
     head = queued.head
     for name in ("digests", "caller", "priority", "version", "any_version", "span", "tags"):
         setattr(head, name, getattr(new.head, name))
@@ -164,13 +160,13 @@ def _replace(queued: JobRows, new: NewJob, now: float, options: SubmitOptions) -
 
 async def why_held(connection: StoreConnection, head: Head) -> str:
     """Return what holds a queued job back, or an empty string."""
-    if not head.is_in_progress and any(
+    if not life_cycle.is_in_progress(head) and any(
         await connection.get([keys.SUSPENDED + keys.text(head.flow)])
     ):
         return "suspend"
     if head.held_by is not None:
         return f"its next step waits for a limit: {head.held_by}"
-    if head.key is None or head.is_in_progress or head.ready_at is None:
+    if head.key is None or life_cycle.is_in_progress(head) or head.ready_at is None:
         return ""
     queue = keys.only(keys.key_queue(head.flow, head.key))
     snapshot = await connection.read([queue, keys.under(keys.places(head.flow, head.key), 1)])
@@ -179,4 +175,6 @@ async def why_held(connection: StoreConnection, head: Head) -> str:
     if state.held_by == "key_concurrency" and places and head.needs_place:
         holder = unpack(places[0].value)[0]
         return "" if holder == head.id else f"key_concurrency: job {holder!r} holds a place"
+    if state.held_by == "window":
+        return "an earlier job of its key waits for a limit"
     return "key_rate" if state.waits_for_rate else ""

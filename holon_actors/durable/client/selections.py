@@ -19,7 +19,7 @@ from holon_actors.durable.client.job_trees import cancel_job, plan_resume, read_
 from holon_actors.durable.client.outcomes import not_found
 from holon_actors.durable.client.unreadable import Unreadable
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import Head, JobRows, keys, needs_force
+from holon_actors.durable.rows import Head, JobRows, keys, life_cycle, needs_force
 from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED, STATUSES
 
@@ -47,7 +47,9 @@ class _Job(NamedTuple):
         """Return it for the row of a job."""
         parent = (head.parent[0], head.parent[1]) if head.parent else None
         is_stopping = head.stopping is not None
-        return cls(head.id, head.nonce, head.status, head.is_in_progress, is_stopping, parent)
+        return cls(
+            head.id, head.nonce, head.status, life_cycle.is_in_progress(head), is_stopping, parent
+        )
 
 
 class _Selection(NamedTuple):

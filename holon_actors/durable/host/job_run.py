@@ -250,8 +250,13 @@ class JobRun:
             self._program.close()
             self.operations.cancel_records()
 
-    def release(self) -> None:
-        """Start no further step, and release the job when those in flight have finished."""
+    def release(self, held_by: str | None = None) -> None:
+        """Start no further step, and release the job when those in flight have finished. In the
+        store, it then waits for the limit `held_by`.
+        """
+        if held_by is not None:
+            self._held_by = held_by
+            self._services.held_jobs.order.rank(self.head, held_by)
         self._move("release")
         for step in self.operations.steps.values():
             step.hold_back()
@@ -306,7 +311,8 @@ class JobRun:
         if has_sent_message:
             self._runner.poll_soon()
         if self.journal.is_fenced:
-            if self._program is not None and self._state not in ("closed", "gone"):
+            is_active = self._program is not None and self._state not in ("closed", "gone")
+            if is_active and self.journal.has_effects:  # else it may only have been replaced
                 self._services.report.job_lost(self.head)
             self.drop()
         elif self._state == "closed" and self.journal.is_idle:
@@ -485,9 +491,7 @@ class JobRun:
         is_small = len(self.journal.replay.records) <= RECORDS_TO_REPLAY
         may_leave = is_small or self._services.capacity.is_blocked(self.head.flow)
         if limit is not None and may_leave and not any(permit.release for permit in self.permits):
-            self._held_by = limit
-            self._services.held_jobs.rank(self.head, limit)
-            self.release()
+            self.release(limit)
 
     def _has_waited_enough(self, due: float | None, now: float) -> bool:
         assert self._waiting_since is not None

@@ -44,7 +44,7 @@ from holon_actors.durable.host.single_step_run import SingleStepRun
 from holon_actors.durable.host.step_slots import StepSlots
 from holon_actors.durable.host.time_slice import TimeSlice
 from holon_actors.durable.replay import Registry, can_find_cleanup, single_step_of
-from holon_actors.durable.rows import Head, JobInput, JobRows, Outcome, Peers, topics
+from holon_actors.durable.rows import Head, JobInput, JobRows, Outcome, Peers, life_cycle, topics
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.flows.running import current_step
@@ -260,7 +260,7 @@ class JobRunner:
             return None
         head = job.head
         given = None
-        if head.small_input is not None and head.is_untouched:
+        if head.small_input is not None and life_cycle.is_untouched(head):
             with suppress(ConfigError):
                 given = JobInput.of(head.small_input)
         job.claim(self.id)

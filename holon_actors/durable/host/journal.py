@@ -43,6 +43,7 @@ class Journal:
         self.written_head: bytes | None = None  # the job's row as of the last write
         self.replay = Replay(())  # that of the job's program, once it has one
         self.is_fenced = False
+        self.has_effects = not life_cycle.has_no_effects(rows.head)  # as of the last commit
         self.raised: dict[str, BaseException] = {}  # errors with their tracebacks, by `error_text`
         self._connection = connection
         self._on_write: Callable[[bool], None] | None = on_write
@@ -144,6 +145,8 @@ class Journal:
         self._in_flight = None
         if applied.cancelled() or not applied.result():
             self.fence()
+        elif not life_cycle.has_no_effects(self.head):
+            self.has_effects = True
         self._notify_waiters()
         if self._on_write is not None:
             self._on_write(self.rows.has_sent_message)

@@ -21,7 +21,7 @@ from holon_actors.durable.host.receipts import Committed, LateCommit
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.timeouts import Timeouts
 from holon_actors.durable.replay import Call, Limit, Pause, Permit, Step, pause_for
-from holon_actors.durable.rows import Head, Record
+from holon_actors.durable.rows import Head, Record, life_cycle
 from holon_actors.flows import active_probe
 from holon_actors.flows._body import AsyncCall, Wiring
 from holon_actors.flows.job_output import current_sink
@@ -82,8 +82,8 @@ class RunningJob(Protocol):
     def pause(self, pause: Pause) -> None:
         """Pause the job when its steps in flight have finished."""
 
-    def release(self) -> None:
-        """Release the job when its steps in flight have finished."""
+    def release(self, held_by: str | None = None) -> None:
+        """Release the job when its steps in flight have finished, perhaps to wait for a limit."""
 
     def is_running(self, step: StepRun) -> bool:
         """Return whether an attempt of a step has not finished."""
@@ -243,8 +243,10 @@ class StepRun:
     async def _pass_limits(self) -> Any:
         self._waiting = self._task
         self._run.note_first_turn()
+        self._run.journal.rows.has_waited = True
         if self._is_interrupted:
             raise _Interrupted
+        await self._services.held_jobs.order.arrive(self._run.head)
         now = self._services.connection.local_time()
         if delay_s := self._services.steps.limits.crashed.delay_s(self._crashes, now):
             await asyncio.sleep(delay_s)
@@ -260,7 +262,12 @@ class StepRun:
         run = self._run
         self.awaited_limit = permit.limit
         run.wake()
-        await self._services.steps.limits.hold(permit, run.head, run.head.priority)
+        acquire = partial(self._services.steps.limits.hold, permit, run.head, run.head.priority)
+        if not life_cycle.is_starting(run.head):
+            await acquire()
+        elif not await self._services.held_jobs.order.pass_limit(run.head, permit.limit, acquire):
+            run.release(permit.limit.name)
+            raise _Interrupted
         self.awaited_limit = None
 
     async def _hold_after_pacers(self, pacing: Permit, permits: list[Permit]) -> None:
@@ -294,7 +301,8 @@ class StepRun:
             self._note_needs_slot()
             run.wake()
             self._release = await limits.take_slot(run.head)
-            if not await limits.confirm([*shared, *own]):
+            is_confirmed = await limits.confirm([*shared, *own])
+            if not is_confirmed or self._services.capacity.suspended.holds_back(run.head):
                 run.release()  # so it takes all its slots again, in their order
                 raise _Interrupted
             is_durable = self._record_start()

@@ -1,7 +1,6 @@
 """The rows of a store: their keys, their values, and how they change. No I/O."""
 
 from holon_actors.durable.rows import (
-    decisions,
     entity_layouts,
     keys,
     life_cycle,
@@ -110,7 +109,6 @@ __all__ = [
     "Turn",
     "UsedId",
     "child_nonce",
-    "decisions",
     "declared_by",
     "entity_layouts",
     "event_write",

@@ -127,6 +127,8 @@ class JobRows:
         self.row_version = row_version  # of the job's row after the last write
         self.is_changed = False  # there is something to write, apart from the job's row
         self.has_sent_message = False  # the last write has a message for another job
+        self.has_waited = False  # for a limit, so the queue of its key learns of its start
+        self._is_start = False  # the next write
         self._prefix = keys.job(head.id)
         self._indexed = {} if row_version == ABSENT else _index_rows(head)
         self._indexed_state = None if row_version == ABSENT else self._state()
@@ -212,7 +214,10 @@ class JobRows:
                     rows[key] = new  # faster than `update` for a few rows
             if self.head.key is not None:
                 self._update_key_queue(self.head.key, before, rows, row_version)
-        self.is_changed = False
+        if self._is_start and self.has_waited and self.head.key is not None:
+            rows.update([notice_for(self.head.flow, self.head.key, row_version)])
+            self.has_sent_message = True
+        self.is_changed = self._is_start = False
         self._records = {}
         self._recipients = {}
         expected, self.row_version = self.row_version, row_version
@@ -271,7 +276,9 @@ class JobRows:
         """Note that the next write starts the job, unless it has started."""
         if life_cycle.move(self.head, "start"):
             self.head.last_start_at = now
-            self.is_changed = True
+            if self.head.held_at is None:
+                self.head.held_rank = None
+            self.is_changed = self._is_start = True
 
     def reset(self, now: float) -> None:
         """Queue a job without effects as if its code had never run. An owner loses it."""

@@ -7,17 +7,20 @@ give it a turn leaves a *notice*.
 
 A backlog has three sections, so that a job which a limit holds back hides none that is exempt:
 jobs that continue after a wait, those that start in the place of an ancestor, and all others.
+
+An admitted job may still wait for a limit of its first step. A queue with a rate or a window keeps
+it as *starting*, and counts it as if it started now, until it finds the time of its real start.
 """
 
 from __future__ import annotations
 
 import math
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from holon_actors.durable.rows import keys
+from holon_actors.durable.rows import keys, life_cycle
 from holon_actors.durable.rows.layouts import Head, Layout, pack, unpack
 from holon_actors.flows.rates import Rate
 from holon_actors.storage.store import ABSENT, Range, Row, Write
@@ -29,17 +32,22 @@ _CONTINUING = b"\x01"
 _SHARING = b"\x02"
 _NEW = b"\x03"  # or more
 
+_STARTING_MAX = 128  # of one queue, as each visit reads them
+_CHECK_MIN_S, _CHECK_MAX_S = 0.1, 600.0  # until a queue looks for starts that left no notice
+
 
 class KeyLimits(NamedTuple):
     """The `key_concurrency` and `key_rate` of a flow."""
 
     places: int | None = None
     rate: Rate | None = None
+    # The size of a global limit that each job needs. If more were starting, engines would race.
+    window: int | None = None
 
     @property
     def stored(self) -> list[float | None]:
         """Its form in a `QueueState`."""
-        return [self.places, *(self.rate or ())]
+        return [self.places, self.window, *(self.rate or ())]
 
 
 @dataclass(slots=True)
@@ -49,13 +57,14 @@ class QueueState(Layout):
     """
 
     next_row: bytes | None = None  # the key of its turn, or of the notice for a later time
-    held_by: str | None = None  # "key_concurrency" or "key_rate"
+    held_by: str | None = None  # "key_concurrency", "key_rate" or "window"
     served_at: float = 0.0
     paced_until: float = 0.0  # when its starts so far would be over at an even pace
     # An engine of 0.3.0 drops the following.
     paced_at: float | None = None  # the last start
     distance_s: float | None = None  # of the rate at that start
     limits: list[float | None] | None = None  # from which `next_row` and `held_by` follow
+    starting: Sequence[Sequence[Any]] = ()  # each a `_Starting`
 
     def paced_by(self, rate: Rate) -> float:
         """Return `paced_until` for a rate that may have changed. At most one burst counts."""
@@ -73,7 +82,7 @@ class QueueState(Layout):
     def waits_for_rate(self) -> bool:
         """True if it has jobs that only the rate holds back."""
         is_timed = self.next_row is not None and self.next_row.startswith(keys.TIMED_NOTICES)
-        return self.held_by == "key_rate" or (self.held_by is not None and is_timed)
+        return self.held_by == "key_rate" or (self.held_by == "key_concurrency" and is_timed)
 
 
 class DueJob(NamedTuple):
@@ -87,6 +96,14 @@ class DueJob(NamedTuple):
     priority: int
     due_at: float
     ready_key: bytes  # of its row among the jobs that are ready to run
+
+
+class _Starting(NamedTuple):
+    id: str
+    nonce: bytes
+    priority: int
+    ready_key: bytes
+    admitted_at: float
 
 
 class Turn(NamedTuple):
@@ -122,6 +139,7 @@ class KeyQueue:
         )
         self._placed: list[DueJob] = []  # the admitted jobs that get a place
         self._places = sum(map(len, places))
+        self._starting = [_Starting(*each[:5]) for each in self._state.starting]
         self._now = now
 
     @staticmethod
@@ -137,6 +155,29 @@ class KeyQueue:
         if limits.places:
             wanted.append(keys.under(keys.places(flow, key), limits.places))
         return wanted
+
+    @property
+    def starting(self) -> list[tuple[bytes, bytes]]:
+        """For each starting job, the key of its row and that of its row among the ready jobs."""
+        return [(keys.head(job.id), job.ready_key) for job in self._starting]
+
+    def note_starts(
+        self, heads: Mapping[bytes, Head], ready: set[bytes], rate: Rate | None
+    ) -> None:
+        """Take the rows of `starting` that exist: the jobs by nonce, and the keys of the others."""
+        before, self._starting = self._starting, []
+        times = []
+        for job in before:
+            head = heads.get(job.nonce)
+            if head and life_cycle.is_starting(head, is_admitted=job.ready_key in ready):
+                self._starting.append(job)
+                times.append(self._now)
+            elif head is None or head.has_started:  # else it has gone back, or was stopped
+                times.append(max(job.admitted_at, (head.last_start_at if head else None) or 0.0))
+        if rate is not None:
+            self._state.paced_until -= len(before) * (self._state.distance_s or 0.0)
+            for at in sorted(times):
+                self._state.count_start(rate, min(at, self._now))
 
     def admit(self, jobs: int, version: bytes, limits: KeyLimits, due_before: float) -> None:
         """Admit up to so many of the first jobs, if they have a version and one priority. The
@@ -159,6 +200,10 @@ class KeyQueue:
                 self._places += 1
             if limits.rate is not None and section is not self._continuing:
                 state.count_start(limits.rate, self._now)
+            if (limits.rate or limits.window) and section is not self._continuing:
+                starting = _Starting(job.id, job.nonce, job.priority, job.ready_key, self._now)
+                self._starting.append(starting)
+        state.starting = self._starting
         self._plan_next(limits)
 
     def _sections(self, limits: KeyLimits) -> list[tuple[deque[DueJob], str | None]]:
@@ -169,10 +214,17 @@ class KeyQueue:
         is_full = self._places >= (limits.places or math.inf)
         sections = (
             (self._continuing, None),
-            (self._sharing, by_rate),
-            (self._new, "key_concurrency" if is_full else by_rate),
+            (self._sharing, by_rate or self._by_window(self._sharing, limits)),
+            (
+                self._new,
+                "key_concurrency" if is_full else by_rate or self._by_window(self._new, limits),
+            ),
         )
         return [(jobs, held_by) for jobs, held_by in sections if jobs]
+
+    def _by_window(self, jobs: deque[DueJob], limits: KeyLimits) -> str | None:
+        ahead = sum(each.priority >= jobs[0].priority for each in self._starting) if jobs else 0
+        return "window" if ahead >= min(limits.window or math.inf, _STARTING_MAX) else None
 
     def _next_section(self, limits: KeyLimits) -> deque[DueJob] | None:
         free = (jobs for jobs, held_by in self._sections(limits) if held_by is None)
@@ -184,6 +236,7 @@ class KeyQueue:
         state.held_by = held_by[-1] if held_by else None
         state.next_row = None
         state.limits = limits.stored
+        waited_s = min(self._now - state.served_at, _CHECK_MAX_S)
         paced_until = state.paced_by(limits.rate) if limits.rate else state.paced_until
         if (section := self._next_section(limits)) is not None:
             first = section[0]
@@ -192,6 +245,11 @@ class KeyQueue:
             state.next_row = self.turn.row_key
         elif "key_rate" in held_by and limits.rate is not None:
             due = paced_until - limits.rate.burst_s
+            if len(self._starting) >= limits.rate.starts:  # time alone frees nothing
+                due = max(due, self._now + waited_s)
+            state.next_row = keys.timed_notice(due, self.flow, self.key)
+        elif self._starting and ("window" in held_by or not held_by):
+            due = max(self._now + max(waited_s, _CHECK_MIN_S), 0.0 if held_by else paced_until)
             state.next_row = keys.timed_notice(due, self.flow, self.key)
         elif not held_by and paced_until > self._now:
             state.next_row = keys.timed_notice(paced_until, self.flow, self.key)
@@ -235,7 +293,7 @@ def backlog_row(head: Head, key: str, version: bytes, ready_key: bytes) -> tuple
     if head.needs_place:
         section, position, due_at = b"", head.due_at or 0.0, head.due_at
     else:
-        section = _CONTINUING if head.is_in_progress else _SHARING
+        section = _CONTINUING if life_cycle.is_in_progress(head) else _SHARING
         position, due_at = head.created_at, head.ready_at
     rank = keys.priority(head.priority) + keys.time(position) + keys.text(head.id)
     value = pack(head.id, head.nonce, head.ready_at, version, head.priority, due_at, ready_key)

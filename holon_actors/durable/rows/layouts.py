@@ -136,7 +136,7 @@ class Head(Layout):
     code_crashes: int = 0  # those in a row while its code ran; written before the code runs
     key: str | None = None
     held_at: float | None = None
-    held_rank: int | None = None  # see `HeldJobs.rank`
+    held_rank: int | None = None  # see `StartOrder.rank`
     due_at: float | None = None  # its position in the queue of its key
     has_place: bool = False  # in that queue
     shared_places: list[str] | None = None  # the flows of its ancestors
@@ -155,17 +155,6 @@ class Head(Layout):
         """Return the value of the row."""
         is_plain = self.key is None and self.tags is None
         return Layout.packed(self, format_number if is_plain else _KEYED_FORMAT)
-
-    @property
-    def is_in_progress(self) -> bool:
-        """True if the unfinished job has started, so that a claim only continues it."""
-        return self.has_started and not self.starts_again and not self.is_only_claimed
-
-    @property
-    def is_untouched(self) -> bool:
-        """True if the job has no records, and nothing in its inbox or on a timer can stop it."""
-        has_history = self.has_started or self.starts_again or self.stopping
-        return not has_history and self.parent is None and self.deadline is None
 
     @property
     def is_being_deleted(self) -> bool:

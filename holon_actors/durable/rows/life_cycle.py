@@ -59,10 +59,12 @@ def is_in_progress(head: Head) -> bool:
     return state_of(head) == "started"
 
 
-def is_starting(head: Head) -> bool:
-    """Return whether a job has left its queue, and has still to start."""
-    has_left = head.owner is not None or head.held_by is not None
-    return has_left and state_of(head) in ("claimed", "resumed")
+def is_starting(head: Head, *, is_admitted: bool = False) -> bool:
+    """Return whether a job has left its queue, and has still to start. Its row does not show
+    whether it `is_admitted` by the queue of its key.
+    """
+    has_left = is_admitted or head.owner is not None or head.held_by is not None
+    return has_left and state_of(head) not in ("started", "finished")
 
 
 def has_no_effects(head: Head) -> bool:

@@ -11,7 +11,7 @@ from functools import partial
 
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine
-from holon_actors.durable.rows import Head, keys
+from holon_actors.durable.rows import Head, keys, life_cycle
 from holon_actors.jobs import FINISHED, STATUSES
 from tests.durable.simulation.cluster import Cluster
 from tests.durable.simulation.jobs import _patiently as patiently
@@ -109,7 +109,11 @@ class _Scenario:
         client = self.cluster.client
         if await client.suspended():
             for head in self.heads().values():
-                may_wait = head.status in FINISHED or head.has_children or not head.is_in_progress
+                may_wait = (
+                    head.status in FINISHED
+                    or head.has_children
+                    or not life_cycle.is_in_progress(head)
+                )
                 assert may_wait, f"{head.id} has started, and does not continue"
         await client.unsuspend("job")
         end = self.sim.time() + _ENDS_WITHIN_S
