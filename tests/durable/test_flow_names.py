@@ -1,7 +1,9 @@
 """Different flows with one name, and equal flows that are built several times."""
 
+import asyncio
 import runpy
 import threading
+import time
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial, wraps
@@ -9,10 +11,12 @@ from functools import partial, wraps
 import pytest
 
 from holon_actors import ConfigError, flow, flows
-from holon_actors.durable import DurableEngine, Schedule
+from holon_actors.durable import DurableEngine, JobPaused, Schedule
 from holon_actors.durable.replay import Registry
 from holon_actors.durable.replay.same_flows import is_same_flow
 from holon_actors.durable.rows import Peers, keys
+from holon_actors.storage.memory_store import MemoryStore
+from holon_actors.testing import TestEngine
 from tests.durable.kit import durable, simulated
 
 CONFLICT = "two different flows have the name 'scale'"
@@ -179,15 +183,84 @@ async def test_an_engine_rejects_a_flow_with_the_name_of_one_that_it_has(world):
     assert await engine.execute(scaling(2), 1) == 2
 
 
-@simulated
-async def test_a_registered_flow_stands_in_for_one_that_is_defined_elsewhere(world):
-    real, stand_in = scaling(2), world.step("scale", lambda x: -x)
+async def test_in_a_test_a_registered_flow_stands_in_for_one_that_is_defined_elsewhere():
+    real, stand_in = scaling(2), flow(lambda x: -x, name="scale")
     job = flow(flows.child(real) | flows.identity, name="job")
     both = flow(flows.child(real) | flows.child(stand_in), name="both")
-    engine = world.engines[await world.start(job, both, stand_in)]
-    assert [await engine.execute(each, 1) for each in (real, job)] == [-1, -1]
+    async with TestEngine([job, both, stand_in]) as engine:
+        assert [await engine.execute(each, 1) for each in (real, job)] == [-1, -1]
+        with pytest.raises(ConfigError, match=CONFLICT):
+            await engine.execute(both, 1)
+
+
+@simulated
+async def test_outside_of_tests_no_flow_stands_in_for_another(world):
+    real = scaling(2)
+    parent = flow(flows.child(real) | flows.identity, name="parent")
+
+    @durable
+    async def job(x):
+        await flows.submit(real, x)
+
+    engine = world.engines[await world.start(job, parent, world.step("scale"))]
+    for each in (real, parent, job):
+        with pytest.raises(ConfigError, match=CONFLICT):
+            await engine.execute(each, 1)
     with pytest.raises(ConfigError, match=CONFLICT):
-        await engine.execute(both, 1)
+        await engine.put_schedule(Schedule(real, every="1d", input=1))
+    assert not world.ran
+
+
+@simulated
+async def test_an_engine_may_add_retries_to_the_flow_that_is_submitted(world):
+    step = world.step("step", failures=1)
+    engine = world.engines[await world.start(flow(flows.retry(step), name="step"))]
+    assert await engine.execute(step, 1) == 1
+
+
+EXPORT = "from holon_actors import flow\n@flow\nasync def export(x): return {!r}"
+
+
+@pytest.fixture
+def exports(tmp_path, monkeypatch):
+    """The flows named `export` of two modules, which are not in `sys.modules`."""
+    monkeypatch.syspath_prepend(tmp_path)
+    found = {}
+    for module in ("users", "invoices"):
+        (tmp_path / f"{module}.py").write_text(EXPORT.format(module))
+        found[module] = runpy.run_path(str(tmp_path / f"{module}.py"), run_name=module)["export"]
+    return found
+
+
+@pytest.mark.parametrize("wanted", ["invoices", "users"])
+@simulated
+async def test_a_job_of_another_modules_flow_waits_for_that_or_for_force(world, exports, wanted):
+    await world.start(exports["users"])
+    with pytest.raises(JobPaused, match="'export' of the module 'invoices'"):
+        await world.client.execute(exports["invoices"], 1, id="job")
+    if wanted == "users":
+        await world.client.resume("job", force=True)
+    else:
+        await world.start(exports["invoices"])
+    await asyncio.sleep(10)
+    assert await world.client.job("job") == wanted
+
+
+@pytest.mark.parametrize("left", ["", "from users import export", EXPORT.format("users")])
+async def test_a_job_runs_a_flow_that_has_moved_to_another_module(exports, tmp_path, left):
+    store = MemoryStore(time.time)
+    await DurableEngine(store).submit(exports["invoices"], 1, id="job")
+    (tmp_path / "invoices.py").write_text(left)
+    async with DurableEngine(store, [exports["users"]]) as engine:
+        assert await engine.job("job") == "users"
+
+
+@simulated
+async def test_a_stored_schedule_does_not_run_another_modules_flow(world, exports):
+    await world.start(exports["users"])
+    await world.client.put_schedule(Schedule(exports["invoices"], every="10s", input=1))
+    await asyncio.sleep(15)
+    assert {job.status for job in await world.client.jobs()} == {"paused"}
 
 
 def test_schedules_cannot_have_different_flows_of_one_name():
