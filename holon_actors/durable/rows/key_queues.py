@@ -174,10 +174,12 @@ class KeyQueue:
                 times.append(self._now)
             elif head is None or head.has_started:  # else it has gone back, or was stopped
                 times.append(max(job.admitted_at, (head.last_start_at if head else None) or 0.0))
-        if rate is not None:
-            self._state.paced_until -= len(before) * (self._state.distance_s or 0.0)
+        state = self._state
+        if rate is not None and state.distance_s:  # of the admission: a lower rate would cap them
+            state.paced_until -= len(before) * state.distance_s
             for at in sorted(times):
-                self._state.count_start(rate, min(at, self._now))
+                state.paced_at = min(at, self._now)
+                state.paced_until = max(state.paced_until, state.paced_at) + state.distance_s
 
     def admit(self, jobs: int, version: bytes, limits: KeyLimits, due_before: float) -> None:
         """Admit up to so many of the first jobs, if they have a version and one priority. The
