@@ -459,7 +459,7 @@ async def test_a_schedule_that_is_deleted_and_put_again_waits_for_its_last_job()
             await engine.advance("1h")
         (job,) = await engine.jobs()
         await engine.put_schedule(schedule)
-        await engine.job(job.id).send("go")
+        await engine.send_event(job.id, "go")
         await engine.advance("2h")
         assert len(await engine.jobs()) == 2
 
