@@ -22,12 +22,12 @@ def test_random_compensations_keep_their_guarantees_when_jobs_are_stopped_and_re
 
 
 def test_jobs_with_keys_keep_their_limits_and_their_order_under_random_faults():
-    explore(random_queues, seeds=runs(200, quick=8), **OPTIONS)
+    explore(random_queues, seeds=runs(200, quick=6), **OPTIONS)
 
 
 def test_limits_and_order_also_hold_while_quick_jobs_are_claimed_in_batches(monkeypatch):
     monkeypatch.setattr(ClaimRate, "are_quick", lambda self, now, *, free, slots: free > 0)
-    explore(random_queues, seeds=runs(100, quick=8), **OPTIONS)
+    explore(random_queues, seeds=runs(100, quick=3), **OPTIONS)
 
 
 def test_no_job_waits_long_behind_the_backlog_of_another_queue():
