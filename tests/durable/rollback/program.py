@@ -291,7 +291,7 @@ async def _resume(engine, job_id: str, why: str) -> None:
     if "Declined" in why:
         await engine.resume(job_id)
         return
-    assert "idempotent=False" in why, f"{job_id} has stopped: {why}"
+    assert "OutcomeUnknown" in why, f"{job_id} has stopped: {why}"
     try:
         await engine.resume(job_id)
     except ConfigError:
