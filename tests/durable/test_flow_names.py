@@ -255,6 +255,42 @@ async def test_a_job_runs_a_flow_that_has_moved_to_another_module(exports, tmp_p
         assert await engine.job("job") == "users"
 
 
+def traced(inner):
+    function = inner.body.wrapped_function
+
+    @wraps(function)
+    async def call(x):
+        return await function(x)
+
+    return call
+
+
+@pytest.mark.parametrize(
+    "wrap",
+    [
+        traced,
+        lambda inner: flows.fallback(inner, lambda _: "none"),
+        lambda inner: flows.validate(lambda x: x, "zero") | flows.retry(inner) | flows.tap(str),
+    ],
+)
+@simulated
+async def test_an_engine_may_wrap_the_flow_that_is_submitted(world, exports, wrap):
+    engine = world.engines[await world.start(flow(wrap(exports["users"]), name="export"))]
+    for each in (engine, world.client):
+        assert await each.execute(exports["users"], 1) == "users"
+        with pytest.raises((ConfigError, JobPaused), match="'export'"):
+            await each.execute(exports["invoices"], 1)
+
+
+@pytest.mark.parametrize("body", ["...", "'On workers.'; raise NotImplementedError('export')"])
+async def test_a_stub_submits_the_flow_of_its_name(exports, tmp_path, body):
+    (tmp_path / "stubs.py").write_text(EXPORT.replace("return {!r}", body))
+    stub = runpy.run_path(str(tmp_path / "stubs.py"), run_name="stubs")["export"]
+    store = MemoryStore(time.time)
+    async with DurableEngine(store, [exports["users"]]) as engine, DurableEngine(store) as client:
+        assert [await each.execute(stub, 1) for each in (engine, client)] == ["users"] * 2
+
+
 @simulated
 async def test_a_stored_schedule_does_not_run_another_modules_flow(world, exports):
     await world.start(exports["users"])

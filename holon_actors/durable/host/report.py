@@ -100,7 +100,7 @@ class Report:
             advice = (
                 "unless the flow has moved, give one of them a different name with @flow(name=...)"
             )
-            if defines_another(submitted, own, head.flow):
+            if defines_another(submitted, flow, head.flow):
                 detail = f"it {origin}, and needs force to run that of {own!r}: {advice}"
                 self._modules[key] = Pause("flow-changed", None, detail)
             else:

@@ -7,7 +7,7 @@ from typing import Any
 
 from holon_actors.durable.codec import globals_named, names_in, values
 from holon_actors.durable.replay.compiling import compiled
-from holon_actors.durable.replay.same_flows import have_one_source, is_same_flow, only_guards
+from holon_actors.durable.replay.same_flows import have_one_source, implements, is_same_flow
 from holon_actors.durable.rows import Head, Peers, keys
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
@@ -145,7 +145,7 @@ class Registry:
         """In a test, a registered flow may stand in for one that is defined elsewhere."""
         known = self._known.get((flow.meta.name, flow.meta.version), flow)
         is_stand_in = known in self._names and (
-            only_guards(known, flow) or (self.allows_stand_ins and not have_one_source(known, flow))
+            implements(known, flow) or (self.allows_stand_ins and not have_one_source(known, flow))
         )
         if not is_stand_in and not is_same_flow(known, flow):
             raise _name_conflict(flow)

@@ -8,11 +8,13 @@ the same composition. Their options do not count.
 from __future__ import annotations
 
 import ast
+import inspect
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from textwrap import dedent
 from types import CellType, CodeType, FunctionType, ModuleType
 from typing import Any
 
@@ -20,11 +22,22 @@ from holon_actors.flows import Flow
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.resources import Resource
+from holon_actors.serving.catalog import module_of
 
-__all__ = ["defines_another", "have_one_source", "is_same_flow", "only_guards"]
+__all__ = ["defines_another", "have_one_source", "implements", "is_same_flow"]
 
 _PLAIN = (str, bytes, int, bool, type(None))
-_GUARDS = ("retry", "timeout", "rate_limit", "throttle", "memoize", "shield")
+_GUARDS = (
+    "retry",
+    "timeout",
+    "rate_limit",
+    "throttle",
+    "memoize",
+    "shield",
+    "fallback",
+    "on_error",
+)
+_CHECKS = ("tap", "validate")
 
 
 def is_same_flow(first: Flow[Any, Any], second: Flow[Any, Any]) -> bool:
@@ -51,17 +64,42 @@ def is_same_flow(first: Flow[Any, Any], second: Flow[Any, Any]) -> bool:
     return True
 
 
-def only_guards(outer: Flow[Any, Any], inner: Flow[Any, Any]) -> bool:
-    """Return whether a flow is another within combinators that keep its result, such as `retry`."""
-    parts = [part.flow for part in outer.body.parts if outer.body.kind in _GUARDS]
-    return any(is_same_flow(part, inner) or only_guards(part, inner) for part in parts)
+def implements(known: Flow[Any, Any], wanted: Flow[Any, Any]) -> bool:
+    """Return whether a flow only wraps another, as `retry` does, or the other is only a stub."""
+    function: Any = wanted.body.function if isinstance(wanted.body, FunctionBody) else None
+    for layer in _layers_of(known):
+        outer: Any = layer.body.wrapped_function
+        inner = outer and inspect.unwrap(outer, stop=lambda each: each is function)
+        if (inner is not None and inner is function) or is_same_flow(layer, wanted):
+            return True
+    with suppress(OSError, SyntaxError, TypeError):
+        return _is_stub(ast.parse(dedent(inspect.getsource(function))).body[0])
+    return False
 
 
-def defines_another(module: str, own_module: str, name: str) -> bool:
-    """Return whether a module still has a flow of this name, of which that in `own_module` is no
-    copy. It reads their source, as a name from the store must not cause an import.
+def _layers_of(flow: Flow[Any, Any]) -> list[Flow[Any, Any]]:
+    """Return a flow and those within it whose result it passes on."""
+    parts = [each.flow for each in flow.body.parts if each.flow.body.kind not in _CHECKS]
+    passes_on = flow.body.kind in _GUARDS or (flow.body.kind == "pipe" and len(parts) == 1)
+    return [flow, *_layers_of(parts[0])] if parts and passes_on else [flow]
+
+
+def _is_stub(definition: ast.stmt) -> bool:
+    """Return whether a function only declares its types, for a client without its code."""
+    if not isinstance(definition, ast.FunctionDef | ast.AsyncFunctionDef):
+        return False
+    if any(not _is_flow(each) for each in definition.decorator_list):  # it may supply the code
+        return False
+    body = definition.body[ast.get_docstring(definition) is not None :]
+    return all(ast.unparse(each).startswith(("...", "raise NotImplementedError")) for each in body)
+
+
+def defines_another(module: str, own: Flow[Any, Any], name: str) -> bool:
+    """Return whether a module still has a flow of this name, which `own` neither copies nor wraps.
+    It reads their source, as a name from the store must not cause an import.
     """
-    return _definition_in(module, name) not in (None, _definition_in(own_module, name))
+    copies = (_definition_in(each, name) for each in map(module_of, _layers_of(own)) if each)
+    return _definition_in(module, name) not in (None, *copies)
 
 
 def _definition_in(module: str, name: str) -> str | None:
@@ -70,7 +108,8 @@ def _definition_in(module: str, name: str) -> str | None:
     for file in filter(None, [getattr(sys.modules.get(module), "__file__", None), *files]):
         with suppress(OSError, SyntaxError, ValueError):
             statements = ast.parse(Path(file).read_bytes()).body
-            return next((ast.dump(each) for each in statements if _flow_name(each) == name), None)
+            named = (each for each in statements if _flow_name(each) == name)
+            return next((ast.dump(each) for each in named if not _is_stub(each)), None)
     return None
 
 
@@ -78,10 +117,14 @@ def _flow_name(statement: ast.stmt) -> object:
     """Return the name of the flow that a statement makes with `flow`, or None."""
     calls = [statement.value] if isinstance(statement, ast.Assign) else []
     for call in getattr(statement, "decorator_list", calls):
-        if ast.unparse(getattr(call, "func", call)).rpartition(".")[2] == "flow":
+        if _is_flow(call):
             names = [each.value for each in getattr(call, "keywords", ()) if each.arg == "name"]
             return getattr(names[0], "value", None) if names else getattr(statement, "name", None)
     return None
+
+
+def _is_flow(call: ast.expr) -> bool:
+    return ast.unparse(getattr(call, "func", call)).rpartition(".")[2] == "flow"
 
 
 def have_one_source(first: Flow[Any, Any], second: Flow[Any, Any]) -> bool:
