@@ -84,6 +84,18 @@ async def test_if_queued_finds_a_job_that_waits_for_a_limit(world, caplog, limit
     assert "taken over" not in caplog.text
 
 
+@simulated
+async def test_replace_without_a_delay_keeps_the_position_at_a_limit(world):
+    job, starts = limited(world, LIMITS[0], "timeout")
+    engine = await occupy(world, job)
+    await engine.submit(job, "old", key="a", if_queued="replace")
+    behind = await engine.submit(job, "behind", key="a")
+    await asyncio.sleep(3)
+    await engine.submit(job, "new", key="a", if_queued="replace")
+    await behind
+    assert inputs(starts) == ["first", "new", "behind"]
+
+
 @pytest.mark.parametrize("if_queued", ["skip", "replace"])
 @simulated
 async def test_if_queued_ignores_a_job_whose_timeout_is_over(world, if_queued):

@@ -116,15 +116,21 @@ class Limits:
 
     # --- for claiming ---
 
-    def spare_turns(self, limit: Limit) -> int:
-        """Return how many more steps could wait for a limit, and expect a slot within
-        `PATIENCE_S`. It is negative if too many wait.
+    def spare_turns(self, limit: Limit, share: float = 1.0) -> int:
+        """Return how many more steps could wait for a limit, and expect a slot within a
+        `share` of `PATIENCE_S`. It is negative if too many wait.
         """
         usage = self._usage_of(limit)
         since = self._connection.local_time() - PATIENCE_S
         while usage.grants and usage.grants[0] < since:
             usage.grants.popleft()
-        return len(usage.grants) - usage.waiting
+        return int(len(usage.grants) * share) - usage.waiting
+
+    def give_back(self, permit: Permit) -> None:
+        """Free a slot that no step has used, so that its limit does not seem quicker than it is."""
+        if permit.release is not None and (grants := self._usage_of(permit.limit).grants):
+            grants.pop()
+        permit.free_slot()
 
     def is_slow(self, limit: Limit) -> bool:
         """Return whether a step that starts to wait for a limit is going to wait for long."""

@@ -288,19 +288,22 @@ class HeldJobs:
                 chosen += map(Chosen, ready[: min(capacity, 1)])
                 continue
             reservation = Reservation(limit, first.priority, lane)
-            slots = granted.get(reservation, [])
+            # Behind jobs that wait in memory, a reservation only brings about the next poll.
+            last = self._claimer.owned.get(self._early.get(lane, ""))
+            is_behind = last is not None and life_cycle.is_starting(last.head)
+            slots = [] if is_behind else granted.get(reservation, [])
             while slots and ready:
                 chosen.append(Chosen(ready.pop(0), (limit, slots.pop())))
                 capacity -= 1
             # A limit whose slots are often freed would be idle during each claim.
-            early = max(min(self._limits.spare_turns(limit) // 2, capacity), 0)
+            spare = self._limits.spare_turns(limit, share=0.5) - self.order.returning
+            early = max(min(spare, capacity), 0)
             chosen += map(Chosen, ready[:early])
             if early and ready and first.is_starting:
                 self._early[lane] = ready[:early][-1].id
-                continue
-            last = self._claimer.owned.get(self._early.get(lane, ""))
-            if last is None or not life_cycle.is_starting(last.head):  # or it would be overtaken
-                wanted[reservation] = min(len(ready) - early, limit.size, capacity - early)
+                is_behind = True
+            most = 1 if is_behind else limit.size
+            wanted[reservation] = min(len(ready) - early, most, capacity - early)
         return chosen, +wanted
 
 

@@ -31,6 +31,11 @@ class StartOrder:
         self._waiting: dict[Hashable, list[_Entry]] = {}  # by limit and queue, sorted
         self._loading: dict[str, Head] = {}  # claimed in this order, and not yet at a limit
 
+    @property
+    def returning(self) -> int:
+        """The number of jobs that are on their way from the store back to a limit."""
+        return sum(head.held_at is not None for head in self._loading.values())
+
     def note_claims(self, job_ids: Iterable[str]) -> None:
         """Note the jobs that one poll has chosen, in their order."""
         jobs = map(self._claimer.owned.get, (*self._loading, *job_ids))

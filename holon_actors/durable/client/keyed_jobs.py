@@ -138,7 +138,6 @@ def time_in(wanted: Range, row: Row) -> float:
 
 
 def _replace(queued: JobRows, new: NewJob, now: float, options: SubmitOptions) -> None:
-    queued.reset(now)
     head = queued.head
     for name in ("digests", "caller", "priority", "version", "any_version", "span", "tags"):
         setattr(head, name, getattr(new.head, name))
@@ -150,10 +149,11 @@ def _replace(queued: JobRows, new: NewJob, now: float, options: SubmitOptions) -
         start = min(start, latest)
     head.timeout_s = timeout_s = options.timeout_s
     head.deadline = None if timeout_s is None else start + timeout_s
+    queued.reset(now, is_postponed=start > now)
     if start > now:
         head.ready_at = None
         head.wake_at = head.due_at = start
-    elif head.ready_at is None:
+    elif head.ready_at is None and head.held_by is None:
         head.wake_at = None
         head.ready_at = head.due_at = min(was_due, now)
 

@@ -267,6 +267,7 @@ class StepRun:
             await acquire()
         elif not await self._services.held_jobs.order.pass_limit(run.head, permit.limit, acquire):
             run.release(permit.limit.name)
+            self._services.steps.limits.give_back(permit)
             raise _Interrupted
         self.awaited_limit = None
 

@@ -280,14 +280,18 @@ class JobRows:
                 self.head.held_rank = None
             self.is_changed = self._is_start = True
 
-    def reset(self, now: float) -> None:
-        """Queue a job without effects as if its code had never run. An owner loses it."""
+    def reset(self, now: float, *, is_postponed: bool = False) -> None:
+        """Queue a job without effects as if its code had never run. An owner loses it. One that
+        waits for a limit in the store keeps its position, unless it `is_postponed`.
+        """
         head = self.head
-        if life_cycle.is_starting(head):
+        if life_cycle.is_starting(head) and (is_postponed or head.held_by is None):
             self.enqueue(now)
+        if is_postponed:
+            head.held_at = head.held_rank = None
         if head.started_at is not None:
             self._clears = [keys.under(keys.records(head.id))[:2]]
-            head.started_at = head.held_at = head.held_rank = None
+            head.started_at = None
 
     def wake(
         self,
