@@ -61,6 +61,7 @@ class Job:
     began: float = inf  # its first step
     ended: float = inf  # its last step, or the first that has failed
     starts_with_step: bool = False  # and not with a wait or a child, which no step observes
+    starts_at_limit: bool = False  # that step is the one with the limit
     cancelled: float = inf
 
 
@@ -115,7 +116,7 @@ class QueueModel:
                 continue
             if self.has_faults and one.delay_s:  # a client that is unsure of the time adds to it
                 continue
-            meet = ahead.starts_with_step and behind.starts_with_step and not self.has_faults
+            meet = ahead.starts_at_limit and behind.starts_at_limit and not self.has_faults
             deploys = self._deploys_during(one.called, behind.began)
             if all(d.places == 1 for d in deploys) or (meet and all(d.is_serial for d in deploys)):
                 is_in_order = min(ahead.began, ahead.cancelled) <= behind.began

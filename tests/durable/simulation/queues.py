@@ -139,6 +139,7 @@ class _Queues:
         if job.began == inf:
             job.began, job.token = self.sim.time(), plan.split()[0]
             job.starts_with_step = "child" not in plan and "sleep" not in plan
+            job.starts_at_limit = job.starts_with_step and "charge" not in plan
         self.referee.require(job.token == plan.split()[0], f"{name} has run with two inputs")
         return name
 
