@@ -130,9 +130,11 @@ class QueueModel:
 
     def _check_rate(self, key: str, jobs: dict[str, Job]) -> None:
         paced_until: dict[Deploy, float] = defaultdict(float)
-        for at in sorted(job.began for job in jobs.values() if job.starts_with_step):
-            (deploy,) = self._deploys_during(at, at)
-            if deploy.rate is not None:
+        starts = [(j.began, j.submits[0].called) for j in jobs.values() if j.starts_with_step]
+        for at, called in sorted(starts):
+            *earlier, deploy = self._deploys_during(called, at)
+            # A job that waits for the limit of a step has passed the rate of its time.
+            if deploy.rate is not None and all(each.rate == deploy.rate for each in earlier):
                 rate = parse_rate(deploy.rate)
                 is_allowed = paced_until[deploy] - rate.burst_s <= at + _JITTER_S
                 assert is_allowed, f"{key} exceeds its rate at {at:.2f} s"
