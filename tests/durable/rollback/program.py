@@ -28,6 +28,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED
 
 STORE, EFFECTS = "jobs.db", "effects.jsonl"  # in the working directory
+SLOW_S = 1.3  # the jobs behind a step of this length go back to the store
 
 
 def effects_in(directory: Path) -> list[list[Any]]:
@@ -71,7 +72,7 @@ async def effect(name: str) -> Receipt:
     with Path(EFFECTS).open("a") as file:
         file.write(json.dumps([Shift.number, name, flows.idempotency_key()]) + "\n")
     Shift.note_work()
-    await asyncio.sleep(0.005)
+    await asyncio.sleep(SLOW_S if name == "slow" else 0.005)
     return Receipt(name)
 
 
@@ -333,6 +334,8 @@ async def _run_shift(number, calls, work, end, entries=0) -> None:
             if Shift.work_left <= 0 or await _operate(engine):
                 break
             await asyncio.sleep(0.01)
+        if any(call.get("input") == ["slow"] for call in calls):
+            await asyncio.sleep(SLOW_S - 0.1)
         await engine.shutdown(0 if end == "interrupt" else 30)
 
 

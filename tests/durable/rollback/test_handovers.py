@@ -64,6 +64,14 @@ class Model:
         key = pick([None, "a"])
         return self._submit(pick(LIMITED).meta.name, job_id, id=job_id, key=key, **options)
 
+    def backlog(self):
+        """Yield jobs that wait in the store for a limit when their shift ends."""
+        name = self.rng.choice(["local", "shared"])
+        for job_id, key in {"slow": None, "held-0": None, "held-1": "c", "held-2": "c"}.items():
+            self.results[job_id] = {"name": job_id}
+            self.effects[job_id] = 1
+            yield self._submit(name, job_id, id=job_id, key=key, priority=int(job_id == "slow"))
+
     def job_without_input(self, job_id, is_old):
         self.results[job_id] = None if is_old else 30  # a client of 0.3.0 passes None
         return self._submit("nightly", id=job_id)
@@ -145,6 +153,7 @@ def test_jobs_and_entities_survive_upgrades_and_rollbacks_at_any_point(versions,
         calls = [kind(f"{kind.__name__}-{number}-{at}") for at, kind in enumerate(kinds)]
         calls.append(model.job_without_input(f"nightly-{number}", (seed + number) % 2 == 0))
         made += calls
+        calls += model.backlog() if number == 0 else []
         calls += model.replacements(number)
         repeated = rng.sample(made, 4)  # their ids make them do nothing
         run_shift(number, calls=calls + repeated, work=rng.randint(1, 40), end=end)
