@@ -1,7 +1,7 @@
 """The random tests of keys find a bug in each of their rules."""
 
+from holon_actors.durable import DurableEngine
 from holon_actors.durable.claiming import plan
-from holon_actors.durable.claiming.capacity import SuspendedFlows
 from holon_actors.durable.claiming.start_order import StartOrder
 from holon_actors.durable.client import keyed_jobs
 from holon_actors.durable.rows import QueueState, Resumption, job_rows, life_cycle
@@ -90,7 +90,7 @@ def test_a_queue_that_keeps_the_rate_of_the_last_deploy_is_found(monkeypatch):
 
 
 def test_a_backlog_that_ignores_a_suspension_is_found(monkeypatch):
-    monkeypatch.setattr(SuspendedFlows, "holds_back", lambda flows, head: False)
+    monkeypatch.setattr(DurableEngine, "suspend", DurableEngine.unsuspend)
     finds(
         "while its flow is suspended",
         suspends=True,
