@@ -23,7 +23,8 @@ from psycopg.pq.abc import PGresult
 
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.storage import _postgres_schema as schema
-from holon_actors.storage._store_threads import TIMEOUT_S, ThreadedStore, check_format
+from holon_actors.storage._postgres_setup import Setup
+from holon_actors.storage._store_threads import TIMEOUT_S, ThreadedStore
 from holon_actors.storage.app_connections import address_of
 from holon_actors.storage.copy_support import STAMP_MODULUS, Format, Totals
 from holon_actors.storage.shared_table import SharedTable
@@ -48,7 +49,6 @@ _COUNTED = 2  # the kind of a range; 0 is forwards, and 1 in reverse
 
 # Error codes, or their prefixes.
 _CONFLICTS = ("40P01", "40001")  # a deadlock, or a serialization failure: nothing was applied
-_EXISTS = ("23505", "42P07", "42710", "42723")
 _IS_PREPARED = ("42P05",)
 _NOT_PREPARED = "26000"
 _NOT_ALLOWED = "42501"
@@ -71,17 +71,18 @@ class PostgresStore(ThreadedStore):
     """
 
     def __init__(self, url: str, *, create: bool = True, is_copy_target: bool = False) -> None:
-        options = _options_of(url)
         name = _without_password(url)
+        setup = Setup(name, create=create, is_copy_target=is_copy_target)
+        options = _options_of(setup.take_options(url))
         known: list[SharedTable | None] = [None]
         self._known = known
 
         def connect(is_closing: Callable[[], bool]) -> _Connection:
             known[0] = None  # another server may have the address by now
-            return _Connection(name, options, create, is_closing, is_copy_target=is_copy_target)
+            return _Connection(name, options, setup, is_closing)
 
         def open_channel(is_closing: Callable[[], bool]) -> _Connection | None:
-            return _Connection(name, _Options(_KEEPALIVE | options), False, is_closing).listening()
+            return _Connection(name, _Options(_KEEPALIVE | options), setup, is_closing).listening()
 
         super().__init__(name, connect, close_before_fork=False, open_channel=open_channel)
         self.address = lambda: url  # a function, so that no dump of attributes shows the password
@@ -150,19 +151,12 @@ class _Connection:
     """See `Connection` and `Channel`."""
 
     def __init__(
-        self,
-        name: str,
-        options: _Options,
-        create: bool,
-        is_closing: Callable[[], bool],
-        *,
-        is_copy_target: bool = False,
+        self, name: str, options: _Options, setup: Setup, is_closing: Callable[[], bool]
     ) -> None:
         self._name = name
-        self._is_copy_target = is_copy_target
+        self._setup = setup
         self._is_closing = is_closing
         self._has_prepared = False
-        self._has_commit_many: bool | None = None  # until the first large batch
         failed = None
         try:
             self._owner = psycopg.connect(autocommit=True, **options)
@@ -175,40 +169,23 @@ class _Connection:
         self._poll = select.poll()
         self._poll.register(self._libpq.socket, select.POLLIN)
         try:
-            self._open(create)
+            self._open()
             if self._is_direct():
                 self._has_prepared = self._execute(schema.PREPARE, ignored=_IS_PREPARED) is not None
         except BaseException:
             self.close()
             raise
 
-    def _open(self, create: bool) -> None:
+    def _open(self) -> None:
         if (version := self._libpq.server_version // 10_000) < _VERSION_MIN:
             raise ConfigError(
                 f"the store {self._name} needs PostgreSQL {_VERSION_MIN} or newer, not {version}"
             )
-        for _ in range(3):  # another process may be creating the store at the same time
-            if not (missing := self._missing(create)):
-                return
-            self._execute(missing, ignored=_EXISTS)
-        raise ConfigError(
-            f"{self._name} is not a Holon store, or is damaged: it has only some of the tables "
-            "holon_format and holon_rows and of their functions"
-        )
+        self._has_commit_many = self._setup.open(self)
 
-    def _missing(self, create: bool) -> str:
-        """Return the statements that create what the store lacks."""
-        flags = [cell == b"t" for cell in _cells(self._execute(schema.INSPECT), 0)]
-        is_standby, has_format, has_rows, has_functions = flags
-        if is_standby:  # its rows may be out of date
-            raise StoreFailure("it is a standby server, not the primary")
-        if has_format:
-            check_format(self._name, *self.read_format(), is_copy_target=self._is_copy_target)
-        if has_format and has_rows:
-            return "" if has_functions else schema.CREATE_FUNCTIONS
-        if not create:
-            raise ConfigError(f"there is no store at {self._name}: its tables do not exist")
-        return schema.CREATE_TABLES + ("" if has_functions else schema.CREATE_FUNCTIONS)
+    def first_row(self, statement: str, ignored: tuple[str, ...] = ()) -> list[bytes]:
+        result = self._execute(statement, ignored=ignored)
+        return _cells(result, 0) if result is not None and result.ntuples else []
 
     def is_usable(self) -> bool:
         return not self._poll.poll(0)  # an idle connection is readable when the server has ended it
@@ -238,8 +215,6 @@ class _Connection:
         return Snapshot(places[0][0].stamp / 1e6, rows, counts)
 
     def commit(self, writes: Sequence[Write]) -> Sequence[bool]:
-        if self._has_commit_many is None and len(writes) >= _MANY:
-            self._has_commit_many = self._find_commit_many()
         applied: dict[bytes, bool] = {}
         has_clears = any(write.clears for write in writes)
         kept = [write.key for write in writes]  # from those
@@ -252,9 +227,8 @@ class _Connection:
 
     def send_commit(self, writes: Sequence[Write]) -> Callable[[], Sequence[bool]] | None:
         parts = [*_statements(writes, _SENT_BYTES_MAX)]
-        is_known = self._has_commit_many is not None or len(writes) < _MANY
         is_small = len(parts) == 1 and _size_of(parts[0][0]) <= _SENT_BYTES_MAX
-        if not (is_known and is_small and self.is_usable()):
+        if not (is_small and self.is_usable()):
             return None
         statement, parameters = self._commit_statement(parts[0], [write.key for write in writes])
 
@@ -279,15 +253,6 @@ class _Connection:
         if self._has_commit_many and len(part) >= _MANY and not any(each.clears for each in part):
             return schema.COMMIT_MANY, parameters[:-4]
         return schema.COMMIT, parameters
-
-    def _find_commit_many(self) -> bool:
-        """Return whether the store has that function, or this role can create it."""
-        (is_allowed,) = _cells(self._execute(schema.HAS_COMMIT_MANY), 0)
-        if not is_allowed:
-            ignored = (*_EXISTS, _NOT_ALLOWED, _READ_ONLY)
-            self._execute(schema.CREATE_COMMIT_MANY, ignored=ignored)
-            (is_allowed,) = _cells(self._execute(schema.HAS_COMMIT_MANY), 0)
-        return is_allowed == b"t"
 
     def _is_direct(self) -> bool:
         """Return False for a pooler, which makes up the process id that it tells its clients."""
@@ -409,9 +374,10 @@ class _Connection:
         if self._has_prepared and (name := schema.PREPARED.get(statement)):
             libpq.send_query_prepared(name.encode(), parameters, formats, pq.Format.BINARY)
         elif parameters:
-            libpq.send_query_params(statement.encode(), parameters, None, formats, pq.Format.BINARY)
+            text = self._setup.qualified(statement)
+            libpq.send_query_params(text, parameters, None, formats, pq.Format.BINARY)
         else:
-            libpq.send_query(statement.encode())
+            libpq.send_query(self._setup.qualified(statement))
 
     def _receive(self, timeout_s: float) -> PGresult:
         libpq = self._libpq
