@@ -35,8 +35,12 @@ __all__ = [
     "TOTALS",
 ]
 
+# A connection is replaced when this changes, as it does behind a pooler or in a switchover.
+_STATE = f"""boolsend(current_setting('transaction_read_only')::bool)
+    || boolsend(current_setting('default_transaction_isolation') <> 'read committed')
+    || {DATABASE_IDENTITY}"""
 # A changed function needs a new number, as engines of two versions may share a store.
-READ = "SELECT * FROM holon_read_1($1, $2, $3, $4)"
+READ = f"SELECT *, CASE place WHEN 0 THEN {_STATE} END FROM holon_read_1($1, $2, $3, $4)"  # noqa: S608
 COMMIT = "SELECT holon_commit_1($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)"
 COMMIT_MANY = "SELECT holon_commit_many_1($1, $2, $3, $4, $5, $6, $7)"
 HAS_COMMIT_MANY = "SELECT has_function_privilege(to_regproc('holon_commit_many_1'), 'execute')"
@@ -56,9 +60,8 @@ SELECT CASE WHEN EXISTS (SELECT FROM guard) THEN 't' ELSE 'f' END,
 """
 # By their text. Only a connection that does not lead to a pooler prepares them.
 PREPARED = {READ: "holon_read", COMMIT: "holon_commit", CREATE_WITH_TIME: "holon_create"}
-PREPARE = "SET lock_timeout = '8s';" + "".join(
-    f"PREPARE {name} AS {statement};" for statement, name in PREPARED.items()
-)
+PREPARE = "SET lock_timeout = '8s'; SET default_transaction_isolation = 'read committed';"
+PREPARE += "".join(f"PREPARE {name} AS {statement};" for statement, name in PREPARED.items())
 # In a transaction of its own: within a commit, its lock would be held during the sync.
 NOTIFY = "NOTIFY holon_1, '{signals:d}'"
 LISTEN = "LISTEN holon_1"
@@ -68,7 +71,7 @@ SELECT CASE WHEN cardinality($12::bytea[]) = (
 ) THEN ({COMMIT}) END
 """  # noqa: S608 - constants
 LOCATE = f"""
-SELECT relnamespace::regnamespace || '.holon_rows', ({DATABASE_IDENTITY})
+SELECT relnamespace::regnamespace || '.holon_rows', encode({_STATE}, 'hex')
 FROM pg_class WHERE oid = 'holon_rows'::regclass
 """  # noqa: S608 - constants
 

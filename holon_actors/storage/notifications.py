@@ -21,6 +21,7 @@ __all__ = ["MISSED", "Channel", "Listener", "NotifyingStore", "OpenChannel", "ca
 MISSED = 1 << 8  # for a listener: it has connected or lost its connection, and may have missed any
 
 _RETRY_S = 0.5
+_CHECK_S = 2.0  # after which a silent channel can report that the store has moved
 _UNUSED_S = 30.0  # without a callback, after which the thread and its channel end
 _CLOSE_S = 0.5
 
@@ -138,7 +139,7 @@ class Listener:
         try:
             self._deliver(MISSED)
             while self._is_needed(stopper):
-                self._wait(_UNUSED_S, stopped, channel)
+                self._wait(min(_CHECK_S, _UNUSED_S), stopped, channel)
                 if signals := channel.take_signals():
                     self._deliver(signals)
         finally:

@@ -6,13 +6,16 @@ Errors of psycopg refer to their connection and its password, so none becomes th
 
 from __future__ import annotations
 
+import logging
+import math
+import os
 import re
 import select
 import struct
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, suppress
-from operator import attrgetter, itemgetter, methodcaller
+from operator import attrgetter, itemgetter
 from typing import Any
 from urllib.parse import unquote
 
@@ -25,9 +28,9 @@ from holon_actors.errors import ConfigError, HolonError
 from holon_actors.storage import _postgres_schema as schema
 from holon_actors.storage._postgres_setup import Setup
 from holon_actors.storage._store_threads import TIMEOUT_S, ThreadedStore
-from holon_actors.storage.app_connections import address_of
+from holon_actors.storage.app_connections import Address, AppConnection, address_of
 from holon_actors.storage.copy_support import STAMP_MODULUS, Format, Totals
-from holon_actors.storage.shared_table import SharedTable
+from holon_actors.storage.shared_table import SharedTable, find_table
 from holon_actors.storage.store import ABSENT, Range, Row, Snapshot, StoreFailure, Write
 
 __all__ = ["PostgresStore"]
@@ -38,6 +41,8 @@ _SENT_BYTES_MAX = 1024 * 1024  # of a batch that an event loop encodes and sends
 _BYTES_PER_S = 4 * 1024 * 1024  # the slowest rate at which a working server stores a statement
 _MANY = 8  # writes
 _POLL_MS = 200
+_READ_ONLY_S = 5.0  # after which a read-only connection is replaced, as the primary may have moved
+_READ_COMMITTED = b"SET transaction_isolation = 'read committed'"
 # A listener sends nothing, so only these tell it that its server is gone.
 _KEEPALIVE = {"keepalives_idle": 3, "keepalives_interval": 1, "keepalives_count": 3}
 _TOTALS_S = 3_600.0  # for a statement that reads all rows
@@ -64,6 +69,8 @@ _REFUSED = re.compile(
     r"|does not match host name|certificate file .* does not exist"
 )
 
+_log = logging.getLogger("holon_actors.durable")
+
 
 class PostgresStore(ThreadedStore):
     """The store in the database at a URL. Without `create`, its tables have to exist. Only with
@@ -75,14 +82,20 @@ class PostgresStore(ThreadedStore):
         setup = Setup(name, create=create, is_copy_target=is_copy_target)
         options = _options_of(setup.take_options(url))
         known: list[SharedTable | None] = [None]
-        self._known = known
+        self._known, self._setup, self._options = known, setup, options
 
-        def connect(is_closing: Callable[[], bool]) -> _Connection:
-            known[0] = None  # another server may have the address by now
-            return _Connection(name, options, setup, is_closing)
+        def connect(is_closing: Callable[[], bool], given: _Options = options) -> _Connection:
+            try:
+                return _Connection(name, given, setup, known, is_closing)
+            except StoreFailure as error:
+                if "standby" in str(error):  # a service or a host name may stand for more servers
+                    given = _Options(given, target_session_attrs="read-write")
+                    with suppress(StoreFailure):
+                        return _Connection(name, given, setup, known, is_closing)
+                raise
 
         def open_channel(is_closing: Callable[[], bool]) -> _Connection | None:
-            return _Connection(name, _Options(_KEEPALIVE | options), setup, is_closing).listening()
+            return connect(is_closing, _Options(_KEEPALIVE | options)).listening()
 
         super().__init__(name, connect, close_before_fork=False, open_channel=open_channel)
         self.address = lambda: url  # a function, so that no dump of attributes shows the password
@@ -94,9 +107,19 @@ class PostgresStore(ThreadedStore):
 
     async def shared_table(self) -> SharedTable:
         """See `SharedStore`."""
-        table: SharedTable = await self.query(methodcaller("shared_table"))
-        self._known[0] = table
+        table: SharedTable = await self.query(attrgetter("table"))
         return table
+
+    async def table_through(self, connection: AppConnection) -> SharedTable | None:
+        """See `SharedStore`."""
+        known, given = self.known_table, _with_defaults(self._options)
+        own = known.address if known else _first_address(given)
+        if (known and known.is_direct) or _canonical(connection.address) != _canonical(own):
+            return None
+        named = self._setup.qualified("FROM holon_rows").decode()[5:].rpartition(".")[0]
+        if not named and ("search_path" in given.get("options", "") or "service" in given):
+            return None
+        return await find_table(self.name, connection, named, given.get("user", ""))
 
 
 class _Options(dict[str, Any]):
@@ -123,12 +146,28 @@ def _options_of(url: str) -> _Options:
             "postgresql://USER:PASSWORD@HOST:PORT/DATABASE?OPTION=VALUE, with options of libpq, "
             "and with special characters percent-encoded (%40 for @, %2F for /, %25 for %)"
         )
-    hosts = options.get("host", "").count(",") + 1
+    given = _with_defaults(options)
+    hosts = max(given.get(name, "").count(",") for name in ("host", "hostaddr")) + 1
     options.setdefault("connect_timeout", max(2, round(TIMEOUT_S / hosts)))
     options.setdefault("fallback_application_name", "holon")
     if hosts > 1:
         options.setdefault("target_session_attrs", "read-write")
     return options
+
+
+def _with_defaults(options: _Options) -> _Options:
+    """Add what libpq takes from the environment."""
+    found = pq.Conninfo.get_defaults()
+    return _Options({o.keyword.decode(): os.fsdecode(o.val) for o in found if o.val} | options)
+
+
+def _first_address(options: _Options) -> Address:
+    host, port = (options.get(name, "").partition(",")[0] for name in ("host", "port"))
+    return host, int(port or 5432), options.get("dbname", options.get("user", ""))
+
+
+def _canonical(address: Address | None) -> Address | None:
+    return ("127.0.0.1", *address[1:]) if address and address[0] == "localhost" else address
 
 
 def _without_password(url: str) -> str:
@@ -148,15 +187,23 @@ class _Failed(Exception):
 
 
 class _Connection:
-    """See `Connection` and `Channel`."""
+    """See `Connection` and `Channel`. The connections of a store share `known`, the table that the
+    newest has found. One to another database is no longer used.
+    """
 
     def __init__(
-        self, name: str, options: _Options, setup: Setup, is_closing: Callable[[], bool]
+        self,
+        name: str,
+        options: _Options,
+        setup: Setup,
+        known: list[SharedTable | None],
+        is_closing: Callable[[], bool],
     ) -> None:
         self._name = name
         self._setup = setup
         self._is_closing = is_closing
-        self._has_prepared = False
+        self._known = known
+        self._has_prepared = self._is_strict = False
         failed = None
         try:
             self._owner = psycopg.connect(autocommit=True, **options)
@@ -172,6 +219,7 @@ class _Connection:
             self._open()
             if self._is_direct():
                 self._has_prepared = self._execute(schema.PREPARE, ignored=_IS_PREPARED) is not None
+            self._identify()
         except BaseException:
             self.close()
             raise
@@ -183,11 +231,29 @@ class _Connection:
             )
         self._has_commit_many = self._setup.open(self)
 
+    def _identify(self) -> None:
+        name, state = self.first_row(schema.LOCATE)
+        self._state = bytes.fromhex(state.decode())
+        is_read_only, is_strict, database = struct.unpack(f"??{len(self._state) - 2}s", self._state)
+        self._is_strict = is_strict and psycopg.Pipeline.is_supported()
+        self._expires_at = time.monotonic() + (_READ_ONLY_S if is_read_only else math.inf)
+        table = name.decode(self._owner.info.encoding.replace("ascii", "utf-8"))
+        address = address_of(self._owner)
+        self.table = SharedTable(self._name, table, database, address, self._has_prepared)
+        if not self._is_current():
+            _log.warning("the server of the store %s has restarted or was replaced", self._name)
+        self._known[0] = self.table
+
+    def _is_current(self) -> bool:
+        return (self._known[0] or self.table).database == self.table.database
+
     def first_row(self, statement: str, ignored: tuple[str, ...] = ()) -> list[bytes]:
         result = self._execute(statement, ignored=ignored)
         return _cells(result, 0) if result is not None and result.ntuples else []
 
     def is_usable(self) -> bool:
+        if not self._is_current() or time.monotonic() > self._expires_at:
+            return False
         return not self._poll.poll(0)  # an idle connection is readable when the server has ended it
 
     def maintain(self) -> float | None:
@@ -207,6 +273,8 @@ class _Connection:
         )
         places: list[list[Row]] = [[] for _ in range(1 + len(wanted))]
         cell = result.get_value
+        if cell(0, 4) != self._state:
+            raise StoreFailure("its server was replaced, or has other settings for transactions")
         for at in range(result.ntuples):
             row = Row(cell(at, 1), int.from_bytes(cell(at, 2)), cell(at, 3))
             places[int.from_bytes(cell(at, 0))].append(row)
@@ -304,13 +372,9 @@ class _Connection:
             while (notification := self._libpq.notifies()) is not None:
                 text = notification.extra
                 signals |= int(text) & 0xFF if text.isdigit() and len(text) <= 3 else 0
-            return signals
+            if self._is_current():
+                return signals
         raise StoreFailure("the listener has lost its connection")
-
-    def shared_table(self) -> SharedTable:
-        encoding = self._owner.info.encoding
-        name, database = (cell.decode(encoding) for cell in _cells(self._execute(schema.LOCATE), 0))
-        return SharedTable(self._name, name, database, address_of(self._owner))
 
     def identity(self) -> str:
         return _cells(self._execute(schema.IDENTITY), 0)[0].decode()
@@ -375,7 +439,12 @@ class _Connection:
             libpq.send_query_prepared(name.encode(), parameters, formats, pq.Format.BINARY)
         elif parameters:
             text = self._setup.qualified(statement)
+            if self._is_strict:  # a pooler keeps no setting, and a pipeline is one transaction
+                libpq.enter_pipeline_mode()
+                libpq.send_query_params(_READ_COMMITTED, None)
             libpq.send_query_params(text, parameters, None, formats, pq.Format.BINARY)
+            if self._is_strict:
+                libpq.pipeline_sync()
         else:
             libpq.send_query(self._setup.qualified(statement))
 
@@ -389,17 +458,23 @@ class _Connection:
                 while libpq.is_busy():
                     self._wait(select.POLLIN, timeout_s)
                 if (result := libpq.get_result()) is None:
-                    return results[-1]
-                results.append(result)
+                    if not (self._is_strict and libpq.pipeline_status):
+                        return results[-1]
+                    libpq.consume_input()  # raises if the connection is lost
+                elif result.status == pq.ExecStatus.PIPELINE_SYNC:
+                    libpq.exit_pipeline_mode()
+                else:
+                    results.append(result)
         finally:  # also if the server has closed the connection after its error
             _raise_first_error(results)
 
     def _wait(self, events: int, timeout_s: float) -> None:
         self._poll.modify(self._libpq.socket, events)
         for _ in range(round(timeout_s * 1000 / _POLL_MS)):
-            if self._poll.poll(_POLL_MS):
+            is_ready = self._poll.poll(_POLL_MS)
+            self._libpq.consume_input()  # TLS may hold bytes that the socket no longer shows
+            if is_ready or (events == select.POLLIN and not self._libpq.is_busy()):
                 self._poll.modify(self._libpq.socket, select.POLLIN)
-                self._libpq.consume_input()
                 return
             if self._is_closing():
                 raise _Failed("", "it was closed before the server responded")

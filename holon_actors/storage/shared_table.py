@@ -1,6 +1,6 @@
 """The statements that Holon runs in the application's transactions.
 
-None of them reads the store's table, and none touches a row that an engine may wait for. So they
+None of them reads the store's rows, and none touches a row that an engine may wait for. So they
 cause no serialization failure, and an open transaction holds up nobody.
 """
 
@@ -12,22 +12,44 @@ from typing import NamedTuple, Protocol, TypeGuard
 
 from holon_actors.errors import ConfigError
 from holon_actors.storage.app_connections import Address, AppConnection
+from holon_actors.storage.store import FORMAT
 
-__all__ = ["DATABASE_IDENTITY", "SharedStore", "SharedTable", "is_shared"]
+__all__ = ["DATABASE_IDENTITY", "SharedStore", "SharedTable", "find_table", "is_shared"]
 
-DATABASE_IDENTITY = """
-SELECT system_identifier || ' ' || pg_catalog.current_database()
-FROM pg_catalog.pg_control_system()
-"""
+# A physical copy has all that is stored, even the system identifier, but not the time at which the
+# server has started. These are bytes, which no setting or encoding of a session changes.
+DATABASE_IDENTITY = (
+    "timestamptz_send(pg_postmaster_start_time()) || convert_to(current_database(), 'UTF8')"
+)
+_SERVER_BYTES = 8
+# The table in the schema $1, or else in the search path of a new session of the role $2.
+_FIND = f"""
+SELECT {DATABASE_IDENTITY} || decode('00', 'hex') || convert_to(quote_ident(nspname), 'UTF8')
+FROM regexp_matches(coalesce(nullif($1::text, ''), (
+    SELECT substr(setting, 13) FROM pg_db_role_setting, unnest(setconfig) setting
+    WHERE starts_with(setting, 'search_path=')
+        AND setrole IN (0, quote_ident(session_user)::regrole::oid)
+        AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
+    ORDER BY setrole DESC, setdatabase DESC LIMIT 1
+), (
+    SELECT reset_val FROM pg_settings
+    WHERE name = 'search_path' AND (reset_val = boot_val OR source = 'configuration file')
+)), E'(?:\\x22[^\\x22]+\\x22)+|[[:alnum:]_$]+', 'g') WITH ORDINALITY path (part, place)
+JOIN pg_namespace n ON CASE part[1] WHEN '"$user"' THEN nspname = session_user
+    ELSE part[1] IN (quote_ident(nspname), '"' || nspname || '"') END
+JOIN pg_class c ON relnamespace = n.oid AND relname = 'holon_format'
+WHERE session_user = $2::text AND current_user = session_user AND NOT pg_is_in_recovery()
+    AND has_schema_privilege(n.oid, 'usage') AND has_table_privilege(c.oid, 'select')
+ORDER BY place LIMIT 1
+"""  # noqa: S608 - constants
 
 # A subquery without references to the rows runs once.
 _NOW = "(SELECT int8send((date_part('epoch', clock_timestamp()) * 1e6)::bigint))"
-_APPEND_ONE = (
-    f"INSERT INTO {{}} VALUES ($1::bytea || {_NOW} || $2::bytea, 1, $3::bytea) RETURNING 1"  # noqa: S608
-)
+_IF_SAME = f"WHERE {DATABASE_IDENTITY} = $4::bytea RETURNING 1"
+_APPEND_ONE = f"INSERT INTO {{}} SELECT $1::bytea || {_NOW} || $2::bytea, 1, $3::bytea {_IF_SAME}"
 _APPEND = f"""
 INSERT INTO {{}} SELECT prefix || {_NOW} || suffix, 1, value
-FROM unnest($1::bytea[], $2::bytea[], $3::bytea[]) AS given (prefix, suffix, value) RETURNING 1
+FROM unnest($1::bytea[], $2::bytea[], $3::bytea[]) AS given (prefix, suffix, value) {_IF_SAME}
 """  # noqa: S608 - constants
 # Unlike an UPDATE it takes no predicate lock, which would make SERIALIZABLE transactions fail.
 _REPLACE = """
@@ -37,57 +59,56 @@ RETURNING stamp = 2, set_config('idle_in_transaction_session_timeout', $4::text,
 """
 _STATEMENT_BYTES = 32 << 20
 
+_NewRow = tuple[bytes, bytes, bytes]  # the prefix and the suffix of its key, and its value
+
 
 class SharedTable(NamedTuple):
     """The table of a store, as other connections to its database find it."""
 
     store: str
     name: str  # with its schema, and quoted
-    database: str  # the result of `DATABASE_IDENTITY`
+    database: bytes  # the result of `DATABASE_IDENTITY`
     address: Address | None  # of the store's own connections
+    is_direct: bool = False  # those are known to have no pooler
 
     async def check(self, where: str, connection: AppConnection) -> None:
         """Raise `ConfigError` for a connection to another database. Only the first one to each
         address, other than the store's, costs a statement.
         """
-        address = connection.address
-        known = _addresses_of(self)
-        if address is not None and address in known:
-            return
-        (found,) = await connection.execute(DATABASE_IDENTITY)
+        known = _checked_addresses(self.store, self.address)
+        if connection.address is None or connection.address not in known:
+            await self._compare(where, connection)
+            known.add(connection.address)
+
+    async def _compare(self, where: str, connection: AppConnection) -> None:
+        (found,) = map(bytes, await connection.execute(f"SELECT {DATABASE_IDENTITY}"))
         if found != self.database:
-            server, _, name = found.partition(" ")
-            other = "" if self.database.startswith(f"{server} ") else " of another server"
+            server, name = found[:_SERVER_BYTES], found[_SERVER_BYTES:].decode()
+            other = "" if self.database.startswith(server) else " of another server"
             raise ConfigError(
                 f"{where}: the connection is to the database {name!r}{other}, and not to that of"
                 f" the store {self.store}"
             )
-        known.add(address)
 
     async def append(
-        self, connection: AppConnection, groups: Sequence[Sequence[tuple[bytes, bytes, bytes]]]
+        self, where: str, connection: AppConnection, groups: Sequence[Sequence[_NewRow]]
     ) -> None:
-        """Insert rows, each given as a prefix, a suffix and a value. A key has the server's time
-        between the two, which is the same within a group.
+        """Insert rows. A key has the server's time between its prefix and its suffix, which is the
+        same within a group. Raises `ConfigError` for another database, and inserts nothing there.
         """
-        rows: list[tuple[bytes, bytes, bytes]] = []
+        await self.check(where, connection)  # a missing table would abort the transaction
+        rows: list[_NewRow] = []
         size = 0
-        for group in groups:
-            if size > _STATEMENT_BYTES:
-                await self._append(connection, rows)
-                rows = []
-                size = 0
+        for number, group in enumerate(groups, 1):
             rows += group
             size += sum(len(value) for _, _, value in group)
-        await self._append(connection, rows)
-
-    async def _append(
-        self, connection: AppConnection, rows: Sequence[tuple[bytes, bytes, bytes]]
-    ) -> None:
-        if len(rows) == 1:
-            await connection.execute(_APPEND_ONE.format(self.name), *rows[0])
-        elif rows:
-            await connection.execute(_APPEND.format(self.name), *map(list, zip(*rows, strict=True)))
+            if size > _STATEMENT_BYTES or number == len(groups):
+                statement = (_APPEND_ONE if len(rows) == 1 else _APPEND).format(self.name)
+                values = rows[0] if len(rows) == 1 else map(list, zip(*rows, strict=True))
+                if not await connection.execute(statement, *values, self.database):
+                    await self._compare(where, connection)
+                    raise ConfigError(f"{where}: the server has inserted no row into {self.name}")
+                rows, size = [], 0
 
     async def replace(
         self, connection: AppConnection, key: bytes, expected: int, value: bytes, idle_s: float
@@ -97,7 +118,10 @@ class SharedTable(NamedTuple):
         """
         idle_ms = str(round(idle_s * 1000))
         statement = _REPLACE.format(self.name)
-        return await connection.execute(statement, key, value, expected, idle_ms) == [True]
+        found = await connection.execute(statement, key, value, expected, idle_ms)
+        if found == [False]:  # the row is missing, as it is in a copy
+            await self._compare("transaction=", connection)
+        return found == [True]
 
 
 class SharedStore(Protocol):
@@ -105,10 +129,27 @@ class SharedStore(Protocol):
 
     @property
     def known_table(self) -> SharedTable | None:
-        """The last result of `shared_table`, unless the store has connected again since."""
+        """The table as the store's newest connection has found it."""
+
+    async def table_through(self, connection: AppConnection) -> SharedTable | None:
+        """Ask a connection that may share a pool with the store. Returns None for any other."""
 
     async def shared_table(self) -> SharedTable:
         """Ask the server. Raises the errors of `Store`."""
+
+
+async def find_table(
+    store: str, connection: AppConnection, schema: str, role: str
+) -> SharedTable | None:
+    """Return the usable table that a role finds in the database of a connection, if that is
+    certain. `schema` is quoted, or empty for the role's search path.
+    """
+    for found in await connection.execute(_FIND, schema, role):
+        database, _, quoted = bytes(found).rpartition(b"\0")
+        schema = quoted.decode()
+        if await connection.execute(f"SELECT format FROM {schema}.holon_format") == [FORMAT]:  # noqa: S608
+            return SharedTable(store, f"{schema}.holon_rows", database, connection.address)
+    return None
 
 
 def is_shared(store: object) -> TypeGuard[SharedStore]:
@@ -117,5 +158,5 @@ def is_shared(store: object) -> TypeGuard[SharedStore]:
 
 
 @lru_cache(maxsize=256)
-def _addresses_of(table: SharedTable) -> set[Address | None]:
-    return {table.address}
+def _checked_addresses(_store: str, own: Address | None) -> set[Address | None]:
+    return {own}

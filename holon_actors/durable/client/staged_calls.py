@@ -32,6 +32,7 @@ from holon_actors.durable.rows import (
     event_write,
     expiry_of,
     keys,
+    pack,
     schedule_of,
     staged_rows,
 )
@@ -109,6 +110,7 @@ class StagedCalls:
         self._create = create
         self._unreadable: set[bytes] = set()
         self._lock = asyncio.Lock()
+        self._must_announce = is_shared(connection.store)  # that the store gets staged calls
 
     async def catch_up(self) -> bool:
         """Apply what was committed before now, for a reader. Returns False if the store takes no
@@ -125,6 +127,7 @@ class StagedCalls:
     async def store(self, calls: Sequence[StagedCall]) -> None:
         """Stage and apply the calls of a transaction that was committed in another database."""
         connection = self._connection
+        self._must_announce = False  # no engine has to poll for these
         for at in range(0, len(calls), _PAGE):
             async with connection.time_limit():
                 now = connection.ordered((await connection.read([])).now)
@@ -292,6 +295,10 @@ class StagedCalls:
             if is_applied and isinstance(effect, _Rejection):
                 self.rejected[effect.kind] += 1
                 _log.error("a call from a committed transaction is rejected: %s", effect.reason)
+        if self._must_announce:
+            self._must_announce = False
+            version = connection.new_row_version()
+            await connection.write_now(Write(staged_rows.IN_USE, ABSENT, version, pack()))
         return all(applied)
 
 

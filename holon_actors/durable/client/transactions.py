@@ -10,12 +10,12 @@ from typing import Any, NamedTuple
 from holon_actors.durable.client.job_store import JobStore
 from holon_actors.durable.client.new_jobs import NewJob
 from holon_actors.durable.client.submit_options import SubmitOptions
-from holon_actors.durable.rows import StagedCall, StagedSubmit, pack, staged_rows, topics
+from holon_actors.durable.rows import StagedCall, StagedSubmit, staged_rows, topics
 from holon_actors.errors import ConfigError
 from holon_actors.storage.app_connections import adapt
 from holon_actors.storage.notifications import can_notify
 from holon_actors.storage.shared_table import SharedTable, is_shared
-from holon_actors.storage.store import ABSENT, Store, Write
+from holon_actors.storage.store import Store
 
 __all__ = ["AfterCommit", "BlockingCall", "Transactions", "staged_submit"]
 
@@ -54,7 +54,8 @@ class Transactions:
 
     def __init__(self, store: Store) -> None:
         self._store = store
-        self._announced: SharedTable | None = None
+        # What a connection of the application has found, by the store's `known_table` at that time.
+        self._found: dict[SharedTable | None, SharedTable] = {}
         self._throttle = topics.Throttle()
 
     async def stage(
@@ -75,11 +76,20 @@ class Transactions:
                 f" {store.name}: make the call after the commit, without connection="
             )
         connection = await adapt(where, given, is_async=run is None)
-        table = store.known_table
-        if table is None or table != self._announced:
-            table = await self._announce(jobs) if run is None else run(self._announce(jobs))
-        await table.check(where, connection)
-        await table.append(connection, staged_rows.rows_of(calls, os.urandom(12)))
+        rows = staged_rows.rows_of(calls, os.urandom(12))
+        known = store.known_table
+        if table := self._found.get(known, known):
+            try:
+                await table.append(where, connection, rows)
+            except ConfigError:  # the server may have restarted or moved since
+                table = None
+        if table is None:
+            # The store's own connection may wait in a pool until this transaction ends.
+            if table := await store.table_through(connection):
+                self._found = {known: table}
+            else:
+                table = await _ask_store(jobs) if run is None else run(_ask_store(jobs))
+            await table.append(where, connection, rows)
         connection.after_commit(self._wake_engines)
 
     def _wake_engines(self) -> None:
@@ -87,15 +97,12 @@ class Transactions:
         if signals and can_notify(self._store):
             self._store.notify(signals)
 
-    async def _announce(self, jobs: Callable[[], JobStore]) -> SharedTable:
-        """Create the store if necessary, and note in it that it gets staged calls."""
-        connection = jobs().connection
-        async with connection.time_limit():
-            table = await connection.shared_table()
-            version = connection.new_row_version()
-            await connection.write(Write(staged_rows.IN_USE, ABSENT, version, pack()))
-        self._announced = table
-        return table
+
+async def _ask_store(jobs: Callable[[], JobStore]) -> SharedTable:
+    connection = jobs().connection
+    async with connection.time_limit():
+        await connection.read([])  # creates the store, or finds that its server has changed
+        return await connection.shared_table()
 
 
 async def _store(jobs: Callable[[], JobStore], calls: Sequence[StagedCall]) -> None:
