@@ -29,6 +29,7 @@ from holon_actors.durable.connection import Idle, PeriodicTask, Renewal, StoreCo
 from holon_actors.durable.replay import Registry
 from holon_actors.durable.rows import HOLON_VERSION, Lease, Peers, keys
 from holon_actors.storage.addresses import address_of
+from holon_actors.storage.shared_table import is_shared
 from holon_actors.storage.store import ABSENT, Range, Row, Write
 
 __all__ = ["Leases", "is_gone", "this_process"]
@@ -38,6 +39,10 @@ _CHECKS_AFTER_EXPIRY = 2  # one at each renewal, as a takeover may still be in f
 _RECONNECT_S = 1.0  # in which an engine renews its lease after an outage
 _ORPHANS_PER_POLL = 256  # jobs in one poll
 _STEPS_SHOWN = 20
+_LATE_COMMIT_S = 2.0  # for which a commit of an engine that is gone may be in flight
+_ORPHAN_SEARCH_S = 10.0  # between searches while no orphans are expected
+_NO_RENEWAL = "the engine could not renew its lease"
+_STALE_READS = "reads have not shown the engine's own writes: do they go to another server?"
 
 _log = logging.getLogger("holon_actors.durable")
 
@@ -85,6 +90,9 @@ class Leases:
         self.holders: list[str] = []  # the engines that have a row, expired or not
         self._decoded: dict[Row, Lease] = {}  # of the last poll
         self._lock = asyncio.Lock()
+        self.written_until = 0.0  # the expiry in the last renewal
+        self._orphans_until = -math.inf  # see `expect_orphans`
+        self._next_search: dict[bytes, float] = {}  # by prefix
 
     @property
     def is_current(self) -> bool:
@@ -127,7 +135,9 @@ class Leases:
         """Write the lease. Returns the seconds until the next renewal."""
         connection = self._connection
         async with self._lock:
+            connection.watch(_NO_RENEWAL)
             started = await self._write(retry_config_errors)
+            connection.note_success(_NO_RENEWAL)
             self.finished_steps.clear()
             if not self.is_current:
                 self.note_outage()
@@ -157,13 +167,23 @@ class Leases:
                     self._note_expiry()
             started = connection.local_time()
             row_version = connection.new_row_version()
-            write = Write(key, self._row_version, row_version, self._lease().packed())
+            lease = self._lease()
+            write = Write(key, self._row_version, row_version, lease.packed())
             self._row_version = ABSENT  # unknown, until the write returns
             is_applied = await connection.write_now(write, retry_config_errors=retry_config_errors)
             self._keeper.note_alive()
             if is_applied:
                 self._row_version = row_version
+                self.written_until = lease.until
                 return started
+
+    def check_read(self, written_until: float) -> None:
+        """Check that the last `observe` has seen a renewal that was committed before its read."""
+        own = (each for each in self._decoded.values() if each.engine == self.engine_id)
+        if any(lease.until >= written_until for lease in own):
+            self._connection.note_success(_STALE_READS)
+        else:
+            self._connection.watch(_STALE_READS)
 
     def _note_expiry(self) -> None:
         self._has_row = False
@@ -223,8 +243,20 @@ class Leases:
         others = (each.until for each in self.peers.leases if each.engine != self.engine_id)
         return min(others, default=math.inf)
 
+    def expect_orphans(self) -> None:
+        """Have the next polls search for rows whose engine has no lease."""
+        self._orphans_until = self._connection.local_time() + _LATE_COMMIT_S
+        self._next_search.clear()
+
     def orphan_ranges(self, prefix: bytes = keys.OWNED) -> list[Range]:
-        """Return the ranges of the rows under `prefix` whose engine has no lease."""
+        """Return the ranges of the rows under `prefix` whose engine has no lease. In PostgreSQL
+        most polls get none, as each deleted row in them costs a page until it is vacuumed.
+        """
+        now = self._connection.local_time()
+        if self._orphans_until < now < self._next_search.get(prefix, now):
+            return []
+        if is_shared(self._connection.store):
+            self._next_search[prefix] = now + _ORPHAN_SEARCH_S
         held = sorted({prefix + keys.text(each) for each in (*self.holders, self.engine_id)})
         starts = [prefix, *map(keys.after, held)]
         ends = [*held, keys.after(prefix)]
@@ -240,7 +272,7 @@ class Leases:
         dead = [(row, lease) for row, lease in leases if self._is_dead(lease, now)]
         if dead or len(self.peers.leases) != len(rows) or known.keys() != self._decoded.keys():
             self.peers = Peers(lease for row, lease in leases if (row, lease) not in dead)
-        self.holders = [lease.engine for _, lease in leases]
+        before, self.holders = self.holders, [lease.engine for _, lease in leases]
         self._is_missing = self.engine_id not in self.holders
         if self._is_missing:
             self.renew_soon()
@@ -249,6 +281,8 @@ class Leases:
             if await self._connection.write(write, retry_config_errors=True):
                 self.holders.remove(lease.engine)
                 _log.warning("engine %s is gone: its work is taken over", lease.engine)
+        if dead or self.holders != before:
+            self.expect_orphans()
         return bool(dead)
 
     def _is_dead(self, lease: Lease, now: float) -> bool:

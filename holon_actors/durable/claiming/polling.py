@@ -29,6 +29,7 @@ _TIMER_MIN_S = 0.01  # between polls for timers, so that many of them share one
 _LEASES = keys.under(keys.LEASES)
 # A transaction may commit its calls without a notification.
 _HAS_STAGED_CALLS = keys.only(staged_rows.IN_USE)
+_NO_POLL = "no poll for jobs has finished"
 
 Work = Callable[[], Awaitable[float | Idle]]
 
@@ -111,6 +112,13 @@ class Poller:
 
     async def poll(self) -> float | Idle:
         """Poll once. Returns the seconds until the next poll."""
+        self._connection.watch(_NO_POLL)
+        delay = await self._poll()
+        self._connection.note_success(_NO_POLL)
+        return delay
+
+    async def _poll(self) -> float | Idle:
+        written_until = self._leases.written_until
         queue = self._next_jobs.plan_read()
         groups = [
             [_LEASES, self._timers.due_range(), self._stopping_jobs.next_range()],
@@ -127,7 +135,9 @@ class Poller:
         leases, timers, stopping = own
 
         has_more = await self._leases.observe(leases, snapshot.now)
+        self._leases.check_read(written_until)
         if any(orphans):
+            self._leases.expect_orphans()
             has_more |= await self._takeover.recover([*chain(*orphans)])
         has_more |= await self._timers.wake_jobs(timers)
         has_more |= await self._stopping_jobs.claim_all(stopping)

@@ -41,6 +41,8 @@ POLL_S = 0.2  # between two polls for what other engines have done
 UNAVAILABLE_S = 30.0  # after which a method raises `StoreUnavailable`
 _LARGE_BATCH = 16  # writes
 _PAGE = 1_000  # rows
+_STALLED_S = 30.0
+_NO_COMMIT = "no commit has finished"
 
 _log = logging.getLogger("holon_actors.durable")
 
@@ -65,6 +67,7 @@ class StoreConnection:
         self.on_commit: Callable[[float], None] = lambda seconds: None
         self.catch_up: Callable[[], Awaitable[bool]] = _never  # see `StagedCalls.catch_up`
         self._failures: dict[str, str] = {}  # by operation
+        self._watched: dict[str, Cancellable] = {}  # see `watch`
         self._context = context or copy_context()
         self._clock = StoreClock()
         self._queue = WriteQueue()
@@ -147,7 +150,7 @@ class StoreConnection:
                 await self._back_off("read", error, failed)
             else:
                 self._clock.observe(started, self.local_time(), snapshot.now)
-                self._note_success("read")
+                self.note_success("read")
                 return snapshot
 
     async def get(
@@ -243,7 +246,7 @@ class StoreConnection:
                 failed += 1
                 await self._back_off(operation, error, failed)
             else:
-                self._note_success(operation)
+                self.note_success(operation)
                 return result
 
     def _start_committer(self) -> None:
@@ -264,6 +267,7 @@ class StoreConnection:
             if self._committer is task:
                 self._committer = None
                 self._batch = []
+                self.note_success(_NO_COMMIT)
 
     async def _commit_all(self) -> None:
         failed = 0
@@ -272,6 +276,7 @@ class StoreConnection:
             self._batch = batch
             max_writes = BATCH_WRITES
             started = self.local_time()
+            self.watch(_NO_COMMIT)
             try:
                 await self._commit_batch(batch)
             except (StoreFailure, ConfigError) as error:
@@ -285,7 +290,8 @@ class StoreConnection:
             else:
                 failed = 0
                 self._queue.note_success()
-                self._note_success("commit")
+                self.note_success("commit")
+                self.note_success(_NO_COMMIT)
                 self._last_commit = started, self.local_time()
                 self.on_commit(self._last_commit[1] - started)
 
@@ -368,6 +374,8 @@ class StoreConnection:
     def close(self) -> None:
         """Cancel the writes that are not committed yet, except those that a caller waits for."""
         self._results.flush()
+        while self._watched:
+            self._watched.popitem()[1].cancel()
         unfinished = self._unfinished()
         for queued in unfinished:
             if queued.retries_config_errors:
@@ -398,14 +406,27 @@ class StoreConnection:
 
     async def _back_off(self, operation: str, error: Exception, failed: int) -> None:
         if failed > 1:  # one failure is routine, such as a connection that was idle for too long
-            if not self._failures:
-                _log.warning("store %s is unavailable, retrying: %s", self.store.name, error)
-            self._failures[operation] = str(error)
+            self._note_failure(operation, str(error))
             self.had_outage = True
             self.failure = self._failures.get("commit") or str(error)
         await asyncio.sleep(backoff_s(failed, 0.02, 0.5, "exponential") * self.rng.uniform(0.5, 1))
 
-    def _note_success(self, operation: str) -> None:
+    def watch(self, problem: str) -> None:
+        """Log a problem, and make it the `failure`, unless `note_success` follows within 30 s."""
+        if problem not in self._watched and self.has_other_engines:
+            report = partial(self._note_failure, problem, f"for {_STALLED_S:g} s, {problem}")
+            self._watched[problem] = self.call_later(_STALLED_S, report, self._context)
+
+    def _note_failure(self, operation: str, reason: str) -> None:
+        if not self._failures:
+            _log.warning("store %s is unavailable, retrying: %s", self.store.name, reason)
+            self.failure = reason
+        self._failures[operation] = reason
+
+    def note_success(self, operation: str) -> None:
+        """Note that an operation has succeeded, or that a problem of `watch` is over."""
+        if (timer := self._watched.pop(operation, None)) is not None:
+            timer.cancel()
         if self._failures and self._failures.pop(operation, None) is not None:
             self.failure = next(iter(self._failures.values()), None)
             if self.failure is None:

@@ -75,6 +75,8 @@ class EntityPoller:
                 has_more = True
             await self._take_timers(each, rows)
         await self._start_jobs(outbox)
+        if any(rest[len(types) :]):
+            host.leases.expect_orphans()
         await self._delete_empty_heads([row for rows in rest[len(types) :] for row in rows])
         if self._due is not None and self._due < snapshot.now:
             self._due = None

@@ -6,11 +6,13 @@ import logging
 from collections.abc import Callable, Sequence
 
 from holon_actors.durable.client import StagedCalls
-from holon_actors.durable.connection import BackgroundTasks
+from holon_actors.durable.connection import BackgroundTasks, StoreConnection
 from holon_actors.errors import ConfigError
 from holon_actors.storage.store import Range, Row
 
 __all__ = ["StagedWatcher"]
+
+_STUCK = "the calls from transactions could not be applied"
 
 _log = logging.getLogger("holon_actors.durable")
 
@@ -21,9 +23,15 @@ class StagedWatcher:
     timers: Sequence[bytes] = ()
 
     def __init__(
-        self, calls: StagedCalls, tasks: BackgroundTasks, on_applied: Callable[[], None]
+        self,
+        connection: StoreConnection,
+        calls: StagedCalls,
+        tasks: BackgroundTasks,
+        on_applied: Callable[[], None],
     ) -> None:
+        self._connection = connection
         self._calls = calls
+        self._last_keys: set[bytes] = set()
         self._tasks = tasks
         self._on_applied = on_applied
         self._is_busy = False
@@ -35,7 +43,12 @@ class StagedWatcher:
 
     def note_rows(self, rows: Sequence[Sequence[Row]]) -> None:
         """Take the rows of those ranges."""
+        for found in rows:
+            before, self._last_keys = self._last_keys, {row.key for row in found}
+            if before - self._last_keys:
+                self._connection.note_success(_STUCK)
         if any(rows):
+            self._connection.watch(_STUCK)
             self._is_busy = True
             self._tasks.spawn(self._apply(rows[0]))
 
@@ -43,6 +56,8 @@ class StagedWatcher:
         try:
             if await self._calls.apply(rows):
                 self._on_applied()
+            else:  # all of them are skipped
+                self._connection.note_success(_STUCK)
         except ConfigError as error:
             if str(error) != self._failure:
                 _log.error("calls from transactions cannot be applied, retrying: %s", error)
