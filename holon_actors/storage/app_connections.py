@@ -10,11 +10,13 @@ import re
 import sys
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine
+from functools import partial
+from traceback import walk_tb
 from typing import Any, TypeVar
 
 from holon_actors.errors import ConfigError
 
-__all__ = ["Address", "AppConnection", "adapt", "address_of", "run_now"]
+__all__ = ["Address", "AppConnection", "adapt", "address_of", "is_transient", "run_now", "sqlstate"]
 
 T = TypeVar("T")
 
@@ -30,6 +32,15 @@ _ASYNC = (
 )
 _IDLE = 0  # libpq's status of a connection outside of a transaction
 _CALLBACKS = "holon_after_commit"  # in the `info` of a session
+_STEP = "holon_step"  # there too: the transaction that the session must not commit yet
+_MARK = "SET LOCAL holon.step = 'on'"  # it takes no snapshot, so SET TRANSACTION can follow
+_RULE = "a function with transaction= must not commit or roll back: use flush() or begin_nested()"
+_TRANSIENT_STATES = re.compile("40001|40P01|08...|57P0[1235]")
+_LOST = re.compile(  # the drivers have no codes for these
+    "connection.*(closed|lost|refused|reset|time|released)|closed the conn|terminating conn"
+    "|SSL SYSCALL|the database system is|server running",
+    re.IGNORECASE,
+)
 _PARAMETER_OR_NAME = re.compile(r'\$\d+|"[^"]*"')
 
 
@@ -51,6 +62,14 @@ class AppConnection(ABC):
         """Run a statement that has `$1`, `$2` and so on, each once and in that order. Returns the
         first value of each row.
         """
+
+    async def start_step(self) -> None:
+        """Begin the transaction, if the library would wait for the first statement, and mark it."""
+        await self.execute(_MARK)
+
+    async def finish_step(self) -> bool:
+        """Return whether it is still in the transaction of `start_step`."""
+        return await self.execute("SELECT current_setting('holon.step', true)") == ["on"]
 
     @property
     def address(self) -> Address | None:
@@ -74,7 +93,7 @@ class _Psycopg(AppConnection):
         psycopg = sys.modules["psycopg"]
         with psycopg.Cursor(self._given, row_factory=psycopg.rows.tuple_row) as cursor:
             cursor.execute(_in_percent_style(statement), parameters, prepare=False)
-            return [row[0] for row in cursor.fetchall()]
+            return _first_values(statement, cursor)
 
 
 class _AsyncPsycopg(AppConnection):
@@ -84,14 +103,14 @@ class _AsyncPsycopg(AppConnection):
         psycopg = sys.modules["psycopg"]
         async with psycopg.AsyncCursor(self._given, row_factory=psycopg.rows.tuple_row) as cursor:
             await cursor.execute(_in_percent_style(statement), parameters, prepare=False)
-            return [row[0] for row in await cursor.fetchall()]
+            return [] if statement == _MARK else [row[0] for row in await cursor.fetchall()]
 
 
 class _Psycopg2(AppConnection):
     async def execute(self, statement: str, *parameters: Any) -> list[Any]:
         with self._given.cursor(cursor_factory=sys.modules["psycopg2.extensions"].cursor) as cursor:
             cursor.execute(_in_percent_style(statement), parameters)
-            return [row[0] for row in cursor.fetchall()]
+            return _first_values(statement, cursor)
 
 
 class _Asyncpg(AppConnection):
@@ -116,7 +135,7 @@ class _Django(AppConnection):
     async def execute(self, statement: str, *parameters: Any) -> list[Any]:
         with self._given.cursor() as cursor:
             cursor.execute(_in_percent_style(statement), parameters)
-            return [row[0] for row in cursor.fetchall()]
+            return _first_values(statement, cursor)
 
     @property
     def is_in_transaction(self) -> bool:
@@ -153,9 +172,26 @@ class _SqlAlchemy(AppConnection):
         connection = self._connection
         if connection.dialect.paramstyle != "numeric_dollar":
             statement = _in_percent_style(statement)
-        return await self._run(
-            lambda _: [row[0] for row in connection.exec_driver_sql(statement, [parameters])]
-        )
+        options = {"stream_results": False, "yield_per": None, "no_parameters": False}
+        run = partial(connection.exec_driver_sql, statement, [parameters], options)
+        return await self._run(lambda _: _first_values(statement, run()))
+
+    async def start_step(self) -> None:
+        await super().start_step()
+        if (session := self._session) is not None and session.bind is not self._connection:
+            if _STEP not in session.info:
+                sys.modules["sqlalchemy.event"].listen(session, "before_commit", _reject_commit)
+            session.info[_STEP] = session.get_transaction()
+
+    async def finish_step(self) -> bool:
+        if self._session is not None:
+            await self._run(lambda session: session.flush())
+            if _STEP in self._session.info:
+                self._session.info[_STEP] = None
+        try:
+            return await super().finish_step()
+        except sys.modules["sqlalchemy.exc"].InvalidRequestError as error:
+            raise ConfigError(_RULE) from error
 
     @property
     def is_in_transaction(self) -> bool:
@@ -177,6 +213,15 @@ class _AsyncSqlAlchemy(_SqlAlchemy):
     async def _run(self, function: Callable[[Any], T]) -> T:
         result: T = await self._given.run_sync(function)
         return result
+
+
+def _first_values(statement: str, cursor: Any) -> list[Any]:
+    return [] if statement == _MARK else [row[0] for row in cursor.fetchall()]
+
+
+def _reject_commit(session: Any) -> None:
+    if session.info.get(_STEP) is session.get_transaction() and not session.in_nested_transaction():
+        raise ConfigError(_RULE)
 
 
 def _session_has_committed(session: Any) -> None:
@@ -231,6 +276,34 @@ def address_of(driver_connection: Any) -> Address | None:
         return host, int(port), driver_connection._params.database
     except (AttributeError, ValueError):
         return None
+
+
+def sqlstate(error: BaseException) -> str:
+    """Return the server's code for an error or for its cause, or an empty string."""
+    codes = (getattr(each, name, "") for each in _causes(error) for name in ("sqlstate", "pgcode"))
+    return str(next(filter(None, codes), ""))
+
+
+def is_transient(error: BaseException) -> bool:
+    """Return whether it comes from a serialization failure, a deadlock or a lost connection."""
+    if code := sqlstate(error):
+        return bool(_TRANSIENT_STATES.match(code))
+    return any(map(_is_lost_connection, _causes(error)))
+
+
+def _is_lost_connection(error: BaseException) -> bool:
+    if type(error) is OSError or isinstance(error, ConnectionError):  # asyncpg passes them on
+        frames = walk_tb(error.__traceback__)
+        return any(frame.f_globals.get("__package__") == "asyncpg" for frame, _ in frames)
+    is_of_driver = type(error).__module__.startswith(("psycopg", "asyncpg"))
+    return is_of_driver and bool(_LOST.search(str(error)))
+
+
+def _causes(error: BaseException) -> list[BaseException]:
+    found = [error]
+    while (cause := found[-1].__cause__) is not None and cause not in found:
+        found.append(cause)
+    return found
 
 
 def run_now(work: Coroutine[Any, Any, T]) -> T:

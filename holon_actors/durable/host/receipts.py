@@ -24,23 +24,28 @@ from holon_actors.flows.errors import ResourceError
 from holon_actors.flows.running import current_step
 from holon_actors.flows.transactions import NO_RECEIPT
 from holon_actors.runtime.errors import ExecutionCancelled
-from holon_actors.storage.app_connections import AppConnection
+from holon_actors.storage.app_connections import AppConnection, is_transient, sqlstate
 from holon_actors.storage.shared_table import SharedTable, is_shared
 from holon_actors.storage.store import ABSENT, Row, Write
 from holon_actors.util.backoff import backoff_s
 
-__all__ = ["Committed", "LateCommit", "Receipts"]
+__all__ = ["Committed", "LateCommit", "Receipts", "RolledBack"]
 
 # From the receipt to the commit, after which the server ends the session: the lease, within these.
 _IDLE_MIN_S = 5.0
 _IDLE_MAX_S = 3_600.0
 _ENDED = re.compile("idle.?in.?transaction|closed", re.IGNORECASE)  # as the drivers report that
+_ATTEMPTS_MAX = 50  # of a step that is rolled back each time
 
 _log = logging.getLogger("holon_actors.durable")
 
 
 class LateCommit(Exception):
     """The process was frozen before its commit, and the server has rolled the attempt back."""
+
+
+class RolledBack(Exception):
+    """The attempt has had no effect on the database, and the next one may succeed."""
 
 
 class Committed(NamedTuple):
@@ -56,9 +61,11 @@ class _OpenReceipt(NamedTuple):
     key: bytes
     stamp: int
     idle_s: float
+    step: str
 
     async def check(self, where: str, connection: AppConnection) -> None:
         await self.table.check(where, connection)
+        await connection.start_step()
         if not connection.is_in_transaction:
             raise ConfigError(
                 f"{where}: the connection would commit each statement: let the resource begin a"
@@ -66,6 +73,12 @@ class _OpenReceipt(NamedTuple):
             )
 
     async def write(self, connection: AppConnection, result: Any) -> None:
+        if not await connection.finish_step():
+            _log.warning(
+                "step %r has transaction=, and must not commit or roll back: what it commits"
+                " itself can take effect more than once",
+                self.step,
+            )
         data = values.dump(result)
         if not await self.table.replace(connection, self.key, self.stamp, data, self.idle_s):
             raise ExecutionCancelled("a step that another attempt has replaced")
@@ -88,18 +101,22 @@ class Receipts:
         is_held_back: Callable[[], bool],
     ) -> Any:
         """Make an attempt, unless one has committed. Returns `Committed`, or on a store that has
-        no receipts the result itself. Raises `LateCommit`. An attempt that `is_held_back` raises
-        without running.
+        no receipts the result itself. Raises `LateCommit` or `RolledBack`. An attempt that
+        `is_held_back` raises without running.
         """
         if not is_shared(self._connection.store):
             self._report_other_store(record.name)
             _give_to_step(NO_RECEIPT)
             return await attempt()
-        table = await self._connection.shared_table(retry_config_errors=True)
+        try:
+            table = await self._connection.shared_table()
+        except ConfigError:  # it fails the step only if the store works otherwise
+            await self._connection.read([], retry_config_errors=True)
+            table = await self._connection.shared_table()
         row = await self._reset(head, record, lambda _: is_held_back())
         if row.value:
             return Committed(row.value)
-        _give_to_step(_OpenReceipt(table, row.key, row.stamp, self._idle_s))
+        _give_to_step(_OpenReceipt(table, row.key, row.stamp, self._idle_s, record.name))
         started = self._connection.local_time()
 
         def is_of_another_attempt(stamp: int) -> bool:
@@ -109,10 +126,22 @@ class Receipts:
             await attempt()
         except Exception as error:  # it may have lost only the response to its commit
             if data := (await self._reset(head, record, is_of_another_attempt)).value:
+                if not isinstance(error, ExecutionCancelled):
+                    _log.exception("job %r: error after step %r committed", head.id, record.name)
                 return Committed(data)
             is_late = self._connection.local_time() - started >= self._idle_s
             if is_late and isinstance(error, ResourceError) and _ENDED.search(str(error)):
                 raise LateCommit(str(error)) from error
+            cause = error.__cause__ if isinstance(error, ResourceError) else None
+            may_repeat = record.attempts < _ATTEMPTS_MAX and not record.at_most_once
+            if may_repeat and is_transient(error):
+                _log.info("job %r: step %r is repeated: %s", head.id, record.name, error)
+                record.may_have_run = False
+                delay_s = backoff_s(record.attempts, 0.05, 0.5)
+                await asyncio.sleep(self._connection.rng.uniform(0, delay_s))
+                raise RolledBack from error
+            if cause is not None and sqlstate(cause).startswith("23"):  # a deferred constraint
+                raise cause from cause.__cause__
             raise
         if data := (await self._reset(head, record, is_of_another_attempt)).value:
             return Committed(data)

@@ -17,7 +17,7 @@ from holon_actors.durable.codec import values
 from holon_actors.durable.host.interruptions import is_interruption
 from holon_actors.durable.host.job_output import StepOutput
 from holon_actors.durable.host.journal import Journal
-from holon_actors.durable.host.receipts import Committed, LateCommit
+from holon_actors.durable.host.receipts import Committed, LateCommit, RolledBack
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.timeouts import Timeouts
 from holon_actors.durable.replay import Call, Limit, Pause, Permit, Step, pause_for
@@ -443,7 +443,8 @@ class StepRun:
             raise error
         is_draining = self._services.capacity.is_draining
         if is_done and (
-            type(error) is LateCommit or is_interruption(error, is_draining=is_draining)
+            type(error) in (LateCommit, RolledBack)
+            or is_interruption(error, is_draining=is_draining)
         ):
             self._note_interruption(error)
         else:
@@ -456,9 +457,10 @@ class StepRun:
         assert record is not None
         if record.status == "running":
             record.status = "interrupted"
-            record.crashes += not self._services.capacity.is_draining
+            if type(error) is not RolledBack:  # which has a limit of its own
+                record.crashes += not self._services.capacity.is_draining
+                self._services.report.interrupted(run.head, self._step, error)
             run.journal.save(record)
-            self._services.report.interrupted(run.head, self._step, error)
 
     def _fail(self, error: BaseException) -> None:
         journal = self._run.journal

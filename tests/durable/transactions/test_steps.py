@@ -84,7 +84,7 @@ def test_a_frozen_attempt_cannot_commit_after_its_job_was_cancelled(entries, pos
 
 
 @pytest.mark.parametrize("driver", ALL)
-async def test_a_commit_whose_response_is_lost_is_a_success(driver, entries, postgres_url):
+async def test_a_commit_whose_response_is_lost_is_a_success(driver, entries, postgres_url, caplog):
     @resource(scope="call")
     def database():
         with SYNC[driver](postgres_url) as connection:
@@ -110,6 +110,7 @@ async def test_a_commit_whose_response_is_lost_is_a_success(driver, entries, pos
     step = credit if driver in SYNC else credit_async
     async with DurableEngine(postgres_url, [step]) as engine:
         assert await engine.execute(step) == "credited"
+    assert "ConnectionError" in caplog.text
     assert len(entries()) == 1
 
 
