@@ -48,7 +48,7 @@ TOPICS = {
         "jobs": "List, show, wait for, cancel or resume jobs.",
         "schedules": "List, store or delete the schedules of a store.",
         "entities": "List, show, ask or check the entities of a store.",
-        "store": "Copy a store, such as from SQLite to PostgreSQL.",
+        "store": "Copy a store, or print the SQL that creates one.",
         "raft": "Inspect Raft groups and change their membership.",
     },
     "Inspect a running system": {

@@ -20,9 +20,7 @@ __all__ = [
     "CREATE_FUNCTIONS",
     "CREATE_TABLES",
     "CREATE_WITH_TIME",
-    "HAS_COMMIT_MANY",
     "IDENTITY",
-    "INSPECT",
     "LISTEN",
     "LOCATE",
     "NOTIFY",
@@ -43,7 +41,6 @@ _STATE = f"""boolsend(current_setting('transaction_read_only')::bool)
 READ = f"SELECT *, CASE place WHEN 0 THEN {_STATE} END FROM holon_read_1($1, $2, $3, $4)"  # noqa: S608
 COMMIT = "SELECT holon_commit_1($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)"
 COMMIT_MANY = "SELECT holon_commit_many_1($1, $2, $3, $4, $5, $6, $7)"
-HAS_COMMIT_MANY = "SELECT has_function_privilege(to_regproc('holon_commit_many_1'), 'execute')"
 COMMIT_WITH_TIME = f"{COMMIT}, (date_part('epoch', clock_timestamp()) * 1e6)::bigint"
 # The same for a write that only creates rows. It is faster if it is prepared.
 CREATE_WITH_TIME = """
@@ -75,11 +72,6 @@ SELECT relnamespace::regnamespace || '.holon_rows', encode({_STATE}, 'hex')
 FROM pg_class WHERE oid = 'holon_rows'::regclass
 """  # noqa: S608 - constants
 
-INSPECT = """
-SELECT pg_is_in_recovery(), to_regclass('holon_format') IS NOT NULL,
-    to_regclass('holon_rows') IS NOT NULL,
-    to_regproc('holon_read_1') IS NOT NULL AND to_regproc('holon_commit_1') IS NOT NULL
-"""
 READ_FORMAT = "SELECT format, since_version FROM holon_format"
 
 # For a copy of the store.
@@ -204,7 +196,7 @@ END $$;
 """  # noqa: S608 - constants
 
 # Like `holon_commit_1` without clears, and with one statement for all rows of a kind. A store works
-# without it, as the role of an upgraded engine may not be allowed to create it.
+# without it, as one of an older release may lack it.
 CREATE_COMMIT_MANY = f"""
 CREATE FUNCTION holon_commit_many_1(
     guards bytea[], expected bigint[], stamps bigint[], guard_values bytea[],

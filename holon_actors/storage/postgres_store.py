@@ -98,7 +98,8 @@ class PostgresStore(ThreadedStore):
             return connect(is_closing, _Options(_KEEPALIVE | options)).listening()
 
         super().__init__(name, connect, close_before_fork=False, open_channel=open_channel)
-        self.address = lambda: url  # a function, so that no dump of attributes shows the password
+        # A function, so that no dump of attributes shows the password.
+        self.address = lambda: setup.with_schema(url)
 
     @property
     def known_table(self) -> SharedTable | None:

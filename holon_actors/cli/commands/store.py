@@ -30,9 +30,10 @@ _HOW_TO_CONTINUE = (
 @click.command(
     name="store",
     cls=DetailedCommand,
-    epilog="JSON of `store copy`: `source`, `target`, `rows`, `bytes`.",
+    epilog="JSON of `store copy`: `source`, `target`, `rows`, `bytes`. Of `store schema`: `sql`.",
 )
-@click.argument("words", nargs=-1, metavar="copy SOURCE TARGET")
+@click.argument("words", nargs=-1, metavar="copy SOURCE TARGET | schema")
+@click.option("--schema", metavar="NAME", help="The PostgreSQL schema, for `store schema`.")
 @click.option("--restart", is_flag=True, help="Replace an incomplete copy in TARGET.")
 @click.option(
     "--timeout",
@@ -44,15 +45,28 @@ _HOW_TO_CONTINUE = (
 )
 @json_option
 @debug_option
-def command(words: tuple[str, ...], restart: bool, timeout: float, as_json: bool) -> None:
-    """Copy a store, such as from SQLite to PostgreSQL.
+def command(
+    words: tuple[str, ...], schema: str | None, restart: bool, timeout: float, as_json: bool
+) -> None:
+    """Copy a store, or print the SQL that creates one.
 
-    Copies all jobs, entities and schedules of SOURCE into the empty store TARGET, and verifies
-    them. Each is the path of a SQLite file, or postgresql://... Stop all engines and clients of
-    SOURCE first. It stays unchanged.
+    `copy` copies all jobs, entities and schedules of SOURCE into the empty store TARGET, and
+    verifies them. Each is the path of a SQLite file, or postgresql://... Stop all engines and
+    clients of SOURCE first. It stays unchanged.
+
+    `schema` prints the SQL that creates a store in PostgreSQL, or adds what one lacks. It needs no
+    server. Without --schema, the SQL follows the search path.
     """
+    if words == ("schema",):
+        from holon_actors.storage.postgres_script import creation_script  # noqa: PLC0415  # slow
+
+        sql = creation_script(schema)
+        click.echo(dump_json({"sql": sql}) if as_json else sql.rstrip())
+        return
     if len(words) != 3 or words[0] != "copy":  # they are not repeated, as one may have a password
-        raise click.UsageError("expected `holon store copy SOURCE TARGET`")
+        raise click.UsageError("expected `holon store copy SOURCE TARGET` or `holon store schema`")
+    if schema is not None:
+        raise click.UsageError("--schema is for `holon store schema`: add ?schema=NAME to the URL")
     with ExitStack() as stack:
         source = stack.enter_context(closing(_store_at(words[1], "SOURCE")))
         target = stack.enter_context(closing(_store_at(words[2], "TARGET")))

@@ -6,10 +6,11 @@ from typing import Any
 
 from django.apps import AppConfig
 from django.core import checks
+from django.db import router
 from django.db.models.signals import post_migrate
 
 from holon_actors.errors import HolonError
-from holon_actors.integrations.django.store_settings import project_store
+from holon_actors.integrations.django.store_settings import project_store, with_options
 from holon_actors.storage.addresses import store_at
 
 __all__ = ["HolonConfig"]
@@ -39,6 +40,6 @@ def _create_store(using: str, **_: Any) -> None:
     from holon_actors.blocking import DurableEngine  # noqa: PLC0415  # slow to import
 
     store = project_store()
-    if using == store.alias:
-        with DurableEngine(store.address) as client:
+    if using == store.alias and router.allow_migrate(using, HolonConfig.label):
+        with DurableEngine(with_options(store.address, create="all")) as client:
             client.suspended()  # any first use creates the tables

@@ -22,7 +22,7 @@ from django.db import DEFAULT_DB_ALIAS, connections
 from holon_actors.errors import ConfigError, MissingExtra
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["ProjectStore", "project_store"]
+__all__ = ["ProjectStore", "project_store", "with_options"]
 
 _LOGIN = {"NAME": "dbname", "USER": "user", "PASSWORD": "password", "HOST": "host", "PORT": "port"}
 _CHOICES = 'HOLON = {"DATABASE": alias} or {"STORE": address}'
@@ -49,6 +49,13 @@ def project_store() -> ProjectStore:
     return _store(is_test=hasattr(state, "saved_data"))
 
 
+def with_options(address: str, **options: str | None) -> str:
+    """Add options to the URL of a PostgreSQL store. Other stores have none."""
+    url = re.match(r"postgres(?:ql)?://(?:[^@/]*@)?[^?]*(\?)?", address)
+    given = "&".join(f"{key}={quote(text)}" for key, text in options.items() if text is not None)
+    return f"{address}{'&' if url[1] else '?'}{given}" if url and given else address
+
+
 def _forget_store(setting: str, **_: Any) -> None:
     if setting == "HOLON":
         _store.cache_clear()
@@ -63,11 +70,16 @@ def _store(*, is_test: bool) -> ProjectStore:
     alias = chosen.get("DATABASE", DEFAULT_DB_ALIAS)
     if is_test:
         return ProjectStore(":memory:", alias)
+    own = {
+        "schema": chosen.get("SCHEMA"),
+        "create": None if chosen.get("CREATE", True) else "false",
+    }
     if "STORE" in chosen:
-        return _store_at(os.fspath(chosen["STORE"]))
+        return _store_at(with_options(os.fspath(chosen["STORE"]), **own))
     database = connections[alias]
     if database.vendor == "postgresql":
-        return ProjectStore(_url_of(database.settings_dict), alias, is_in_database=True)
+        url = with_options(_url_of(database.settings_dict), **own)
+        return ProjectStore(url, alias, is_in_database=True)
     if database.vendor != "sqlite" or database.is_in_memory_db():
         raise InvalidSettings(
             f"the database {alias!r} is neither PostgreSQL nor a SQLite file, so Holon needs"
@@ -81,8 +93,15 @@ def _store(*, is_test: bool) -> ProjectStore:
 def _checked(chosen: object) -> Mapping[str, Any]:
     if not isinstance(chosen, Mapping):
         raise InvalidSettings(f"HOLON is a {type(chosen).__name__}: expected {_CHOICES}")
-    if list(chosen) not in ([], ["DATABASE"], ["STORE"]):
+    if [key for key in chosen if key not in ("SCHEMA", "CREATE")] not in (
+        [],
+        ["DATABASE"],
+        ["STORE"],
+    ):
         raise InvalidSettings(f"HOLON has the keys {list(chosen)}: expected {_CHOICES}")
+    for key, kind in (("SCHEMA", str), ("CREATE", bool)):
+        if key in chosen and not isinstance(chosen[key], kind):
+            raise InvalidSettings(f'HOLON["{key}"]: expected a {kind.__name__}')
     if not isinstance(chosen.get("STORE", ""), str | os.PathLike):
         raise InvalidSettings('HOLON["STORE"]: expected a path or "postgresql://..."')
     if chosen.get("DATABASE", DEFAULT_DB_ALIAS) not in (aliases := list(connections)):
