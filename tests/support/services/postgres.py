@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import os
 import pwd
+import re
 import shutil
 import signal
 import subprocess
@@ -92,6 +93,15 @@ class PostgresServer(_Server):
         self.sql(f"CREATE DATABASE {name}")
         return self.url_of(name)
 
+    def become_copy_of(self, original: PostgresServer, *, is_standby: bool) -> None:
+        """Replace all data by a physical copy of another server."""
+        self.stop()
+        shutil.rmtree(self.folder / "data")
+        command = [self.programs / "pg_basebackup", "-d", original.url, "-D", self.folder / "data"]
+        command += ["-c", "fast", "--no-sync", *["-R"] * is_standby]
+        subprocess.run(command, check=True, **self.spawn_options)
+        self.start()
+
     def ensure_running(self) -> None:
         """Undo `freeze`, `stop` and `kill`."""
         self.thaw()
@@ -153,10 +163,17 @@ class PgBouncer(_Server):
             "pgbouncer.ini",
             f"[databases]\n* = host=127.0.0.1 port={server.port}\n"
             f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {self.port}\nunix_socket_dir =\n"
-            f"auth_type = scram-sha-256\nauth_file = {users}\n"
+            f"auth_type = scram-sha-256\nauth_file = {users}\nadmin_users = {USER}\n"
             "pool_mode = transaction\ndefault_pool_size = 2\nserver_round_robin = 1\n",
         )
         self._command = [str(_program("pgbouncer", "pgbouncer")), str(settings)]
+
+    def move_to(self, server: PostgresServer) -> None:
+        """Lead to another server, while the clients stay connected."""
+        path = self.folder / "pgbouncer.ini"
+        path.write_text(re.sub(r" port=\d+", f" port={server.port}", path.read_text()))
+        for command in ("RELOAD", "WAIT_CLOSE"):
+            server.sql(command, self.url_of("pgbouncer"))
 
     def stop(self) -> None:
         """End the pooler. Newer versions would wait for their clients after SIGTERM."""
