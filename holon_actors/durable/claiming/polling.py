@@ -113,11 +113,6 @@ class Poller:
     async def poll(self) -> float | Idle:
         """Poll once. Returns the seconds until the next poll."""
         self._connection.watch(_NO_POLL)
-        delay = await self._poll()
-        self._connection.note_success(_NO_POLL)
-        return delay
-
-    async def _poll(self) -> float | Idle:
         written_until = self._leases.written_until
         queue = self._next_jobs.plan_read()
         groups = [
@@ -141,10 +136,10 @@ class Poller:
             has_more |= await self._takeover.recover([*chain(*orphans)])
         has_more |= await self._timers.wake_jobs(timers)
         has_more |= await self._stopping_jobs.claim_all(stopping)
-        if self._timers.is_catching_up:
-            return 0.0
-        has_more |= await self._next_jobs.claim_next(queue, queued, self._timers.handled_until)
-        if has_more:
+        if not self._timers.is_catching_up:
+            has_more |= await self._next_jobs.claim_next(queue, queued, self._timers.handled_until)
+        self._connection.note_success(_NO_POLL)
+        if has_more or self._timers.is_catching_up:
             return 0.0
         has_work = any((timers, stopping, *orphans, *queued[1:]))
         timed = [*_TIMED, *(prefix for watcher in self.watchers for prefix in watcher.timers)]

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import re
 from collections.abc import Awaitable, Callable, Sequence
 from itertools import count
 from typing import Any, NamedTuple
@@ -29,19 +28,14 @@ from holon_actors.storage.shared_table import SharedTable, is_shared
 from holon_actors.storage.store import ABSENT, Row, Write
 from holon_actors.util.backoff import backoff_s
 
-__all__ = ["Committed", "LateCommit", "Receipts", "RolledBack"]
+__all__ = ["Committed", "Receipts", "RolledBack"]
 
 # From the receipt to the commit, after which the server ends the session: the lease, within these.
 _IDLE_MIN_S = 5.0
 _IDLE_MAX_S = 3_600.0
-_ENDED = re.compile("idle.?in.?transaction|closed", re.IGNORECASE)  # as the drivers report that
 _ATTEMPTS_MAX = 50  # of a step that is rolled back each time
 
 _log = logging.getLogger("holon_actors.durable")
-
-
-class LateCommit(Exception):
-    """The process was frozen before its commit, and the server has rolled the attempt back."""
 
 
 class RolledBack(Exception):
@@ -101,8 +95,8 @@ class Receipts:
         is_held_back: Callable[[], bool],
     ) -> Any:
         """Make an attempt, unless one has committed. Returns `Committed`, or on a store that has
-        no receipts the result itself. Raises `LateCommit` or `RolledBack`. An attempt that
-        `is_held_back` raises without running.
+        no receipts the result itself. Raises `RolledBack`. An attempt that `is_held_back` raises
+        without running.
         """
         if not is_shared(self._connection.store):
             self._report_other_store(record.name)
@@ -117,7 +111,6 @@ class Receipts:
         if row.value:
             return Committed(row.value)
         _give_to_step(_OpenReceipt(table, row.key, row.stamp, self._idle_s, record.name))
-        started = self._connection.local_time()
 
         def is_of_another_attempt(stamp: int) -> bool:
             return stamp != row.stamp
@@ -129,12 +122,12 @@ class Receipts:
                 if not isinstance(error, ExecutionCancelled):
                     _log.exception("job %r: error after step %r committed", head.id, record.name)
                 return Committed(data)
-            is_late = self._connection.local_time() - started >= self._idle_s
-            if is_late and isinstance(error, ResourceError) and _ENDED.search(str(error)):
-                raise LateCommit(str(error)) from error
             cause = error.__cause__ if isinstance(error, ResourceError) else None
+            is_late = cause is not None and sqlstate(cause) == "25P03"  # frozen before its commit
+            # The first `check` of an address runs a query, which SET TRANSACTION cannot follow.
+            is_after_check = sqlstate(error) == "25001" and record.attempts == 1
             may_repeat = record.attempts < _ATTEMPTS_MAX and not record.at_most_once
-            if may_repeat and is_transient(error):
+            if may_repeat and (is_late or is_after_check or is_transient(error)):
                 _log.info("job %r: step %r is repeated: %s", head.id, record.name, error)
                 record.may_have_run = False
                 delay_s = backoff_s(record.attempts, 0.05, 0.5)

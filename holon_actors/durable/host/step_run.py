@@ -17,7 +17,7 @@ from holon_actors.durable.codec import values
 from holon_actors.durable.host.interruptions import is_interruption
 from holon_actors.durable.host.job_output import StepOutput
 from holon_actors.durable.host.journal import Journal
-from holon_actors.durable.host.receipts import Committed, LateCommit, RolledBack
+from holon_actors.durable.host.receipts import Committed, RolledBack
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.timeouts import Timeouts
 from holon_actors.durable.replay import Call, Limit, Pause, Permit, Step, pause_for
@@ -443,8 +443,7 @@ class StepRun:
             raise error
         is_draining = self._services.capacity.is_draining
         if is_done and (
-            type(error) in (LateCommit, RolledBack)
-            or is_interruption(error, is_draining=is_draining)
+            type(error) is RolledBack or is_interruption(error, is_draining=is_draining)
         ):
             self._note_interruption(error)
         else:

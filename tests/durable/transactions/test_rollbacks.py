@@ -120,6 +120,12 @@ async def test_a_lasting_error_fails_the_job(code, runs, postgres_url, monkeypat
     assert not attempts
 
 
+async def test_the_first_step_at_another_address_can_set_its_isolation(balance, postgres_url):
+    url = postgres_url.replace("127.0.0.1", "localhost")
+    await execute(postgres_url, step_of(url, "psycopg", [[SERIALIZABLE, ADD]] * 2))
+    assert balance() == 1
+
+
 async def test_repeats_use_up_no_retries(balance, postgres_url):
     attempts = [[FAIL.format(code)] for code in ("40001", "40001", "22012", "40001")] + [[ADD]]
     await execute(postgres_url, step_of(postgres_url, "psycopg", attempts, retries=1))
