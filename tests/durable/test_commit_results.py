@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from holon_actors.durable.connection import StoreConnection, commit_results
+from holon_actors.durable.connection import StoreConnection, store_connection
 from holon_actors.storage import sqlite_store
 from holon_actors.storage.store import ABSENT, Write
 
@@ -51,7 +51,7 @@ async def commits(tmp_path, monkeypatch):
 
 
 async def test_writers_continue_when_the_next_commit_waits_for_the_disk(commits, monkeypatch):
-    monkeypatch.setattr(commit_results, "_DELAY_MAX_S", 3600)
+    monkeypatch.setattr(store_connection, "_DELAY_MAX_S", 3600)
     await commits.start()
     assert not commits.first.done()
     commits.may_apply.set()
@@ -65,7 +65,7 @@ async def test_a_commit_that_is_stuck_does_not_keep_the_results_of_the_last_one(
 
 
 async def test_closing_delivers_the_results_of_what_is_committed(commits, monkeypatch):
-    monkeypatch.setattr(commit_results, "_DELAY_MAX_S", 3600)
+    monkeypatch.setattr(store_connection, "_DELAY_MAX_S", 3600)
     await commits.start()
     commits.connection.close()
     assert commits.first.result() is True

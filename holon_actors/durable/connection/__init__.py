@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 from holon_actors.durable.connection import idling
-from holon_actors.durable.connection.background_tasks import BackgroundTasks
+from holon_actors.durable.connection.background_tasks import BackgroundTasks, SharedReads
 from holon_actors.durable.connection.current import current_engine, shared_system
 from holon_actors.durable.connection.idling import (
     Cancellable,
@@ -13,7 +13,6 @@ from holon_actors.durable.connection.idling import (
     renewed_lease,
     wake_times,
 )
-from holon_actors.durable.connection.shared_reads import SharedReads
 from holon_actors.durable.connection.store_clock import StoreClock
 from holon_actors.durable.connection.store_connection import (
     POLL_S,

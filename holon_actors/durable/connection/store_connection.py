@@ -6,13 +6,12 @@ import asyncio
 import logging
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from contextvars import Context, copy_context
 from functools import partial
 from itertools import compress
 from typing import TypeVar
 
-from holon_actors.durable.connection.commit_results import CommitResults
 from holon_actors.durable.connection.idling import Cancellable
 from holon_actors.durable.connection.store_clock import StoreClock
 from holon_actors.durable.connection.write_queue import BATCH_WRITES, QueuedWrite, WriteQueue
@@ -31,16 +30,19 @@ from holon_actors.storage.store import (
     locked_stores,
 )
 from holon_actors.util.backoff import backoff_s
+from holon_actors.util.green_threads import threads_are_green
 from holon_actors.util.loop_clock import is_simulated, precise_clock
 
 __all__ = ["POLL_S", "StoreConnection", "connect"]
 
 T = TypeVar("T")
+Results = Sequence[tuple[asyncio.Future[bool], bool]]
 
 POLL_S = 0.2  # between two polls for what other engines have done
 UNAVAILABLE_S = 30.0  # after which a method raises `StoreUnavailable`
 _LARGE_BATCH = 16  # writes
 _PAGE = 1_000  # rows
+_DELAY_MAX_S = 0.003  # of results, as the next commit may have to wait for another process
 _STALLED_S = 30.0
 _NO_COMMIT = "no commit has finished"
 
@@ -454,3 +456,48 @@ def _rng_of(loop: asyncio.AbstractEventLoop) -> random.Random:
         key = "holon_store_connections"
         seed = vars(loop)[key] = vars(loop).get(key, 0) + 1
     return random.Random(seed)  # noqa: S311  # unique, but no secret
+
+
+class CommitResults:
+    """Delivers results in the order of their commits. It never blocks the event loop.
+
+    The thread of a SQLite store needs the GIL between its statements. Writers that continued at
+    once would keep it until they all wait again, and the loop would then be idle during the commit.
+    """
+
+    def __init__(self, store: Store, loop: asyncio.AbstractEventLoop) -> None:
+        self._loop = loop
+        # See `SqliteStore.before_sync`.
+        self._before_sync: set[Callable[[], None]] | None = getattr(store, "before_sync", None)
+        self._delayed: Results = ()
+        self._timer: asyncio.TimerHandle | None = None
+
+    def deliver(self, results: Results, *, large_commit_follows: bool) -> None:
+        """Deliver results now, or when the commit that follows begins to wait for the disk."""
+        self.flush()
+        if large_commit_follows and self._before_sync is not None and not threads_are_green():
+            self._delayed = results
+            self._timer = self._loop.call_later(_DELAY_MAX_S, self.flush)
+            self._before_sync.add(self._flush_from_thread)
+        else:
+            _set_results(results)
+
+    def flush(self) -> None:
+        """Deliver the delayed results."""
+        if self._timer is None or self._before_sync is None:
+            return
+        self._before_sync.discard(self._flush_from_thread)
+        self._timer.cancel()
+        self._timer = None
+        results, self._delayed = self._delayed, ()
+        _set_results(results)
+
+    def _flush_from_thread(self) -> None:
+        with suppress(RuntimeError):  # the loop is closed
+            self._loop.call_soon_threadsafe(self.flush)
+
+
+def _set_results(results: Results) -> None:
+    for future, is_applied in results:
+        if not future.done():
+            future.set_result(is_applied)
