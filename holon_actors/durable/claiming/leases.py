@@ -90,7 +90,7 @@ class Leases:
         self.holders: list[str] = []  # the engines that have a row, expired or not
         self._decoded: dict[Row, Lease] = {}  # of the last poll
         self._lock = asyncio.Lock()
-        self.written_until = 0.0  # the expiry in the last renewal
+        self.written_until = 0.0  # the expiry in the last renewal, which later reads must show
         self._orphans_until = -math.inf  # see `expect_orphans`
         self._next_search: dict[bytes, float] = {}  # by prefix
 
@@ -177,14 +177,6 @@ class Leases:
                 self.written_until = lease.until
                 return started
 
-    def check_read(self, written_until: float) -> None:
-        """Check that the last `observe` has seen a renewal that was committed before its read."""
-        own = (each for each in self._decoded.values() if each.engine == self.engine_id)
-        if any(lease.until >= written_until for lease in own):
-            self._connection.note_success(_STALE_READS)
-        else:
-            self._connection.watch(_STALE_READS)
-
     def _note_expiry(self) -> None:
         self._has_row = False
         self._is_missing = True
@@ -264,11 +256,15 @@ class Leases:
             Range(start, end, _ORPHANS_PER_POLL) for start, end in zip(starts, ends, strict=True)
         ]
 
-    async def observe(self, rows: Sequence[Row], now: float) -> bool:
+    async def observe(self, rows: Sequence[Row], now: float, written_until: float) -> bool:
         """Record all leases, and delete those of dead engines. Returns whether there were any."""
         known = self._decoded
         self._decoded = {row: known.get(row) or Lease.of(row.value) for row in rows}
         leases = [*self._decoded.items()]
+        if any(each.engine == self.engine_id and each.until >= written_until for _, each in leases):
+            self._connection.note_success(_STALE_READS)
+        else:
+            self._connection.watch(_STALE_READS)
         dead = [(row, lease) for row, lease in leases if self._is_dead(lease, now)]
         if dead or len(self.peers.leases) != len(rows) or known.keys() != self._decoded.keys():
             self.peers = Peers(lease for row, lease in leases if (row, lease) not in dead)

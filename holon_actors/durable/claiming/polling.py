@@ -129,8 +129,7 @@ class Poller:
             watcher.note_rows(rows)
         leases, timers, stopping = own
 
-        has_more = await self._leases.observe(leases, snapshot.now)
-        self._leases.check_read(written_until)
+        has_more = await self._leases.observe(leases, snapshot.now, written_until)
         if any(orphans):
             self._leases.expect_orphans()
             has_more |= await self._takeover.recover([*chain(*orphans)])

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 from holon_actors.durable.client import StagedCalls
-from holon_actors.durable.connection import BackgroundTasks, StoreConnection
+from holon_actors.durable.host.job_runner import JobRunner
 from holon_actors.errors import ConfigError
 from holon_actors.storage.store import Range, Row
 
@@ -22,18 +22,12 @@ class StagedWatcher:
 
     timers: Sequence[bytes] = ()
 
-    def __init__(
-        self,
-        connection: StoreConnection,
-        calls: StagedCalls,
-        tasks: BackgroundTasks,
-        on_applied: Callable[[], None],
-    ) -> None:
-        self._connection = connection
+    def __init__(self, calls: StagedCalls, runner: JobRunner) -> None:
+        self._connection = runner.connection
         self._calls = calls
         self._last_keys: set[bytes] = set()
-        self._tasks = tasks
-        self._on_applied = on_applied
+        self._tasks = runner.tasks
+        self._on_applied = runner.poll_soon
         self._is_busy = False
         self._failure = ""
 
