@@ -16,7 +16,6 @@ __all__ = [
     "COMMIT_IF_PRESENT",
     "COMMIT_MANY",
     "COMMIT_WITH_TIME",
-    "CREATE_COMMIT_MANY",
     "CREATE_FUNCTIONS",
     "CREATE_TABLES",
     "CREATE_WITH_TIME",
@@ -197,7 +196,7 @@ END $$;
 
 # Like `holon_commit_1` without clears, and with one statement for all rows of a kind. A store works
 # without it, as one of an older release may lack it.
-CREATE_COMMIT_MANY = f"""
+CREATE_FUNCTIONS += f"""
 CREATE FUNCTION holon_commit_many_1(
     guards bytea[], expected bigint[], stamps bigint[], guard_values bytea[],
     change_owners bigint[], change_keys bytea[], change_values bytea[]

@@ -16,12 +16,8 @@ from urllib.parse import quote, unquote
 from holon_actors.errors import ConfigError
 from holon_actors.storage._store_threads import check_format
 from holon_actors.storage.copy_support import Format
-from holon_actors.storage.postgres_script import (
-    checked_schema,
-    creation_script,
-    first_store_in,
-    literal,
-)
+from holon_actors.storage.postgres_script import checked_schema, creation_script, literal
+from holon_actors.storage.shared_table import first_store_in
 from holon_actors.storage.store import StoreFailure
 
 __all__ = ["Setup"]

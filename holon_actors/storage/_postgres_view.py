@@ -23,7 +23,7 @@ def _text_of(data: str) -> str:
     surrogate pair, is escaped, or one job would fail every query.
     """
     return f"""CASE WHEN getdatabaseencoding() IN ('UTF8', 'SQL_ASCII')
-            AND encode({data}, 'hex') !~ '^(?:..)*(?:00|ed[ab])'
+            AND encode({data}, 'hex') !~ '^(..)*(00|ed[ab])'
         THEN convert_from({data}, 'UTF8') ELSE encode({data}, 'escape') END"""
 
 

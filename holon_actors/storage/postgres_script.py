@@ -8,14 +8,11 @@ from __future__ import annotations
 import re
 
 from holon_actors.errors import ConfigError
-from holon_actors.storage._postgres_schema import (
-    CREATE_COMMIT_MANY,
-    CREATE_FUNCTIONS,
-    CREATE_TABLES,
-)
+from holon_actors.storage._postgres_schema import CREATE_FUNCTIONS, CREATE_TABLES
 from holon_actors.storage._postgres_view import CREATE_VIEW
+from holon_actors.storage.shared_table import first_store_in
 
-__all__ = ["checked_schema", "creation_script", "first_store_in", "literal"]
+__all__ = ["checked_schema", "creation_script", "literal"]
 
 _NAME_BYTES_MAX = 63
 
@@ -34,31 +31,13 @@ def literal(text: str) -> str:
     return f"'{text}'" if escaped == text else f"E'{escaped}'"
 
 
-def first_store_in(path: str) -> str:
-    """Return the SQL for the first schema of a search path that has a store. Unlike PostgreSQL, it
-    does not skip one that the role may not use.
-    """
-    return f"""(
-    SELECT nspname
-    FROM regexp_matches({path}, '(("[^"]*")+|[^, ]+)', 'g') WITH ORDINALITY p (part, n)
-    JOIN pg_namespace s ON nspname = CASE
-        WHEN part[1] IN ('$user', '"$user"') THEN current_user
-        WHEN part[2] IS NULL THEN lower(part[1] COLLATE "C")::name
-        ELSE replace(left(substr(part[1], 2), -1), '""', '"')::name END
-    JOIN pg_class ON relnamespace = s.oid AND relname IN ('holon_format', 'holon_rows')
-    ORDER BY n LIMIT 1
-)"""  # noqa: S608 - constants
-
-
 def creation_script(schema: str | None) -> str:
     """Return the SQL for the store in a schema, or in the search path. Raises `ConfigError`."""
     default = f"coalesce({first_store_in('old_path')}, current_schema())"
     functions = "".join(
         f"\nIF to_regproc('{name}') IS NULL THEN\n{create}\n"
         f"GRANT EXECUTE ON FUNCTION {name} TO PUBLIC;\nEND IF;\n"
-        for create, name in re.findall(
-            r"(?s)(CREATE FUNCTION (\w+).*?\$\$;)", CREATE_FUNCTIONS + CREATE_COMMIT_MANY
-        )
+        for create, name in re.findall(r"(?s)(CREATE FUNCTION (\w+).*?\$\$;)", CREATE_FUNCTIONS)
     )
     return f"""\
 -- Creates the missing parts of a Holon store, and changes nothing that exists.

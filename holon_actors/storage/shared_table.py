@@ -14,7 +14,14 @@ from holon_actors.errors import ConfigError
 from holon_actors.storage.app_connections import Address, AppConnection
 from holon_actors.storage.store import FORMAT
 
-__all__ = ["DATABASE_IDENTITY", "SharedStore", "SharedTable", "find_table", "is_shared"]
+__all__ = [
+    "DATABASE_IDENTITY",
+    "SharedStore",
+    "SharedTable",
+    "find_table",
+    "first_store_in",
+    "is_shared",
+]
 
 # A physical copy has all that is stored, even the system identifier, but not the time at which the
 # server has started. These are bytes, which no setting or encoding of a session changes.
@@ -22,10 +29,26 @@ DATABASE_IDENTITY = (
     "timestamptz_send(pg_postmaster_start_time()) || convert_to(current_database(), 'UTF8')"
 )
 _SERVER_BYTES = 8
+
+
+def first_store_in(path: str) -> str:
+    """Return the SQL for the first schema of a search path that has a store. Unlike PostgreSQL, it
+    does not skip one that the role may not use.
+    """
+    return f"""(
+    SELECT nspname
+    FROM regexp_matches({path}, '(("[^"]*")+|[^, ]+)', 'g') WITH ORDINALITY p (part, n)
+    JOIN pg_namespace s ON nspname = CASE
+        WHEN part[1] IN ('$user', '"$user"') THEN current_user
+        WHEN part[2] IS NULL THEN lower(part[1] COLLATE "C")::name
+        ELSE replace(left(substr(part[1], 2), -1), '""', '"')::name END
+    JOIN pg_class ON relnamespace = s.oid AND relname IN ('holon_format', 'holon_rows')
+    ORDER BY n LIMIT 1
+)"""  # noqa: S608 - constants
+
+
 # The table in the schema $1, or else in the search path of a new session of the role $2.
-_FIND = f"""
-SELECT {DATABASE_IDENTITY} || decode('00', 'hex') || convert_to(quote_ident(nspname), 'UTF8')
-FROM regexp_matches(coalesce(nullif($1::text, ''), (
+_PATH = """coalesce(nullif($1::text, ''), (
     SELECT substr(setting, 13) FROM pg_db_role_setting, unnest(setconfig) setting
     WHERE starts_with(setting, 'search_path=')
         AND setrole IN (0, quote_ident(session_user)::regrole::oid)
@@ -34,13 +57,13 @@ FROM regexp_matches(coalesce(nullif($1::text, ''), (
 ), (
     SELECT reset_val FROM pg_settings
     WHERE name = 'search_path' AND (reset_val = boot_val OR source = 'configuration file')
-)), E'(?:\\x22[^\\x22]+\\x22)+|[[:alnum:]_$]+', 'g') WITH ORDINALITY path (part, place)
-JOIN pg_namespace n ON CASE part[1] WHEN '"$user"' THEN nspname = session_user
-    ELSE part[1] IN (quote_ident(nspname), '"' || nspname || '"') END
-JOIN pg_class c ON relnamespace = n.oid AND relname = 'holon_format'
-WHERE session_user = $2::text AND current_user = session_user AND NOT pg_is_in_recovery()
+))"""
+_FIND = f"""
+SELECT {DATABASE_IDENTITY} || decode('00', 'hex') || convert_to(quote_ident(nspname), 'UTF8')
+FROM pg_namespace n JOIN pg_class c ON relnamespace = n.oid AND relname = 'holon_format'
+WHERE nspname = {first_store_in(_PATH)} AND current_user = session_user AND NOT pg_is_in_recovery()
     AND has_schema_privilege(n.oid, 'usage') AND has_table_privilege(c.oid, 'select')
-ORDER BY place LIMIT 1
+    AND session_user = $2::text
 """  # noqa: S608 - constants
 
 # A subquery without references to the rows runs once.

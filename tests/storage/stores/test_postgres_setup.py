@@ -155,6 +155,14 @@ async def test_a_store_in_a_schema_without_usage_is_not_skipped(sql, limited, na
     assert sql(STORES) == [(name,)]
 
 
+async def test_a_first_call_in_a_transaction_skips_no_schema_either(sql, limited):
+    sql(script() + script("--schema", "jobs"))
+    sql(f"ALTER ROLE {limited.rpartition('/')[2]} SET search_path = jobs, public")
+    async with await psycopg.AsyncConnection.connect(limited) as connection:
+        with pytest.raises(ConfigError, match="denied for schema"):
+            await DurableEngine(limited).submit("report", connection=connection)
+
+
 async def test_a_second_store_is_logged_unless_its_schema_is_named(sql, postgres_url, caplog):
     await use(f"{postgres_url}?schema=a")
     await use(f"{postgres_url}?schema=b")
