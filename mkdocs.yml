@@ -118,6 +118,7 @@ nav:
           - how-to/upgrade-raft.md
           - how-to/recover-raft.md
           - how-to/back-up.md
+          - how-to/postgres.md
   - Concepts:
       - concepts/overview.md
       - concepts/replay.md

@@ -1,4 +1,4 @@
-"""Runs the backup and restore commands of docs/store.md."""
+"""Runs the backup and restore commands of docs/store.md, and the SQL of its how-to page."""
 
 from __future__ import annotations
 
@@ -14,11 +14,13 @@ import pytest
 
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine
+from holon_actors.storage.postgres_script import creation_script
 from tests.support.services.server import ServiceMissing, skip_or_fail
 
 pytestmark = pytest.mark.system
 
 PAGE = (Path(__file__).parents[2] / "docs" / "store.md").read_text()
+HOW_TO = (Path(__file__).parents[2] / "docs" / "how-to" / "postgres.md").read_text()
 
 
 @flow(durable=True)
@@ -80,11 +82,11 @@ class Shop:
             "PGPORT": str(self._server.port),
             "PGUSER": role,
             "PGPASSWORD": "secret",
-            "STORE": self.address(role),
+            "PGOPTIONS": quoted("PGOPTIONS=").partition("=")[2] if self._has_schema else "",
         }
 
     def sql(self, statement):
-        self._server.sql(statement, self.address("shop_owner"))
+        return self._server.sql(statement, self.address("shop_owner"))
 
     def create(self):
         self.drop()
@@ -101,28 +103,51 @@ class Shop:
 def shop(request, postgres):
     if not (postgres.programs / "pg_dump").exists():
         skip_or_fail(ServiceMissing("pg_dump is missing: install the package postgresql-client"))
-    for role in ("shop", "shop_owner"):
+    for role in ("shop", "shop_owner", "grafana"):
         postgres.sql(f"CREATE ROLE {role} LOGIN PASSWORD 'secret'")
     shop = Shop(postgres, has_schema=request.param == "own schema")
     yield shop
     shop.drop()
-    postgres.sql("DROP ROLE shop, shop_owner")
+    postgres.sql("DROP ROLE shop, shop_owner, grafana")
 
 
 @pytest.mark.services("postgres")
 @pytest.mark.parametrize("database", ["the same", "a new one"])
-async def test_a_postgres_store_returns_to_its_backup(shop, database, tmp_path):
+@pytest.mark.parametrize("has_view", [True, False])
+async def test_a_postgres_store_returns_to_its_backup(shop, database, has_view, tmp_path):
     shop.create()
     async with DurableEngine(shop.address("shop_owner")):
         (grants,) = re.findall(r"```sql\n(GRANT.*?)```", PAGE, re.DOTALL)
         shop.sql(grants)
+    if not has_view:  # as in 0.3.0
+        shop.sql("DROP VIEW holon_jobs")
     async with DurableEngine(shop.address("shop"), flows=[order]) as engine:
         await engine.submit(order, "book", id="before")
         await run("pg_dump ", tmp_path, **shop.variables("shop"))
         await engine.submit(order, "pen", id="after")
     if database == "a new one":
         shop.create()
-    await run("pg_restore ", tmp_path, **shop.variables("shop_owner"))
-    if database == "a new one":
-        await run("python ", tmp_path, **shop.variables("shop_owner"))
+    else:
+        shop.sql(creation_script(None))
+    for command in ("psql ", "pg_restore ", "holon store schema |"):
+        await run(command, tmp_path, **shop.variables("shop_owner"))
+    assert shop.sql("SELECT id FROM holon_jobs") == [("before",)]
     await check_restored(shop.address("shop"))
+
+
+@pytest.mark.services("postgres")
+@pytest.mark.parametrize("shop", ["public"], indirect=True)
+async def test_the_roles_of_the_how_to_work_with_a_password_that_changes(shop, postgres, tmp_path):
+    grants, query = re.findall(r"```sql\n(.*?)```", HOW_TO, re.DOTALL)
+    shop.create()
+    shop.sql(creation_script("jobs") + grants)
+    passfile = tmp_path / "pgpass"
+    passfile.touch(0o600)
+    options = f"schema=jobs&create=false&passfile={passfile}"
+    client = DurableEngine(f"postgresql://shop@{postgres.address}/shop?{options}")
+    for password in ("first", "second"):
+        postgres.sql(f"ALTER ROLE shop PASSWORD '{password}'")
+        passfile.write_text(f"*:*:*:shop:{password}")
+        postgres.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename='shop'")
+        await client.submit(order, "book")
+    assert [row[:2] for row in postgres.sql(query, shop.address("grafana"))] == [("order", 2)]
