@@ -126,6 +126,9 @@ class Receipts:
             is_late = cause is not None and sqlstate(cause) == "25P03"  # frozen before its commit
             # The first `check` of an address runs a query, which SET TRANSACTION cannot follow.
             is_after_check = sqlstate(error) == "25001" and record.attempts == 1
+            if isinstance(error, ConfigError):  # a restart makes the server look like a copy
+                current = await self._connection.shared_table(retry_config_errors=True)
+                is_after_check = current.database != table.database
             may_repeat = record.attempts < _ATTEMPTS_MAX and not record.at_most_once
             if may_repeat and (is_late or is_after_check or is_transient(error)):
                 _log.info("job %r: step %r is repeated: %s", head.id, record.name, error)

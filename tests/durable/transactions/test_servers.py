@@ -213,3 +213,23 @@ async def test_a_response_is_read_that_the_socket_does_not_show(postgres_url):
         assert await store.query(ask) == [b"7"]
     finally:
         store.close()
+
+
+def test_a_restart_just_before_a_step_connects_is_not_taken_for_a_copy(postgres, postgres_url):
+    restarts = [postgres.restart]
+
+    @resource(scope="call")
+    def database():
+        while restarts:
+            restarts.pop()()
+        with psycopg.connect(postgres_url, host="localhost", hostaddr="127.0.0.1") as connection:
+            yield connection
+
+    @flow(transaction=database)
+    def credit(cents: int, *, db=needs(database)) -> None:
+        db.execute("INSERT INTO ledger VALUES (%s)", [cents])
+
+    postgres.sql("CREATE TABLE ledger (cents int)", postgres_url)
+    with blocking.DurableEngine(postgres_url, [credit]) as jobs:
+        jobs.execute(credit, 1)
+    assert postgres.sql("TABLE ledger", postgres_url) == [(1,)]
