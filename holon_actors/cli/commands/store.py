@@ -32,7 +32,7 @@ _HOW_TO_CONTINUE = (
     cls=DetailedCommand,
     epilog="JSON of `store copy`: `source`, `target`, `rows`, `bytes`. Of `store schema`: `sql`.",
 )
-@click.argument("words", nargs=-1, metavar="copy SOURCE TARGET | schema")
+@click.argument("words", nargs=-1, metavar="copy SOURCE TARGET")
 @click.option("--schema", metavar="NAME", help="The PostgreSQL schema, for `store schema`.")
 @click.option("--restart", is_flag=True, help="Replace an incomplete copy in TARGET.")
 @click.option(
@@ -54,8 +54,8 @@ def command(
     verifies them. Each is the path of a SQLite file, or postgresql://... Stop all engines and
     clients of SOURCE first. It stays unchanged.
 
-    `schema` prints the SQL that creates a store in PostgreSQL, or adds what one lacks. It needs no
-    server. Without --schema, the SQL follows the search path.
+    `holon store schema` prints the SQL that creates a store in PostgreSQL, or adds what one lacks.
+    It needs no server. Without --schema, the SQL follows the search path.
     """
     if words == ("schema",):
         from holon_actors.storage.postgres_script import creation_script  # noqa: PLC0415  # slow
