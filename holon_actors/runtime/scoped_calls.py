@@ -16,6 +16,7 @@ from contextlib import (
     suppress,
 )
 from contextvars import Context, copy_context
+from functools import partial
 from inspect import isasyncgen
 from traceback import walk_tb
 from typing import Any
@@ -28,11 +29,15 @@ from holon_actors.flows.resource_set import ResourceSet
 from holon_actors.flows.resources import Resource
 from holon_actors.flows.running import current_call
 from holon_actors.runtime import django_calls
+from holon_actors.runtime.errors import FlowExited
 from holon_actors.util.libraries import has_django, has_sentry
+from holon_actors.util.tracebacks import exc_info_of
 
-__all__ = ["ScopedCalls", "sentry_scope_of"]
+__all__ = ["ScopedCalls", "reported_to_sentry"]
 
 Call = Callable[[Any], Any]
+
+_REPORTED = "_holon_reported"
 
 
 class ScopedCalls(FunctionCalls):
@@ -132,15 +137,35 @@ def _new_sentry_scope(flow: str, job_id: str | None = None) -> Iterator[Any]:
         scope.set_tag("holon.flow", flow)
         if job_id := job_id or current_call().job_id:
             scope.set_tag("holon.job_id", job_id)
+        scope.add_error_processor(partial(_note_reported, job_id or ""))
         yield scope
 
 
-def sentry_scope_of(error: BaseException, flow: str, job_id: str) -> AbstractContextManager[Any]:
+def _note_reported(job_id: str, event: Any, exc_info: Any) -> Any:
+    vars(exc_info[1])[_REPORTED] = job_id
+    return event
+
+
+@contextmanager
+def reported_to_sentry(error: BaseException, flow: str, job_id: str = "") -> Iterator[Any]:
+    """Yield the `exc_info` with which to log a failure. Afterwards send it to Sentry, unless that
+    has made an event of a log record, which depends on its version and settings.
+    """
+    exc_info = exc_info_of(error)
+    if not has_sentry():
+        yield exc_info
+        return
+    with _sentry_scope_of(error, flow, job_id):
+        yield exc_info
+        errors = error, exc_info[1], error.__cause__ if isinstance(error, FlowExited) else error
+        if job_id not in [vars(each or error).get(_REPORTED) for each in errors]:
+            sys.modules["sentry_sdk"].capture_exception(exc_info)
+
+
+def _sentry_scope_of(error: BaseException, flow: str, job_id: str) -> AbstractContextManager[Any]:
     """Return the scope in which to report a job's error: that of the call which has raised it, or a
     new one. It is read from the traceback, as an attribute would be stored and sent with the error.
     """
-    if not has_sentry():
-        return nullcontext()
     frames = (frame for frame, _ in walk_tb(error.__traceback__) if frame.f_globals is globals())
     for scope in (frame.f_locals.get("scope") for frame in frames):
         if isinstance(scope, _Scope) and scope.sentry is not None:

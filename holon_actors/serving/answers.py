@@ -5,9 +5,8 @@ from __future__ import annotations
 import logging
 
 from holon_actors.runtime.outcomes import CallOutcome, is_rejection, outcome_of_error
-from holon_actors.runtime.scoped_calls import sentry_scope_of
+from holon_actors.runtime.scoped_calls import reported_to_sentry
 from holon_actors.serving.call import Answer, Code
-from holon_actors.util.tracebacks import exc_info_of
 
 __all__ = ["answer_to_error", "code_of_error", "log_failure"]
 
@@ -38,5 +37,5 @@ def log_failure(flow: str, answer: Answer, trace_id: str, failure_id: str = "") 
     """Log an answer if it is a failure, with the ids that its caller gets."""
     if answer.code is Code.FAILED and answer.error is not None:
         ids = f"{failure_id}, trace {trace_id}" if failure_id else f"trace {trace_id}"
-        with sentry_scope_of(answer.error, flow, ""):
-            _log.error("flow %r failed (%s)", flow, ids, exc_info=exc_info_of(answer.error))
+        with reported_to_sentry(answer.error, flow) as exc_info:
+            _log.error("flow %r failed (%s)", flow, ids, exc_info=exc_info)

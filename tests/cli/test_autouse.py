@@ -9,7 +9,7 @@ import httpx
 import pytest
 
 from holon_actors import Rejected
-from holon_actors.durable import DurableEngine
+from holon_actors.durable import DurableEngine, JobPaused, JobTimeout
 
 APPLICATION = """
 from pathlib import Path
@@ -83,6 +83,10 @@ in_process = flow(_visit, isolation="process")
 @flow
 async def on_loop(user):
     _visit(user)
+
+@flow
+def unstorable():
+    return object()
 """
 
 
@@ -137,21 +141,29 @@ def test_a_workers_file_may_only_set_up_a_package_whose_tests_are_not_imported(
     assert notes() == ["setup"]
 
 
+@pytest.mark.parametrize("integrations", ["[logs]", "[]"])
 async def test_sentry_has_a_scope_for_each_call_and_one_event_for_a_failed_job(
-    start_holon, write, tmp_path
+    start_holon, write, tmp_path, integrations
 ):
     names = ("in_thread", "on_loop", "in_process")
-    worker = start_holon("worker", write("app.py", WITH_SENTRY), "--store=jobs.db")
+    code = WITH_SENTRY.replace("[logs]", integrations)
+    worker = start_holon("worker", write("app.py", code), "--store=jobs.db")
     async with DurableEngine(tmp_path / "jobs.db") as client:
         for name in names:
             for user in ("ada", "eve", "bob", ""):
                 with suppress(KeyError, Rejected):
                     await client.execute(name, user, id=f"{name}-{user}")
+        with pytest.raises(JobTimeout):
+            await client.execute("on_loop", "", id="on_loop-late", timeout=1e-6)
+        with pytest.raises(JobPaused):
+            await client.execute("unstorable", id="paused")
     worker.terminate()
     worker.communicate(timeout=40)
     events = [json.loads(line) for line in (tmp_path / "events").read_text().splitlines()]
     by_job = {event["tags"]["holon.job_id"]: event for event in events}
-    assert len(events) == len(by_job) == 3 * len(names)
+    assert len(events) == len(by_job) == 3 * len(names) + 2
+    for job, kind in {"on_loop-late": "JobTimeout", "paused": "JobPaused"}.items():
+        assert by_job.pop(job)["exception"]["values"][-1]["type"] == kind
     for job, event in by_job.items():
         name, user = job.split("-")
         expected = [user] if user and job != "in_process-bob" else []

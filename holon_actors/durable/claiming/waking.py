@@ -17,6 +17,7 @@ from holon_actors.durable.rows import (
     JobInput,
     JobRows,
     JobSpan,
+    Outcome,
     keys,
     unpack,
 )
@@ -124,7 +125,14 @@ class Takeover:
 class Timers:
     """Handles the timer rows and inbox markers that a poll finds."""
 
-    def __init__(self, claimer: Claimer, retention_s: float, spans: JobSpans) -> None:
+    def __init__(
+        self,
+        claimer: Claimer,
+        retention_s: float,
+        spans: JobSpans,
+        on_stopped: Callable[[Head, Outcome], None],
+    ) -> None:
+        self._on_stopped = on_stopped
         self._claimer = claimer
         self._retention_s = retention_s
         self._spans = spans
@@ -168,8 +176,14 @@ class Timers:
         for write, is_applied in zip(writes, results, strict=True):
             if is_applied and write.stamp in due_spans:
                 self._spans.record(due_spans[write.stamp])
+            if is_applied and write.value is not None:
+                self._report_outcome(write, Head.of(write.value))
         self.is_catching_up = is_behind and bool(writes)
         return any(results) or is_full
+
+    def _report_outcome(self, write: Write, head: Head) -> None:
+        if (outcome := dict(write.puts).get(keys.outcome(head.id))) is not None:
+            self._on_stopped(head, Outcome.of(outcome))
 
     def _notify_owned_jobs(self, rows: Sequence[Row]) -> dict[tuple[str, bytes], list[Row]]:
         """Pass markers to the jobs in memory. Returns the rows of other jobs, by id and nonce."""

@@ -148,7 +148,7 @@ class JobRunner:
         connection = self.connection
         leases = self.leases
         takeover = Takeover(claimer)
-        timers = Timers(claimer, self.retention_s, self._spans)
+        timers = Timers(claimer, self.retention_s, self._spans, self.report.job_stopped)
         limits = self.steps.limits
         reservations = Reservations(limits, self.tasks, self.poll_soon)
         next_jobs = NextJobs(claimer, limits, reservations, self._services.held_jobs)

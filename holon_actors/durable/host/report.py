@@ -8,13 +8,14 @@ from collections.abc import Mapping
 from typing import Any
 
 from holon_actors.durable.codec import error_text, load_error
+from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.replay import Pause, Step, defines_another
 from holon_actors.durable.rows import Event, Head, Outcome
 from holon_actors.errors import Rejected
 from holon_actors.flows import Flow
-from holon_actors.runtime.scoped_calls import sentry_scope_of
+from holon_actors.runtime.scoped_calls import reported_to_sentry
 from holon_actors.serving.catalog import module_of
-from holon_actors.util.tracebacks import exc_info_of, is_logged
+from holon_actors.util.tracebacks import is_logged
 
 __all__ = ["Report"]
 
@@ -43,7 +44,9 @@ class Report:
         """Note a job that has finished or paused."""
         if head.status == "paused":
             self.paused[head.flow, head.pause_reason or ""] += 1
-            _log.warning("job %r is paused (%s): %s", head.id, head.pause_reason, head.error)
+            paused = JobPaused(head.id, head.pause_reason or "", head.step, head.error)
+            with reported_to_sentry(paused, head.flow, head.id):
+                _log.warning("job %r is paused (%s): %s", head.id, head.pause_reason, head.error)
         elif head.stopped_at is not None:
             self.finished[head.flow, head.status] += 1
 
@@ -55,11 +58,20 @@ class Report:
         if error is None:
             error = load_error(outcome.data)
         message = "job %r of flow %r has failed: %r", head.id, head.flow, head.error
-        with sentry_scope_of(error, head.flow, head.id):
-            if isinstance(error, Rejected) or is_logged(error, head.id):
+        if isinstance(error, Rejected):
+            _log.info(*message)
+            return
+        with reported_to_sentry(error, head.flow, head.id) as exc_info:
+            if is_logged(error, head.id):
                 _log.info(*message)
             else:
-                _log.error(*message, exc_info=exc_info_of(error))
+                _log.error(*message, exc_info=exc_info)
+
+    def job_stopped(self, head: Head, outcome: Outcome) -> None:
+        """Note a job that has timed out or was cancelled without being claimed."""
+        self.job_unloaded(head)
+        if head.status == "failed":
+            self.job_failed(head, outcome, {})
 
     def job_lost(self, head: Head) -> None:
         """Note a job whose write was rejected."""
