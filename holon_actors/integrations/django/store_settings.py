@@ -93,7 +93,7 @@ def _store(*, is_test: bool) -> ProjectStore:
 def _checked(chosen: object) -> Mapping[str, Any]:
     if not isinstance(chosen, Mapping):
         raise InvalidSettings(f"HOLON is a {type(chosen).__name__}: expected {_CHOICES}")
-    if [key for key in chosen if key not in ("SCHEMA", "CREATE")] not in (
+    if [key for key in chosen if key not in ("SCHEMA", "CREATE", "TASKS")] not in (
         [],
         ["DATABASE"],
         ["STORE"],
