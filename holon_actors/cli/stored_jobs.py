@@ -211,7 +211,9 @@ class StoredJobs:
         """Suspend a flow. Warn if the store knows no such flow, as the name may be misspelled."""
         async with responding(self.engine, self.timeout_s):
             is_changed = await self.engine.suspend(flow)
-            is_known = (await self.store.peers()).has(flow) or await self.engine.jobs(1, flow=flow)
+            is_known = (await self.store.peers()).can_run(flow) or await self.engine.jobs(
+                1, flow=flow
+            )
         text = f"suspended {flow}" if is_changed else f"{flow} is already suspended"
         self.print({"suspended": flow, "changed": is_changed}, text)
         if not is_known and not self.as_json:

@@ -53,6 +53,7 @@ class TestEngine(DrivenEngine):
         start: datetime | None = None,
         **settings: Any,
     ) -> None:
+        project = None
         if flows in ((), []) and entities in ((), []) and has_django() and _DJANGO in sys.modules:
             from holon_actors.integrations.django.project import load_project  # noqa: PLC0415
 
@@ -60,6 +61,8 @@ class TestEngine(DrivenEngine):
             flows, entities = project.flows, project.entities
             settings.setdefault("resources", project.resources)
         super().__init__(flows, schedules, entities=entities, start=start, **settings)
+        for each in project.imported if project else ():
+            self._registry.add_imported(each)
 
     async def __aexit__(
         self,

@@ -108,9 +108,9 @@ def command(
     if resources := autouse_resources(target):
         shared["engine"] = _engine_with(resources, concurrency)
     if settings is not None:
-        from holon_actors.durable import DurableEngine  # noqa: PLC0415  # only with a store
+        from holon_actors.cli.servers.durable_file import DurableFile  # noqa: PLC0415  # only then
 
-        shared["store"] = DurableEngine(**settings)
+        shared["store"] = DurableFile(DurableFile.of(target, []).flows, [], []).engine(**settings)
     started = Announcement(
         f"{flow.meta.name} is consuming {source.name} in group {source.group}",
         {"flow": flow.meta.name, "source": source.name, "group": source.group},

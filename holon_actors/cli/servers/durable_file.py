@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, cast
 
 from holon_actors.cli.input.loading import autouse_resources, load_public
+from holon_actors.cli.servers.logs import notice
 from holon_actors.cli.servers.served_flows import (
+    bound_flows,
     flows_of_worker,
     loaded_entities,
     loaded_schedules,
 )
 from holon_actors.durable import DurableEngine, Entity, Schedule
 from holon_actors.durable.client import check_can_be_job
+from holon_actors.durable.replay.same_flows import is_same_flow
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.flows.resources import Resource
 from holon_actors.flows.stages import is_durable
+from holon_actors.typed_values.setting_checks import require
 
 __all__ = ["DurableFile", "load_durable"]
 
@@ -31,6 +35,7 @@ class DurableFile:
     entities: list[type[Entity[Any]]]
     resources: tuple[Resource[Any], ...] = ()  # with `autouse`
     concurrency: int | None = None  # in place of the engine's default
+    imported: Sequence[Flow[Any, Any]] = ()  # they run while no engine has them registered
 
     @classmethod
     def of(
@@ -38,21 +43,44 @@ class DurableFile:
     ) -> DurableFile:
         """Return what a file has, given its flows. Raises FlowLoadError."""
         jobs = [each for each in dict.fromkeys(flows) if is_durable(each) or _can_be_job(each)]
+        listed = [] if target is None else load_public(target).get("holon_jobs", [])
+        are_flows = isinstance(listed, list | tuple) and all(isinstance(e, Flow) for e in listed)
+        require("holon_jobs", listed, are_flows, "a list of flows")
+        jobs = [*{(e.meta.name, e.meta.version, e.body): e for e in (*listed, *jobs)}.values()]
         schedules = [] if target is None else loaded_schedules(target)
         entities = loaded_entities(target, packages)
         return cls(jobs, schedules, entities, autouse_resources(target, packages))
+
+    def with_imported(self, target: str | None, packages: Sequence[str]) -> DurableFile:
+        """Add the flows that a worker's modules import or rename, unless a name is ambiguous."""
+        own = {each.meta.name for each in self.flows}
+        found: dict[tuple[str, str | None], list[Flow[Any, Any]]] = {}
+        for each in bound_flows(target, packages):
+            if each.meta.name not in own and _can_be_job(each):
+                found.setdefault((each.meta.name, each.meta.version), []).append(each)
+        imported = []
+        for (name, _), (first, *others) in found.items():
+            if all(is_same_flow(first, each) for each in others):
+                imported.append(first)
+            else:
+                advice = "give each its own with flow(..., name=...)"
+                notice(f"warning: several flows have the name {name!r}, so none runs: {advice}")
+        return replace(self, imported=imported)
 
     def engine(self, **settings: Any) -> DurableEngine:
         """Return an engine for the file, not yet started. Raises `ConfigError`."""
         if self.concurrency is not None:
             settings.setdefault("max_concurrency", self.concurrency)
-        return DurableEngine(
+        engine = DurableEngine(
             flows=self.flows,
             schedules=self.schedules,
             entities=self.entities,
             resources=self.resources,
             **settings,
         )
+        for each in self.imported:
+            engine._registry.add_imported(each)
+        return engine
 
 
 def load_durable(target: str | None, packages: Sequence[str] = ()) -> DurableFile:
@@ -64,9 +92,9 @@ def load_durable(target: str | None, packages: Sequence[str] = ()) -> DurableFil
     if target is not None and (load := load_public(target).get("holon_durable_file")):
         return cast("DurableFile", load(packages))
     flows = flows_of_worker(target, packages, has_store=True)
-    file = DurableFile.of(target, flows, packages)
-    if not (file.flows or file.schedules or file.entities):
-        check_can_be_job(flows[0])  # raises the reason
+    file = DurableFile.of(target, flows, packages).with_imported(target, packages)
+    if not (file.flows or file.imported or file.schedules or file.entities):
+        check_can_be_job((flows or bound_flows(target, packages))[0])  # raises the reason
     return file
 
 

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import nullcontext, suppress
+from pathlib import Path
+from types import ModuleType
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from holon_actors.actors.remote.spawning import remotable_classes
@@ -30,6 +33,7 @@ if TYPE_CHECKING:
     from holon_actors.durable import Entity, Schedule
 
 __all__ = [
+    "bound_flows",
     "flow_to_call",
     "flows_and_actors",
     "flows_and_authenticator",
@@ -39,8 +43,11 @@ __all__ = [
     "flows_to_serve",
     "loaded_entities",
     "loaded_schedules",
+    "warn_of_skipped_modules",
     "warn_without_store",
 ]
+
+_DEFINES_FLOW = re.compile(rb"^(@|\w.*= *)(\w+\.)*flow\b", re.MULTILINE)
 
 
 def flows_to_serve(target: str) -> list[Flow[Any, Any]]:
@@ -139,6 +146,18 @@ def warn_without_store(target: str) -> None:
         notice(f"warning: without --store, these schedules do not run: {shown}")
 
 
+def warn_of_skipped_modules(packages: Sequence[str]) -> None:
+    """Name the modules of loaded packages that seem to define flows, and that nothing imported."""
+    for package in packages:
+        for root in getattr(sys.modules[package], "__path__", ()):
+            for file in sorted(Path(root).rglob("*.py")):
+                parts = file.relative_to(root).with_suffix("").parts
+                name = ".".join((package, *parts)).removesuffix(".__init__")
+                with suppress(OSError):
+                    if name not in sys.modules and _DEFINES_FLOW.search(file.read_bytes()):
+                        notice(f"warning: skipped a module with flows: add --import {name}")
+
+
 def flow_to_call(target: str) -> Flow[Any, Any]:
     """Return the flow that `target` names, under the name by which servers of its file have it.
     Raises FlowLoadError.
@@ -151,14 +170,43 @@ def flows_of_worker(
     target: str | None, packages: Sequence[str], *, has_store: bool
 ) -> list[Flow[Any, Any]]:
     """Return the flows of a file and of packages. The file is loaded first, and beside packages it
-    may only set them up. Raises FlowLoadError.
+    may only set them up. With a store, it is enough to import flows. Raises FlowLoadError.
     """
     flows: list[Flow[Any, Any]] = []
     if target is not None:
-        with suppress(NoFlows) if packages else nullcontext():
+        with (
+            suppress(NoFlows) if packages or (has_store and bound_flows(target)) else nullcontext()
+        ):
             flows = flows_or_none(target, has_store=True) if has_store else flows_to_serve(target)
-    flows += flows_of_packages(packages)  # the file may be one of their modules
+    for package in packages:  # the file may be one of their modules
+        try:
+            flows += _flows_in(package)
+        except NoFlows:
+            if not (has_store and bound_flows(None, [package])):
+                raise
+    warn_of_skipped_modules(packages)
     return [*{(each.meta.name, each.meta.version, each.body): each for each in flows}.values()]
+
+
+def bound_flows(target: str | None, packages: Sequence[str] = ()) -> list[Flow[Any, Any]]:
+    """Return the flows that a file and packages define or import, also as part of a module, under
+    the names that `submit` uses. With `FILE:FLOW`, the file gives only that one.
+    """
+    if target is not None and names_flow(target):
+        values = [load_one(target), *public_values(None, packages)]
+    else:
+        values = public_values(target, packages)
+    flows = [each for each in values if issubclass(type(each), Flow)]  # evaluates no lazy object
+    names = {each.meta.name for each in flows}
+    roots = tuple({f"{each.__name__}." for each in values if type(each) is ModuleType})
+    for name, module in [*sys.modules.items()]:
+        is_imported = f"{name}.".startswith(roots) and not name.startswith("holon_actors")
+        for key, each in (
+            [*vars(module).items()] if is_imported and type(module) is ModuleType else ()
+        ):
+            if issubclass(type(each), Flow) and key[0] != "_" and each.meta.name not in names:
+                flows.append(each)
+    return [each for each in flows if not goes_by_kind(each) and each.meta.name != "<lambda>"]
 
 
 def flows_of_packages(names: Iterable[str]) -> list[Flow[Any, Any]]:

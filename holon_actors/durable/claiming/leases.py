@@ -217,7 +217,7 @@ class Leases:
             flows=registry.flow_versions,
             labels=sorted(registry.labels),
             missing_labels=[[name, labels] for name, labels in registry.missing_labels.items()],
-            capabilities=self.capabilities,
+            capabilities=self.capabilities | {Peers.FALLBACKS: registry.fallback_names},
         )
 
     async def release(self) -> None:

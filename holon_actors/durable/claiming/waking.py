@@ -5,6 +5,7 @@ stop them, or to learn the flows of their children.
 from __future__ import annotations
 
 import asyncio
+import logging
 import math
 from collections.abc import Callable, Sequence
 
@@ -35,6 +36,9 @@ _CATCH_UP_PAGES = 16  # of due timers, for which claims wait
 _FIRST_TIMER = keys.after(INBOX_MARKERS)
 
 _CHECK_CHILDREN_S = 2.0
+_WARN_AFTER_S = 5.0  # as the engine with the flow may be starting
+
+_log = logging.getLogger("holon_actors.durable")
 
 
 class JobSpans:
@@ -302,12 +306,14 @@ class UnknownChildren:
     """Replays the parent of the first queued job of each flow that this engine does not know.
 
     An engine learns an unregistered flow when it runs the parent. After a restart the parent may be
-    waiting outside of any memory.
+    waiting outside of any memory. Warns once of each flow that no engine learns or has.
     """
 
     def __init__(self, claimer: Claimer) -> None:
         self._claimer = claimer
         self._replayed: set[bytes] = set()  # the nonces of the parents of what is still queued
+        self._first_seen: dict[bytes, float] = {}  # by the nonce of a job that no engine can run
+        self._warned: set[str] = set()
 
     def ranges(self) -> list[Range]:
         """Return the ranges of the first waiting jobs."""
@@ -316,6 +322,7 @@ class UnknownChildren:
     async def check(self) -> Idle:
         """Check the waiting jobs of each flow."""
         parents: set[bytes] = set()
+        unknown: list[Head] = []
         registered = [
             name for lease in self._claimer.leases.peers.leases for name, _ in lease.flows
         ]
@@ -330,16 +337,38 @@ class UnknownChildren:
             for prefix, row in firsts.items():
                 of_flow = keys.with_next_text(row.key, prefix)
                 ranges[prefix] = Range(keys.after(of_flow), keys.after(prefix), 1)
-                is_known = of_flow[len(prefix) :] in known
-                if not is_known and (parent := await self._parent_of(unpack(row.value)[0])):
+                if (name := of_flow[len(prefix) :]) in known:
+                    continue
+                (job,) = await self._claimer.jobs([unpack(row.value)[0]])
+                if job is not None and keys.text(job.head.flow) == name:
+                    unknown.append(job.head)
+                if parent := await self._parent_of(job):
                     parents.add(parent.head.nonce)
                     await self._replay(parent)
         self._replayed &= parents
+        self._warn_of(unknown)
         return Idle(_CHECK_CHILDREN_S)
 
-    async def _parent_of(self, job_id: str) -> JobRows | None:
+    def _warn_of(self, heads: Sequence[Head]) -> None:
+        now = self._claimer.connection.local_time()
+        before, self._first_seen = self._first_seen, {}
+        for head in heads:
+            reason = self._claimer.leases.peers.why_queued(head)
+            if not reason or head.flow in self._warned:
+                continue
+            since = self._first_seen[head.nonce] = before.get(head.nonce, now)
+            if now - since >= _WARN_AFTER_S:
+                self._warned.add(head.flow)
+                _log.warning(
+                    "jobs such as %r stay queued: %s. Start a worker that imports the flow (with"
+                    " Django, in a tasks.py) and has its labels or queue, or list it in"
+                    " `holon_jobs = [...]` in a served file, or in DurableEngine(flows=...)",
+                    head.id,
+                    reason,
+                )
+
+    async def _parent_of(self, job: JobRows | None) -> JobRows | None:
         """Return the nearest job above one that this engine can run."""
-        (job,) = await self._claimer.jobs([job_id])
         while job is not None and job.head.parent is not None:
             parent_id, nonce = job.head.parent
             (job,) = await self._claimer.jobs([parent_id])

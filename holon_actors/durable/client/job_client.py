@@ -496,7 +496,11 @@ class JobClient:
         jobs = self._jobs
         async with jobs.connection.time_limit(id):
             head = await jobs.cancel(id)
-            if head.status in FINISHED or self._driver or not (await jobs.peers()).has(head.flow):
+            if (
+                head.status in FINISHED
+                or self._driver
+                or not (await jobs.peers()).can_run(head.flow)
+            ):
                 return info_of(head)
         with suppress(TimeoutError):
             async with asyncio.timeout(CANCEL_WAIT_S):

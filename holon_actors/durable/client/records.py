@@ -45,7 +45,7 @@ async def records_to_stop(
     connection: StoreConnection, head: Head, peers: Peers, *, retry_config_errors: bool = False
 ) -> list[Record] | None:
     """Return the records of a paused job that is cancelled, if no engine could run its cleanup."""
-    if head.status != "paused" or head.stopping or peers.has(head.flow):
+    if head.status != "paused" or head.stopping or peers.can_run(head.flow):
         return None
     if head.parent is not None and await _has_engine_above(connection, head, peers):
         return None
@@ -59,6 +59,6 @@ async def _has_engine_above(connection: StoreConnection, head: Head, peers: Peer
         if row is None:
             return False
         head = Head.of(row.value)
-        if peers.has(head.flow):
+        if peers.can_run(head.flow):
             return True
     return False

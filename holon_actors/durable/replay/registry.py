@@ -25,7 +25,7 @@ class Registry:
     """Flows by name and version. Raises `ConfigError` for one that cannot run as a job.
 
     The flows that registered ones start as children are *fallbacks*: the engine runs them while no
-    engine has them registered.
+    engine has them registered. So are the flows that a worker's modules import.
 
     A job has only the name and the version of its flow, so these stand for one flow: the registered
     one, or else the first child.
@@ -45,6 +45,7 @@ class Registry:
         self._runnable: dict[str, dict[str | None, AnyFlow]] = {}
         self._runnable_names: tuple[str, ...] | None = None  # as each poll asks for them
         self._fallbacks: dict[str, dict[str | None, AnyFlow]] = {}
+        self.imported: dict[str, dict[str | None, AnyFlow]] = {}  # other fallbacks come first
         self._known: dict[tuple[str, str | None], AnyFlow] = {}  # also those that lack labels
         self._children: dict[tuple[str, str | None], AnyFlow] = {}  # the first that a job started
         self._aliases: dict[str, AnyFlow | None] = {}  # None if several flows have the name
@@ -133,6 +134,17 @@ class Registry:
         if self._may_run(known):
             self._fallbacks.setdefault(name, {}).setdefault(version, known)
 
+    def add_imported(self, flow: AnyFlow) -> None:
+        """Like `add_fallback`, but the name stays free for any other flow."""
+        if self._may_run(flow) and self.is_unknown(flow.meta.name):
+            values.allow_flow(flow)
+            self.imported.setdefault(flow.meta.name, {})[flow.meta.version] = flow
+
+    @property
+    def fallback_names(self) -> list[str]:
+        """The flows that the engine runs only while no engine has them registered."""
+        return [name for name in self._fallbacks | self.imported if name not in self._runnable]
+
     def check_child(self, flow: AnyFlow) -> None:
         """Raise `ConfigError` if a child job would run another flow than the one that it is of."""
         self._check_name(flow)
@@ -159,8 +171,8 @@ class Registry:
         """Return the flows of which the engine may run jobs."""
         if self._runnable_names is None:
             self._runnable_names = tuple(self._runnable)
-        others = (name for name in self._fallbacks if name not in self._runnable)
-        return self._runnable_names + tuple(name for name in others if not peers.has(name))
+        others = (name for name in self.fallback_names if not peers.has(name))
+        return self._runnable_names + tuple(others)
 
     def is_unknown(self, name: str) -> bool:
         """Return whether no flow is registered under a name."""
@@ -199,7 +211,7 @@ class Registry:
         return None if at is None else list(versions.values())[at]
 
     def _fallback_for(self, name: str, version: bytes) -> AnyFlow | None:
-        versions = self._fallbacks.get(name, {})
+        versions = self.imported.get(name, {}) | self._fallbacks.get(name, {})
         for each, flow in versions.items():
             if keys.version(each, is_any=False) == version:
                 return flow

@@ -15,6 +15,7 @@ class Peers:
     """The engines whose leases have not expired, in the order in which they started."""
 
     RETENTION = "retention"  # in `Lease.capabilities`, in seconds; an engine of 0.3.0 has none
+    FALLBACKS = "fallbacks"  # likewise: the flows that it runs while no engine has them registered
 
     def __init__(self, leases: Iterable[Lease] = ()) -> None:
         self.leases = sorted(leases, key=lambda lease: (lease.started_at, lease.engine))
@@ -30,8 +31,13 @@ class Peers:
         return cls(lease for row in rows if (lease := Lease.of(row.value)).until > now)
 
     def has(self, flow: str) -> bool:
-        """Return whether some engine may run a flow."""
+        """Return whether some engine has a flow registered."""
         return flow in self._versions
+
+    def can_run(self, flow: str) -> bool:
+        """Return whether some engine has a flow, if only as a fallback."""
+        fallbacks = (lease.capabilities.get(self.FALLBACKS, ()) for lease in self.leases)
+        return self.has(flow) or any(flow in names for names in fallbacks)
 
     def retention_s(self, flow: str, default: float) -> float:
         """Return the longest retention among the engines that may run a flow."""
@@ -64,7 +70,7 @@ class Peers:
 
     def why_queued(self, head: Head) -> str:
         """Return why no engine can claim a job, or an empty string."""
-        if self.has(head.flow):
+        if self.can_run(head.flow):
             return ""
         for lease in self.leases:
             for name, labels in lease.missing_labels:

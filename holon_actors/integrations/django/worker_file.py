@@ -20,7 +20,7 @@ def holon_durable_file(packages: Sequence[str]) -> DurableFile:
     if not apps.ready:
         django.setup()
     project = load_project(json.loads(os.environ["HOLON_DJANGO_QUEUES"]), packages)
-    if not (project.flows or project.schedules or project.entities):
+    if not (project.flows or project.imported or project.schedules or project.entities):
         raise ConfigError(
             "nothing to run: no installed app has a tasks.py with a flow, an entity, or a @task and"
             " Holon's backend in the setting TASKS"
