@@ -4,13 +4,23 @@ from __future__ import annotations
 
 import sys
 
-__all__ = ["has_django", "has_sentry"]
+__all__ = ["TASK_PACKAGES", "has_django", "has_sentry", "package_of_task"]
+
+TASK_PACKAGES = ("django.tasks", "django_tasks")
 
 
 def has_django() -> bool:
     """Return whether `django.setup()` has loaded the applications in this process."""
     apps = getattr(sys.modules.get("django.apps"), "apps", None)
     return apps is not None and bool(apps.apps_ready)
+
+
+def package_of_task(value: object) -> str | None:
+    """Return the package whose `@task` has made a value, or None if it is no task."""
+    for package in TASK_PACKAGES:
+        if issubclass(type(value), getattr(sys.modules.get(f"{package}.base"), "Task", ())):
+            return package
+    return None
 
 
 def has_sentry() -> bool:

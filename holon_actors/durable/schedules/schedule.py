@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from datetime import UTC, tzinfo
 from enum import Enum
-from typing import Any, Literal
+from typing import Any, Literal, Protocol
 from zoneinfo import ZoneInfo
 
 from cronsim import CronSimError
@@ -14,10 +14,11 @@ from holon_actors.durable.client import ID_MAX, SubmitOptions
 from holon_actors.durable.rows import Times, time_of
 from holon_actors.durable.schedules.scheduled_jobs import default_input
 from holon_actors.errors import ConfigError
-from holon_actors.flows import Flow
+from holon_actors.flows import Args, Flow
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.serving.catalog import Catalog
 from holon_actors.typed_values.setting_checks import check_one_of, require
+from holon_actors.util.libraries import package_of_task
 
 __all__ = ["Catchup", "Schedule"]
 
@@ -34,6 +35,11 @@ class _Default(Enum):
         return "<the scheduled time>"
 
 
+class _Task(Protocol):
+    @property
+    def module_path(self) -> str: ...
+
+
 class Schedule:
     """Creates a job at each time of a cron expression or an interval, while a `DurableEngine` has
     it in `schedules`, or after `put_schedule` has stored it.
@@ -43,7 +49,8 @@ class Schedule:
 
     Args:
         flow: a flow or function, or the name of a flow. An engine that declares the schedule
-            registers the flow, or needs one with that name in `flows`.
+            registers the flow, or needs one with that name in `flows`. A `@task` of Django stands
+            for its name, and gets no arguments by default.
         cron: minute, hour, day, month and weekday, as in "30 2 * * *". With six fields, the first
             is the second.
         every: an interval, instead of `cron`. It counts from 1970, so "1h" is each full hour.
@@ -66,7 +73,7 @@ class Schedule:
 
     def __init__(
         self,
-        flow: Flow[Any, Any] | Callable[..., Any] | str,
+        flow: Flow[Any, Any] | Callable[..., Any] | _Task | str,
         cron: str | None = None,
         *,
         every: Duration | None = None,
@@ -79,6 +86,13 @@ class Schedule:
         key: str | None = None,
         tags: str | Iterable[str] | None = None,
     ) -> None:
+        self._queue: str | None = None  # of a task
+        priority = 0
+        if package_of_task(flow):
+            from holon_actors.integrations.django.task_flows import scheduled_call  # noqa: PLC0415
+
+            flow, input = scheduled_call(flow, Args() if input is _Default.TIME else input)  # noqa: A001
+            self._queue, priority = input["queue_name"], input["priority"]
         is_flow = 0 < len(flow) <= _NAME_MAX if isinstance(flow, str) else callable(flow)
         require("Schedule(flow)", flow, is_flow, "a flow, a function, or the name of a flow")
         is_name = 0 < len(name) <= _NAME_MAX if isinstance(name, str) else name is None
@@ -95,7 +109,9 @@ class Schedule:
             self.name = served.name
         self.catchup = catchup
         self.overlap = overlap
-        self._options = SubmitOptions.checked("Schedule", timeout=timeout, key=key, tags=tags)
+        self._options = SubmitOptions.checked(
+            "Schedule", timeout=timeout, priority=priority, key=key, tags=tags
+        )
         self.timeout = self._options.timeout_s
         self.key = self._options.key
         self.tags = tuple(self._options.tags or ())

@@ -30,6 +30,7 @@ from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.steps import step_flow
 from holon_actors.serving.catalog import Catalog, Flows
 from holon_actors.typed_values.setting_checks import require
+from holon_actors.util.libraries import package_of_task
 
 __all__ = ["DrivenEngine"]
 
@@ -100,12 +101,17 @@ class DrivenEngine(DurableEngine):
 
     def fake(self, step: Any, function: Callable[..., Any]) -> None:
         """Call `function`, sync or async, in place of the steps with the name of `step`, which is a
-        flow or a callable of `flows.step`. It gets their arguments, without resources. A `retry`
-        around the step still applies.
+        flow, a callable of `flows.step` or a `@task` of Django. It gets their arguments, without
+        resources. A `retry` around the step still applies.
 
         Raises `ConfigError` for a durable function or a composition: fake their steps.
         """
         require("fake(function)", function, callable(function), "a function")
+        if package_of_task(step):
+            from holon_actors.integrations.django.backend import fakes_of  # noqa: PLC0415
+
+            self._steps.fakes |= fakes_of(step, function)
+            return
         require("fake(step)", step, callable(step), "a flow, or a callable of flows.step")
         flow = step_flow(step)
         name, names = step_name(flow), step_names_in(flow)

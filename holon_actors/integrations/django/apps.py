@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from django.apps import AppConfig
+from django.conf import settings
 from django.core import checks
 from django.db import router
 from django.db.models.signals import post_migrate
@@ -31,6 +32,10 @@ class HolonConfig(AppConfig):
 def _check_settings(**_: Any) -> list[checks.Error]:
     try:
         store_at(project_store().address)
+        if getattr(settings, "HOLON", {}).get("TASKS", {}) != {}:
+            from holon_actors.integrations.django.backend import check_options  # noqa: PLC0415
+
+            check_options()
     except HolonError as error:
         return [checks.Error(str(error), id="holon.E001")]
     return []

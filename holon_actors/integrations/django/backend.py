@@ -4,7 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from datetime import UTC
+from fnmatch import fnmatchcase
+from importlib import import_module
 from typing import Any
+
+from django.conf import settings
 
 from holon_actors.durable import DurableJobDetails
 from holon_actors.durable.client import open_driver
@@ -12,17 +16,18 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.integrations.django import task_flows
 from holon_actors.integrations.django.client import jobs
+from holon_actors.integrations.django.task_options import options_by_pattern
 from holon_actors.integrations.django.tasks_api import (
     BaseTaskBackend,
     base,
-    exceptions,
-    signals,
+    calling_package,
+    module_of,
     task_backends,
 )
 from holon_actors.jobs import FINISHED, JobNotFound
 from holon_actors.runtime import FlowExited
 
-__all__ = ["Backend", "flows_of_tasks"]
+__all__ = ["Backend", "check_options", "fakes_of", "flows_of_tasks"]
 
 
 class Backend(BaseTaskBackend):
@@ -35,9 +40,16 @@ class Backend(BaseTaskBackend):
     supports_get_result = True
     supports_priority = True
 
+    def __init__(self, alias: str, params: dict[str, Any]) -> None:
+        super().__init__(alias, params)
+        self._package = calling_package()
+        import_module(f"{self._package}.signals")  # which follows changes of the setting
+        if type(self).task_class is base.Task:
+            self.task_class = import_module(f"{self._package}.base").Task
+
     def validate_task(self, task: Any) -> None:
         """Check a task, and remember it for the worker. Django calls this for each new one."""
-        super().validate_task(task)
+        module_of(task, "backends.base").BaseTaskBackend.validate_task(self, task)
         task_flows.note_task(task)
 
     def enqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
@@ -54,13 +66,14 @@ class Backend(BaseTaskBackend):
             delay=0 if task.run_after is None else task.run_after.astimezone(UTC),
         )
         result = task_flows.result_of(task, job.id, call)
-        signals.task_enqueued.send(type(self), task_result=result)
+        module_of(task, "signals").task_enqueued.send(type(self), task_result=result)
         return result
 
     def get_result(self, result_id: str) -> Any:
         """Return the `TaskResult` of a job. Raises `TaskResultDoesNotExist` if the id is unknown or
         has expired, or its job is of no task that the project defines.
         """
+        exceptions = import_module(f"{self._package}.exceptions")
         try:
             details, outcome = jobs._read(lambda: _read_job(str(result_id)))
         except JobNotFound:
@@ -71,14 +84,17 @@ class Backend(BaseTaskBackend):
             raise exceptions.TaskResultDoesNotExist(
                 f"the job {result_id!r} of {info.flow!r} is not from a @task of this project"
             )
+        call["enqueued_at"] = call["enqueued_at"] or info.accepted_at
         attempts = sum(step.attempts for step in details.steps)
         started_at = details.steps[0].started_at if details.steps else None
         result = task_flows.result_of(task, info.id, call, attempts, started_at)
         finished_at = task_flows.datetime_of(info.finished_at)
         if isinstance(outcome, Exception):
+            traceback = details.traceback
             if isinstance(outcome, FlowExited):  # stands for the `SystemExit` of the task
                 outcome = SystemExit()
-            errors = [task_flows.error_of(outcome, details.traceback)]
+                traceback = traceback.rsplit("\nThe above exception was", 1)[0]
+            errors = [task_flows.error_of(task, outcome, traceback)]
             task_flows.update(result, "FAILED", finished_at=finished_at, errors=errors)
         elif info.status == "done":
             task_flows.update(result, "SUCCESSFUL", finished_at=finished_at, _return_value=outcome)
@@ -109,6 +125,23 @@ def _all_queues() -> set[str]:
     declared = (queue for backend in _backends() for queue in backend.queues)
     used = (task.queue_name for task in task_flows.defined_tasks().values())
     return {base.DEFAULT_TASK_QUEUE_NAME, *map(str, declared), *map(str, used)}
+
+
+def check_options() -> None:
+    """Raise `ConfigError` if `HOLON["TASKS"]` is invalid, or has a key that matches no task."""
+    patterns = options_by_pattern()
+    if urls := getattr(settings, "ROOT_URLCONF", None):
+        import_module(urls)  # views may define tasks
+    for pattern in patterns if _backends() else ():
+        if not any(fnmatchcase(path, pattern) for path in task_flows.defined_tasks()):
+            raise ConfigError(f'HOLON["TASKS"]["{pattern}"] matches no @task of the project')
+    flows_of_tasks(None)
+
+
+def fakes_of(task: Any, function: Any) -> dict[str, Any]:
+    """Return what a test engine calls in place of a task, by the names of its steps."""
+    fake = task_flows.function_of(task, function)
+    return {task_flows.flow_name(task, queue): fake for queue in _all_queues()}
 
 
 def flows_of_tasks(queues: Collection[str] | None) -> list[Flow[Any, Any]]:

@@ -7,11 +7,12 @@ a job is a `TaskCall`.
 from __future__ import annotations
 
 import json
+import re
 import sys
 from datetime import UTC, datetime
 from functools import partial
 from importlib import import_module
-from inspect import iscoroutinefunction
+from inspect import iscoroutinefunction, signature
 from traceback import format_exception
 from typing import Any, TypedDict
 
@@ -20,8 +21,13 @@ from django.conf import settings
 from django.utils.module_loading import autodiscover_modules
 
 from holon_actors.errors import ConfigError
-from holon_actors.flows import Flow, current_call, flow, now
-from holon_actors.integrations.django.tasks_api import base, normalize_json, signals
+from holon_actors.flows import Flow, FlowInputError, current_call, flow, now
+from holon_actors.flows.inputs import bind_input, parameters_of
+from holon_actors.flows.retrying import is_covered
+from holon_actors.integrations.django.task_options import options_of
+from holon_actors.integrations.django.tasks_api import base, module_of, normalize_json
+from holon_actors.runtime.nesting import current_execution
+from holon_actors.util.libraries import package_of_task
 from holon_actors.util.tracebacks import mark_as_logged
 
 __all__ = [
@@ -33,9 +39,11 @@ __all__ = [
     "find_task",
     "flow_name",
     "flow_of",
+    "function_of",
     "is_call",
     "note_task",
     "result_of",
+    "scheduled_call",
     "update",
 ]
 
@@ -54,7 +62,7 @@ class TaskCall(TypedDict):
     queue_name: str
     priority: int
     run_after: float | None
-    enqueued_at: float
+    enqueued_at: float | None  # None from a schedule
     task_format: int
 
 
@@ -72,7 +80,7 @@ def defined_tasks() -> dict[str, Any]:
     autodiscover_modules("tasks")
     for name, module in tuple(sys.modules.items()):
         for each in tuple(getattr(module, "__dict__", {}).values()) if ".tasks" in name else ():
-            if issubclass(type(each), base.Task):
+            if package_of_task(each):
                 note_task(each)
     return _tasks
 
@@ -90,10 +98,24 @@ def flow_name(task: Any, queue: str) -> str:
 
 def flow_of(task: Any, queue: str) -> Flow[Any, Any]:
     """Return the flow that runs those jobs."""
-    run = _run_async if iscoroutinefunction(task.func) else _run
-    function = partial(run, task.func.__module__, task.module_path)
-    made: Flow[Any, Any] = flow(function, name=flow_name(task, queue))
+    options = options_of(task.module_path)
+    made: Flow[Any, Any] = flow(function_of(task), name=flow_name(task, queue), **options)
     return made
+
+
+def function_of(task: Any, fake: Any = None) -> partial[Any]:
+    """Return a function that takes a `TaskCall`, and runs the task, or a fake in its place."""
+    run = _run_async if iscoroutinefunction(fake or task.func) else _run
+    return partial(run, task.func.__module__, task.module_path, fake)
+
+
+def scheduled_call(task: Any, data: Any) -> tuple[str, TaskCall]:
+    """Return the flow's name and the input for the jobs of a schedule. Raises `FlowInputError`."""
+    function = partial(task.func, None) if task.takes_context else task.func
+    bound = bind_input(task.module_path, parameters_of(signature(function)), data)
+    call = call_of(task, bound.args, dict(bound.kwargs))
+    call["enqueued_at"] = call["run_after"] = None
+    return flow_name(task, call["queue_name"]), call
 
 
 def call_of(task: Any, args: Any, kwargs: Any) -> TaskCall:
@@ -129,7 +151,7 @@ def result_of(
     task: Any, job_id: str, call: TaskCall, attempts: int = 0, started_at: float | None = None
 ) -> Any:
     """Return the `TaskResult` of a job, with the status READY."""
-    return base.TaskResult(
+    return module_of(task, "base").TaskResult(
         task=task.using(
             backend=call["backend"],
             queue_name=call["queue_name"],
@@ -137,8 +159,8 @@ def result_of(
             run_after=datetime_of(call["run_after"]),
         ),
         id=job_id,
-        status=base.TaskResultStatus.READY,
-        enqueued_at=datetime_of(call["enqueued_at"]),
+        status=module_of(task, "base").TaskResultStatus.READY,
+        enqueued_at=datetime_of(call["enqueued_at"] or started_at),
         started_at=datetime_of(started_at),
         last_attempted_at=datetime_of(started_at),
         finished_at=None,
@@ -152,20 +174,24 @@ def result_of(
 
 def update(result: Any, status: str, **fields: Any) -> None:
     """Change a `TaskResult`. It is frozen for all but its backend."""
-    for name, value in {"status": base.TaskResultStatus[status], **fields}.items():
+    for name, value in {"status": type(result.status)[status], **fields}.items():
         object.__setattr__(result, name, value)
 
 
-def error_of(error: BaseException, traceback: str = "") -> Any:
-    """Return the `TaskError` of an exception."""
-    return base.TaskError(
-        exception_class_path=f"{type(error).__module__}.{type(error).__qualname__}",
+def error_of(task: Any, error: BaseException, traceback: str = "") -> Any:
+    """Return the `TaskError` of an exception. A stored traceback gets Python's last line."""
+    kind = type(error)
+    path = f"{kind.__module__}.{kind.__qualname__}"
+    traceback = re.sub(r"(?m)^flow path: .*\n", "", traceback)
+    traceback = re.sub(rf"(?m)^{kind.__name__}(?=: |$)", path.removeprefix("builtins."), traceback)
+    return module_of(task, "base").TaskError(
+        exception_class_path=path,
         traceback=traceback or "".join(format_exception(error)),
     )
 
 
 class _Attempt:
-    """One run of a task, with its signals."""
+    """One run of a task, with its signals. Only the last one sends `task_finished`."""
 
     def __init__(self, module: str, path: str, call: Any) -> None:
         if not is_call(call):
@@ -178,35 +204,51 @@ class _Attempt:
             find_task(path), running.job_id or "", call, running.attempt, now().timestamp()
         )
         self._sender = type(self._result.task.get_backend())
+        self._signals = module_of(self._result.task, "signals")
+        self._execution = current_execution.get()
 
     def start(self) -> None:
         update(self._result, "RUNNING")
-        signals.task_started.send(self._sender, task_result=self._result)
+        self._signals.task_started.send(self._sender, task_result=self._result)
 
-    def call(self) -> Any:
+    def call(self, fake: Any) -> Any:
         result = self._result
-        context = [base.TaskContext(task_result=result)] if result.task.takes_context else []
-        return result.task.func(*context, *result.args, **result.kwargs)
+        context = module_of(result.task, "base").TaskContext(task_result=result)
+        args = [context, *result.args] if result.task.takes_context else result.args
+        return (fake or result.task.func)(*args, **result.kwargs)
 
     def succeed(self, value: Any) -> None:
-        self._finish("SUCCESSFUL", _return_value=value)
+        if not self._is_abandoned():
+            self._finish("SUCCESSFUL", _return_value=value)
 
     def fail(self, error: BaseException) -> None:
         """For an `except` block: Django logs the exception that is being handled."""
-        self._finish("FAILED", errors=[error_of(error)])
+        if self._is_abandoned() or self._is_retried(error):
+            return
+        self._finish("FAILED", errors=[error_of(self._result.task, error)])
         mark_as_logged(error, self._result.id)
+
+    def _is_abandoned(self) -> bool:
+        """A thread continues after a timeout or a cancellation."""
+        return self._execution is not None and self._execution.withdrawn
+
+    def _is_retried(self, error: BaseException) -> bool:
+        options = options_of(self._result.task.module_path)
+        if self._result.attempts > options.get("retries", 0) or isinstance(error, FlowInputError):
+            return False
+        return is_covered(error, options.get("retry_on", Exception))
 
     def _finish(self, status: str, **fields: Any) -> None:
         update(self._result, status, finished_at=datetime_of(now().timestamp()), **fields)
         # The error of a receiver is logged, and does not change the outcome.
-        signals.task_finished.send_robust(self._sender, task_result=self._result)
+        self._signals.task_finished.send_robust(self._sender, task_result=self._result)
 
 
-def _run(module: str, path: str, call: Any) -> Any:
+def _run(module: str, path: str, fake: Any, call: Any) -> Any:
     attempt = _Attempt(module, path, call)
     try:
         attempt.start()
-        value = _as_json(attempt.call())
+        value = _as_json(attempt.call(fake))
     except (Exception, SystemExit) as error:
         attempt.fail(error)
         raise
@@ -214,11 +256,11 @@ def _run(module: str, path: str, call: Any) -> Any:
     return value
 
 
-async def _run_async(module: str, path: str, call: Any) -> Any:
+async def _run_async(module: str, path: str, fake: Any, call: Any) -> Any:
     attempt = _Attempt(module, path, call)
     try:
         await sync_to_async(attempt.start)()
-        value = _as_json(await attempt.call())
+        value = _as_json(await attempt.call(fake))
     except (Exception, SystemExit) as error:
         await sync_to_async(attempt.fail)(error)
         raise

@@ -11,6 +11,18 @@ def test_the_settings_choose_the_store():
     Project(LEDGER).run_tests("check_settings.py")
 
 
+@pytest.mark.parametrize("django", ["installed", "6"])
+def test_tasks_have_options_schedules_and_fakes(django, tmp_path):
+    Project.ledger(str(tmp_path / "db"), django).run_tests("check_tasks.py", with_plugins=True)
+
+
+def test_jobs_check_knows_the_tasks_of_all_queues(tmp_path):
+    project = Project.ledger(str(tmp_path / "db"))
+    project.run("manage.py", "shell", "-c", "from ledger import tasks; tasks.crash_once.enqueue()")
+    for more in (["--timeout", "60"], ["ledger/tasks.py"]):
+        assert "flow-missing" not in project.run("manage.py", "holon", "jobs", "check", *more)
+
+
 @each_django_and_database
 def test_workers_run_the_jobs_and_tasks_of_a_project(django, store_url):
     Project.ledger(store_url, django).run_tests("check_workers.py")

@@ -15,7 +15,7 @@ from ledger import tasks
 from ledger.models import Note, Order
 
 from holon_actors.integrations.django import Backend, jobs
-from holon_actors.integrations.django.tasks_api import signals
+from holon_actors.integrations.django.tasks_api import module_of
 from holon_actors.testing import TestEngine
 
 DIARY = jobs.ref(tasks.Diary, "ada")  # before the test environment is set up
@@ -78,7 +78,7 @@ def test_a_task_sends_the_three_signals(db, holon_engine):
         seen.append(task_result.status)
 
     for name in ("task_enqueued", "task_started", "task_finished"):
-        getattr(signals, name).connect(receiver, sender=Backend)
+        getattr(module_of(tasks.note, "signals"), name).connect(receiver, sender=Backend)
     for task in (tasks.note, tasks.fail_async):
         task.enqueue("raise")
         engine.run_until_idle()

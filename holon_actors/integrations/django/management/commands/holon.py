@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Any
 
+from django.apps import apps
+
 from holon_actors.integrations.django.management.passing import PassingCommand
+
+_PROJECT = "holon_actors.integrations.django.worker_file"
 
 
 class Command(PassingCommand):
@@ -15,4 +20,20 @@ class Command(PassingCommand):
 
     def handle(self, *arguments: str, **options: Any) -> None:
         """See `BaseCommand`."""
-        self.run_holon(arguments, options)
+        if arguments[:1] == ("jobs",) and "check" in arguments:
+            arguments = _with_project(arguments)
+        self.run_holon(arguments, options, HOLON_DJANGO_QUEUES="null")
+
+
+def _with_project(arguments: tuple[str, ...]) -> tuple[str, ...]:
+    """`jobs check` without a file, or with the `tasks.py` of an app, checks the whole project."""
+    from holon_actors.cli.commands.jobs import command  # noqa: PLC0415  # slow to import
+
+    parsed = command.make_context("jobs", list(arguments[1:]), resilient_parsing=True)
+    files = [Path(app.path, "tasks.py").resolve() for app in apps.get_app_configs()]
+    match parsed.params["words"]:
+        case ["check"]:
+            return (*arguments, _PROJECT)
+        case ["check", file] if Path(file).resolve() in files:
+            return tuple(_PROJECT if each == file else each for each in arguments)
+    return arguments
