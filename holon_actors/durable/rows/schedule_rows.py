@@ -90,7 +90,7 @@ def firing_since(peers: Peers) -> dict[str, int]:
         flow: time_of(lease.started_at)
         for lease in reversed(peers.leases)
         if HOLON_VERSION in lease.capabilities
-        for flow, _ in lease.flows
+        for flow in (*(e[0] for e in lease.flows), *lease.capabilities.get(peers.FALLBACKS, ()))
     }
 
 
