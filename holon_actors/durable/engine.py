@@ -60,7 +60,6 @@ __all__ = ["DurableEngine"]
 
 DRAIN_S = 10.0
 _STEPS = 200
-_STEPS_WITH_DJANGO = 16  # PostgreSQL allows 100 connections by default, for all processes
 _FIRST_WORK_S = 5.0  # for which `start` waits for takeovers and for the replay of paused jobs
 _LEASE_DELETE_S = 2.0
 
@@ -83,7 +82,8 @@ class DurableEngine(ScheduleClient):
             in `flows`.
         system: the `ActorSystem` for the engine's actors; by default the engine starts its own.
         max_concurrency: the number of steps that run at once. By default it is 200, or 16 in a
-            process in which Django is set up, as each step may hold a database connection.
+            process in which Django is set up, as each step may hold a database connection. With
+            Django's pools, it is the size of the smallest.
         isolation: where a step runs unless it sets its own isolation, as for `Engine`.
         lease: other engines take over the jobs when this one has been dead, suspended or cut off
             from the store for this time.
@@ -138,6 +138,7 @@ class DurableEngine(ScheduleClient):
         self._given_system = system
         self._given_engine: Engine | None = None  # a server's, so that they share resources
         self._prepares = False  # set by servers and workers: resources open before any job runs
+        self._max_jobs: int | None = None  # that it claims, see `holon worker --max-tasks`
         self._runner: JobRunner | None = None
         self._state: Literal["new", "starting", "running", "draining", "closed"] = "new"
         self._closing: asyncio.Task[None] | None = None
@@ -146,7 +147,9 @@ class DurableEngine(ScheduleClient):
     @property
     def max_concurrency(self) -> int:
         """The number of steps that run at once."""
-        return self._max_concurrency or (_STEPS_WITH_DJANGO if has_django() else _STEPS)
+        from holon_actors.runtime.django_calls import default_concurrency
+
+        return self._max_concurrency or (default_concurrency() if has_django() else _STEPS)
 
     @max_concurrency.setter
     def max_concurrency(self, steps: int) -> None:
@@ -281,6 +284,8 @@ class DurableEngine(ScheduleClient):
             lease_s=self._lease_s,
             retention_s=self._retention_s,
         )
+        if self._max_jobs is not None:
+            runner.capacity.jobs_left = self._max_jobs
         if self._jobs.connection.had_outage:  # so the other engines have missed renewals too
             runner.leases.note_outage()
         runner.leases.on_expired = partial(_confirm_ownership, runner)

@@ -17,7 +17,16 @@ from typing import Any
 from holon_actors.util.asyncio_private import quiet_shield, running_loop
 from holon_actors.util.libraries import has_django
 
-__all__ = ["as_request", "databases_for_workers", "set_up_worker", "with_own_thread"]
+__all__ = [
+    "as_request",
+    "databases_for_workers",
+    "default_concurrency",
+    "set_up_worker",
+    "with_own_thread",
+]
+
+_CONCURRENCY = 16  # each call may hold a connection, and PostgreSQL allows 100 by default
+_POOL_SIZE = 4  # the default of psycopg
 
 _log = logging.getLogger("holon_actors.resources")
 
@@ -126,3 +135,15 @@ def set_up_worker(databases: dict[str, Any]) -> None:
     for alias in databases.keys() & settings.DATABASES.keys():
         settings.DATABASES[alias]["NAME"] = databases[alias]
     django.setup()
+
+
+def default_concurrency() -> int:
+    """Return how many calls can run at once without waiting for a pooled connection."""
+    from django.conf import settings
+
+    sizes = {"default": _CONCURRENCY}
+    for alias, database in settings.DATABASES.items():
+        if pool := database.get("OPTIONS", {}).get("pool"):
+            given = pool if isinstance(pool, dict) else {}
+            sizes[alias] = given.get("max_size") or given.get("min_size") or _POOL_SIZE
+    return min(sizes.values())

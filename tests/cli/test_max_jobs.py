@@ -14,7 +14,10 @@ def where(number: int):
 """
 
 
-async def test_a_process_is_replaced_after_its_jobs_and_repeats_none(start_holon, write, tmp_path):
+async def test_a_process_is_replaced_after_its_jobs_and_repeats_none(
+    start_holon, write, tmp_path, environment, tmp_path_factory
+):
+    environment["XDG_RUNTIME_DIR"] = str(tmp_path_factory.mktemp("run"))
     async with DurableEngine(tmp_path / "jobs.db") as client:
         jobs = await client.submit_many("where", range(7))
         file = write("app.py", APPLICATION)

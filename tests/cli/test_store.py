@@ -201,7 +201,7 @@ def test_only_a_valid_submission_creates_a_store(holon, shop, tmp_path, words):
     [
         ("jobs --store a --on tcp://127.0.0.1:1", "--store and --on are mutually exclusive"),
         ("worker shop.py --store a --join tcp://127.0.0.1:1", "mutually exclusive"),
-        ("worker shop.py --store a --max-tasks 1", "--max-tasks is for a coordinator"),
+        ("worker shop.py --store a --max-tasks 1 --reload", "--max-tasks does not work with"),
         ("worker shop.py --join tcp://127.0.0.1:1 --lease 1s", "--lease requires --store"),
         ("worker shop.py:lines --store a", "generator"),
         ("submit order --store a --each", "--each is for a coordinator"),

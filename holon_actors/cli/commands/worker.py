@@ -25,7 +25,6 @@ from holon_actors.cli.options.configuration import option
 from holon_actors.cli.options.dashboard import dashboard_of, dashboard_options
 from holon_actors.cli.options.durable import (
     NEEDS_STORE,
-    NOT_WITH_STORE,
     StoreSettings,
     engine_options,
     reject,
@@ -59,7 +58,7 @@ _OF_STORE = ("exclusive", "processes", "watchdog_timeout", "reload")
 
 _EPILOG = """
 With --store, the worker runs the jobs of all flows of the file except generators, and takes no
-tasks from coordinators, even with --bind. --max-tasks is rejected. On SIGTERM it lets the steps in
+tasks from coordinators, even with --bind. --max-tasks counts jobs. On SIGTERM it lets the steps in
 flight finish, and releases its jobs to other workers. It is not ready while the store is
 unavailable. For two versions of a flow, give both the same `name` and different `version`s, and put
 the newer one last.
@@ -196,10 +195,11 @@ def _run_jobs(
     from holon_actors.cli.servers.reloading import is_load_check  # noqa: PLC0415  # as above
     from holon_actors.cli.servers.served_process import ServedProcess  # noqa: PLC0415  # as above
 
-    processes = options["processes"]
+    if options["max_tasks"] and (options["bind"] or options["reload"]):
+        raise click.UsageError("with --store, --max-tasks does not work with --bind or --reload")
+    processes = options["processes"] or (1 if options["max_tasks"] else None)
     watchdog_s = watchdog_s_of(options["watchdog_timeout"], processes)
     check_shared_store(processes, store)
-    reject(["max_tasks"], NOT_WITH_STORE)
     if options["bind"] is None:
         reject(["advertise"], "requires --bind")
     elif processes is not None:
@@ -254,7 +254,7 @@ def _run_engine(
         system = ActorSystem(options["name"], bind=bind, attach=True, **peer)
         if process is None:
             return StoreWorker(file, system, **settings)
-        return SupervisedWorker(file, system, process, **settings)
+        return SupervisedWorker(file, system, process, options["max_tasks"], **settings)
 
     serving = ServingOptions.of(options)
     uvloop = not options["no_uvloop"]

@@ -73,6 +73,7 @@ class _Member:
         self.ready_at = 0.0
         self.unavailable_reason: str | None = None  # such as an outage of its store
         self.is_ending = False  # a signal may then find it without its handler
+        self.is_retiring = False  # after its last job; the end of its channel stops it
 
     @property
     def why_blocked(self) -> str | None:
@@ -82,7 +83,9 @@ class _Member:
 
     def terminate(self, drain_s: float) -> None:
         self.watchdog.expect_exit(drain_s, is_final=True)
-        if not self.is_ending:
+        if self.is_retiring:
+            self.channel.close()
+        elif not self.is_ending:
             self.is_ending = True
             send_signal(self.process, signal.SIGTERM)
 
@@ -286,6 +289,13 @@ class ProcessGroup(Startable):
         async def unable(reason: str | None) -> None:
             member.unavailable_reason = reason
 
+        async def retiring() -> None:
+            if member in self._slots and not self._is_leaving:
+                slot = self._slots.index(member)
+                self._slots[slot], self._failures[slot] = None, 0
+                member.is_retiring = True
+                self._spawn(self._replace(slot))
+
         async def begin(key: str, fingerprint: str, hold: float, again: bool) -> Any:
             record = await self._store.begin(key, fingerprint, hold, again=again)
             return None if record is None else astuple(record)
@@ -295,6 +305,7 @@ class ProcessGroup(Startable):
             "ready": ready,
             "announce": announce,
             "unable": unable,
+            "retiring": retiring,
             "counted": partial(self._note, member),
             "metrics": self.metrics,
             "begin": begin,

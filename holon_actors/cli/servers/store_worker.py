@@ -20,6 +20,9 @@ if TYPE_CHECKING:
 
 __all__ = ["StoreWorker", "SupervisedWorker"]
 
+_CHECK_S = 0.1
+_LAST_JOBS_S = 5.0  # after which the last jobs of a process leave their further steps to the next
+
 
 class StoreWorker(Lifecycle):
     """Runs the jobs, schedules and entities of a file. `settings` are those of `DurableEngine`."""
@@ -111,9 +114,15 @@ class SupervisedWorker(StoreWorker):
     """
 
     def __init__(
-        self, file: DurableFile, system: ActorSystem, process: ServedProcess, **settings: Any
+        self,
+        file: DurableFile,
+        system: ActorSystem,
+        process: ServedProcess,
+        max_jobs: int | None,
+        **settings: Any,
     ) -> None:
         super().__init__(file, system, **settings)
+        self.engine._max_jobs = max_jobs
         self._process = process
         self._last_readings: Readings | None = None
 
@@ -141,11 +150,30 @@ class SupervisedWorker(StoreWorker):
         loop = asyncio.get_running_loop()
         ended = asyncio.Event()
         loop.add_reader(process.channel, ended.set)
+        retiring = loop.create_task(self._retire_after_last_job(ended))
         try:
             await process.report_until(ended, lambda: self.why_not_ready)
         finally:
+            retiring.cancel()
             loop.remove_reader(process.channel)
         raise asyncio.CancelledError  # as after a signal, a drain follows
+
+    async def _retire_after_last_job(self, ended: asyncio.Event) -> None:
+        """No step is interrupted. One that waits for another job does not delay the replacement."""
+        runner = self.engine._runner
+        if runner is None or self.engine._max_jobs is None:
+            return
+        capacity, waited_s = runner.capacity, 0.0
+        while capacity.jobs_left > 0 or (runner.runs and waited_s < _LAST_JOBS_S):
+            waited_s = 0.0 if capacity.jobs_left > 0 else waited_s + _CHECK_S
+            await asyncio.sleep(_CHECK_S)
+        async with asyncio.TaskGroup() as draining:
+            draining.create_task(runner.drain(None))
+            while capacity.load:  # noqa: ASYNC110  # it has no event
+                await asyncio.sleep(_CHECK_S)
+            with suppress(ConnectionError):
+                await self._process.link.request("retiring")
+        ended.set()
 
     async def drain(self, timeout: float = DRAIN_S) -> int:
         """Release all jobs, and report the last counts."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterator, Sequence
 
@@ -59,6 +60,7 @@ class Capacity:
     def __init__(self, max_concurrency: int, leases: Leases, on_free: Callable[[], None]) -> None:
         self.has_backlog = False  # the queue has jobs for this engine
         self.is_draining = False
+        self.jobs_left = math.inf  # that it may still claim, for `--max-tasks`
         self.suspended = SuspendedFlows()
         self._max_concurrency = max_concurrency
         self._leases = leases
@@ -78,7 +80,7 @@ class Capacity:
     @property
     def takes_jobs(self) -> bool:
         """False during a shutdown, and until a lease that has expired is written again."""
-        return not self.is_draining and self._leases.is_held
+        return not self.is_draining and self._leases.is_held and self.jobs_left > 0
 
     @property
     def takes_stopping_jobs(self) -> bool:

@@ -31,7 +31,10 @@ FinalState = tuple[Head, Outcome | None]  # no outcome if it or a descendant is 
 
 def not_found(job_id: str) -> JobNotFound:
     """Return the error for an unknown id."""
-    return JobNotFound(f"the store has no job {job_id!r}: it was never submitted, or has expired")
+    return JobNotFound(
+        f"the store has no job {job_id!r}: it was never submitted, has expired, or was submitted"
+        " in a transaction that has not committed"
+    )
 
 
 class Outcomes:

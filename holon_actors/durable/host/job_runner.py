@@ -317,6 +317,7 @@ class JobRunner:
     def _add(self, run: R) -> R:
         self.runs[run.head.id] = run
         self._is_empty.clear()
+        self.capacity.jobs_left -= 1
         self.capacity.note_use(run.head, 1)
         return run
 
@@ -327,6 +328,7 @@ class JobRunner:
     def remove(self, run: OwnedJob) -> None:
         """Forget a job."""
         del self.runs[run.head.id]
+        self.capacity.jobs_left += 1  # a failed claim does not count, see `job_unloaded`
         self._waiting.pop(run, None)
         self.capacity.note_use(run.head, 0)
         self._services.steps.limits.free_reserved(run.head.id)
@@ -336,6 +338,7 @@ class JobRunner:
     def job_unloaded(self, head: Head, outcome: Outcome | None) -> None:
         """Note the last write of a job: it has finished or paused, or was released."""
         self.report.job_unloaded(head)
+        self.capacity.jobs_left -= not life_cycle.has_no_effects(head)
         if head.span is not None and head.stopped_at is not None:
             self._spans.record(head)
         if head.pause_reason == "flow-changed":

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 from django.apps import AppConfig
 from django.conf import settings
 from django.core import checks
-from django.db import router
+from django.db import connections, router
 from django.db.models.signals import post_migrate
 
 from holon_actors.errors import HolonError
@@ -26,6 +27,7 @@ class HolonConfig(AppConfig):
     def ready(self) -> None:
         """Connect to Django, but not yet to the store."""
         checks.register(_check_settings)
+        checks.register(_check_sqlite)
         post_migrate.connect(_create_store, sender=self)
 
 
@@ -39,6 +41,21 @@ def _check_settings(**_: Any) -> list[checks.Error]:
     except HolonError as error:
         return [checks.Error(str(error), id="holon.E001")]
     return []
+
+
+def _check_sqlite(**_: Any) -> list[checks.Warning]:
+    return [
+        checks.Warning(
+            'a transaction that reads and then writes fails with "database is locked" while a job'
+            " or a request writes to SQLite",
+            hint=f'Add "transaction_mode": "IMMEDIATE" to DATABASES["{alias}"]["OPTIONS"].',
+            id="holon.W001",
+        )
+        for alias, each in connections.settings.items()
+        if each["ENGINE"].endswith(("sqlite3", "spatialite"))
+        and not re.search(":memory:|mode=(memory|ro)", str(each["NAME"]))
+        and str(each["OPTIONS"].get("transaction_mode")).upper() not in ("IMMEDIATE", "EXCLUSIVE")
+    ]
 
 
 def _create_store(using: str, **_: Any) -> None:

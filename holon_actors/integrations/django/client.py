@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from functools import cache
+from collections.abc import Callable, Iterator
+from functools import cache, partial
 from typing import Any, TypeVar
 
 from django.db import DEFAULT_DB_ALIAS, connections, transaction
@@ -37,10 +37,26 @@ def _or_current(connection: Any) -> Any:
     own = connections[store.alias]
     if store.is_in_database and own.connection is not None and not own.autocommit:
         return own
-    for database in (own, connections[DEFAULT_DB_ALIAS]):
-        if database.in_atomic_block:
-            return AfterCommit(database.on_commit)
-    return None
+    databases = [each for each in (own, connections[DEFAULT_DB_ALIAS]) if each.in_atomic_block][:1]
+    databases += filter(_is_in_transaction, connections.all(initialized_only=True))
+    return AfterCommit(partial(_after_all_commits, set(databases))) if databases else None
+
+
+def _is_in_transaction(database: Any) -> bool:
+    """That of a `TestCase` does not count, as it never commits."""
+    return not all(getattr(each, "_from_testcase", False) for each in database.atomic_blocks)
+
+
+def _after_all_commits(databases: set[Any], callback: Callable[[], None]) -> None:
+    uncommitted = set(databases)
+
+    def note_commit(database: Any) -> None:
+        uncommitted.discard(database)
+        if not uncommitted:
+            callback()
+
+    for database in databases:
+        database.on_commit(partial(note_commit, database))
 
 
 @cache

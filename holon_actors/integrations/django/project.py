@@ -19,10 +19,10 @@ from holon_actors.durable import Schedule
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.flows.loading_errors import NoFlows
+from holon_actors.runtime.django_calls import default_concurrency
 
-__all__ = ["CONCURRENCY", "DEFAULT_QUEUE", "load_project"]
+__all__ = ["DEFAULT_QUEUE", "load_project"]
 
-CONCURRENCY = 16  # each call may hold a connection, and PostgreSQL allows 100 by default
 DEFAULT_QUEUE = "default"
 
 
@@ -40,7 +40,7 @@ def load_project(
         with suppress(NoFlows):
             flows += flows_of_packages([module])
     flows = [*{(each.meta.name, each.meta.version, each.body): each for each in flows}.values()]
-    file = replace(DurableFile.of(None, flows, modules), concurrency=CONCURRENCY)
+    file = replace(DurableFile.of(None, flows, modules), concurrency=default_concurrency())
     tasks = _flows_of_tasks(queues)
     if queues is not None and DEFAULT_QUEUE not in queues:
         return replace(file, flows=tasks, entities=[])

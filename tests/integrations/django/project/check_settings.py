@@ -13,13 +13,16 @@ from psycopg.conninfo import conninfo_to_dict
 
 from holon_actors.integrations.django import jobs
 from holon_actors.integrations.django.store_settings import project_store
+from holon_actors.runtime.django_calls import default_concurrency
 
 SQLITE, POSTGRES = "django.db.backends.sqlite3", "django.db.backends.postgresql"
 ODD = "a b@c/d?e&f%g+é"
+IMMEDIATE = {"transaction_mode": "IMMEDIATE"}
 DATABASES = {
+    "orders": {"ENGINE": SQLITE, "NAME": ":memory:"},
     "default": {"ENGINE": SQLITE, "NAME": ":memory:"},
-    "file": {"ENGINE": SQLITE, "NAME": Path("/srv/shop/db.sqlite3")},
-    "uri": {"ENGINE": SQLITE, "NAME": "file:/srv/shop/db.sqlite3?mode=rw"},
+    "file": {"ENGINE": SQLITE, "NAME": Path("/srv/shop/db.sqlite3"), "OPTIONS": IMMEDIATE},
+    "uri": {"ENGINE": SQLITE, "NAME": "file:/srv/shop/db.sqlite3?mode=rw", "OPTIONS": IMMEDIATE},
     "tcp": {"ENGINE": POSTGRES, "NAME": "shop", "HOST": "127.0.0.1", "PORT": 1},
     "odd": {
         "ENGINE": POSTGRES,
@@ -82,3 +85,31 @@ def test_invalid_settings_fail_the_system_check_and_each_call(chosen, message):
         assert message in error.msg
         with pytest.raises(ImproperlyConfigured, match=message):
             jobs.submit("any")
+
+
+@pytest.mark.parametrize("rolled_back", [None, "default", "orders"])
+@pytest.mark.parametrize("aliases", [("default", "orders"), ("orders", "default")])
+def test_a_submit_waits_for_the_commits_of_all_databases(aliases, rolled_back, tmp_path):
+    with override_settings(HOLON={"STORE": tmp_path / "jobs.db"}):
+        with transaction.atomic(aliases[0]):
+            with transaction.atomic(aliases[1]):
+                jobs.submit("later")
+                if rolled_back:
+                    transaction.set_rollback(True, rolled_back)
+            assert jobs.count() == 0
+        assert jobs.count() == (rolled_back is None)
+
+
+@pytest.mark.parametrize(
+    ("pool", "size"), [(False, 16), (True, 4), ({"min_size": 2}, 2), ({"max_size": 30}, 30)]
+)
+def test_the_concurrency_follows_the_pool(pool, size, monkeypatch):
+    monkeypatch.setitem(DATABASES["default"], "OPTIONS", {"pool": pool})
+    assert default_concurrency() == size
+
+
+def test_a_sqlite_file_with_deferred_transactions_gets_a_warning(monkeypatch):
+    monkeypatch.setitem(DATABASES["file"], "OPTIONS", {})
+    with override_settings(HOLON={"DATABASE": "file"}):
+        (warning,) = run_checks()
+    assert '"transaction_mode": "IMMEDIATE" to DATABASES["file"]' in warning.hint

@@ -7,7 +7,7 @@ from argparse import ArgumentParser
 from typing import Any
 
 from holon_actors.integrations.django.management.passing import PassingCommand
-from holon_actors.integrations.django.project import CONCURRENCY, DEFAULT_QUEUE
+from holon_actors.integrations.django.project import DEFAULT_QUEUE
 
 _FILE = "holon_actors.integrations.django.worker_file"
 
@@ -17,7 +17,8 @@ class Command(PassingCommand):
 
     help = (
         "Run the tasks, flows, schedules and entities in the tasks.py of all installed apps. It"
-        f" also takes the options of `holon worker`, and --concurrency is {CONCURRENCY} by default."
+        " also takes the options of `holon worker`, and --concurrency is 16 by default, or the size"
+        " of the smallest database pool."
     )
 
     def add_arguments(self, parser: ArgumentParser) -> None:
