@@ -189,6 +189,8 @@ class StepRun:
                 execution._cancel_after_cleanup()
             elif execution.isolation != "thread" or not execution.started:
                 execution.cancel()
+            else:
+                execution.is_stopping = True  # for the thread to read
 
     async def without_slot(self, wait: Awaitable[T]) -> T:
         """Let the step wait for a job, which may need its slot."""

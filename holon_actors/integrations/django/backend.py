@@ -35,6 +35,7 @@ class Backend(BaseTaskBackend):
     `manage.py holon_worker` runs.
     """
 
+    task_class: Any
     supports_async_task = True
     supports_defer = True
     supports_get_result = True
@@ -44,7 +45,7 @@ class Backend(BaseTaskBackend):
         super().__init__(alias, params)
         self._package = calling_package()
         import_module(f"{self._package}.signals")  # which follows changes of the setting
-        if type(self).task_class is base.Task:
+        if self.task_class is base.Task:  # and not that of a subclass
             self.task_class = import_module(f"{self._package}.base").Task
 
     def validate_task(self, task: Any) -> None:

@@ -230,7 +230,7 @@ class _Attempt:
 
     def _is_abandoned(self) -> bool:
         """A thread continues after a timeout or a cancellation."""
-        return self._execution is not None and self._execution.withdrawn
+        return self._execution is not None and self._execution.is_stopping
 
     def _is_retried(self, error: BaseException) -> bool:
         options = options_of(self._result.task.module_path)

@@ -1,14 +1,16 @@
 """The options, schedules and fakes of tasks, and the packages that define them."""
 
 import asyncio
+import threading
 
 import pytest
 from django.core.checks import run_checks
 from ledger import tasks
 
+from holon_actors.blocking import DurableEngine
 from holon_actors.durable import Schedule
 from holon_actors.flows import Args, FlowInputError, FlowTimeout
-from holon_actors.integrations.django import jobs
+from holon_actors.integrations.django import jobs, task_flows
 from holon_actors.integrations.django.project import load_project
 from holon_actors.integrations.django.tasks_api import module_of
 
@@ -89,6 +91,29 @@ def test_a_schedule_belongs_to_the_queue_of_its_task(monkeypatch):
 def test_a_traceback_ends_with_its_error(how, line, holon_engine):
     (error,) = finished(holon_engine(), tasks.fail.enqueue(how)).errors
     assert error.traceback.splitlines()[-1] == line
+
+
+may_return = threading.Event()
+
+
+def wait():
+    may_return.wait(60)
+
+
+def test_a_thread_that_outlives_its_timeout_reports_no_success(settings, transactional_db):
+    settings.HOLON = {"TASKS": {"*": {"timeout": "200ms"}}}
+    task, seen = tasks.task(wait), []
+
+    def receiver(task_result, **_):
+        seen.append(task_result.status)
+
+    module_of(task, "signals").task_finished.connect(receiver)
+    flow = task_flows.flow_of(task, "default")
+    with DurableEngine(":memory:", flows=[flow]) as engine:
+        with pytest.raises(FlowTimeout):
+            engine.execute(flow, task_flows.call_of(task, [], {}))
+        may_return.set()
+    assert seen == []
 
 
 def first(): ...
