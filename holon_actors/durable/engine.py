@@ -174,7 +174,9 @@ class DurableEngine(ScheduleClient):
 
     @property
     def _has_work(self) -> bool:
-        return len(self._registry.catalog) > 0 or bool(self._entities.types)
+        return len(self._registry.catalog) > 0 or bool(
+            self._entities.types or self._registry.imported
+        )
 
     @property
     def _own_loop(self) -> asyncio.AbstractEventLoop | None:
@@ -257,7 +259,7 @@ class DurableEngine(ScheduleClient):
         if self._is_redirected:
             return
         await self._open()  # so that a store that cannot be used starts nothing
-        await record_secret_flows(self._jobs.connection, self._registry.catalog)
+        await record_secret_flows(self._jobs.connection, self._registry)
         system = self._given_system or (self._given_engine and self._given_engine.system)
         self.system = system or await self._parts.enter_async_context(self._new_system())
         offer_for_tracing(self.system)

@@ -90,6 +90,7 @@ class StoreWorker(Lifecycle):
         text = f"{system.name} runs {', '.join(names) or 'no flows'} from the store {store}"
         address = None if system.endpoint is None else endpoint_url(system.endpoint)
         text += "" if address is None else f" at {address}"
+        text += f"; imported: {', '.join(sorted(registry.imported))}" if registry.imported else ""
         entities = sorted(self.engine._entities.types)
         text += f"; entities: {', '.join(entities)}" if entities else ""
         text += f"; schedules: {', '.join(self._schedules)}" if self._schedules else ""

@@ -11,9 +11,9 @@ from collections.abc import Collection
 from holon_actors.durable.admin.plain_values import Plain, plain_of
 from holon_actors.durable.codec import values
 from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.replay import Registry
 from holon_actors.durable.rows import keys
 from holon_actors.flows.secret_input import takes_secrets
-from holon_actors.serving.catalog import Catalog
 from holon_actors.storage.store import ABSENT, Write
 from holon_actors.util.secret_types import MASK
 
@@ -22,9 +22,11 @@ __all__ = ["read_secret_flows", "record_secret_flows", "shown_input"]
 _PREFIX = b"vs"  # see `keys`
 
 
-async def record_secret_flows(connection: StoreConnection, catalog: Catalog) -> None:
+async def record_secret_flows(connection: StoreConnection, registry: Registry) -> None:
     """Add a row for each flow that takes secrets. It stays, as jobs outlive engines."""
-    for name in [each.name for each in catalog if takes_secrets(each.flow)]:
+    flows = [(each.name, each.flow) for each in registry.catalog]
+    flows += [(name, each) for name, named in registry.imported.items() for each in named.values()]
+    for name in [name for name, flow in flows if takes_secrets(flow)]:
         key, version = _PREFIX + keys.text(name), connection.new_row_version()
         async with connection.time_limit():
             await connection.write_now(Write(key, ABSENT, version, name.encode()))

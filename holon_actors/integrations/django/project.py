@@ -14,7 +14,7 @@ from django.utils.module_loading import module_has_submodule
 
 from holon_actors.cli.input.loading import public_values
 from holon_actors.cli.servers.durable_file import DurableFile
-from holon_actors.cli.servers.served_flows import flows_of_packages
+from holon_actors.cli.servers.served_flows import flows_of_packages, warn_of_skipped_modules
 from holon_actors.durable import Schedule
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
@@ -44,6 +44,8 @@ def load_project(
     tasks = _flows_of_tasks(queues)
     if queues is not None and DEFAULT_QUEUE not in queues:
         return replace(file, flows=tasks, entities=[])
+    warn_of_skipped_modules(modules)
+    file = file.with_imported(None, modules)
     schedules = (each for each in public_values(None, modules) if issubclass(type(each), Schedule))
     return replace(file, flows=file.flows + tasks, schedules=list(dict.fromkeys(schedules)))
 
