@@ -81,6 +81,7 @@ nav:
       - Jobs:
           - how-to/enqueue.md
           - how-to/django.md
+          - how-to/django-admin.md
           - how-to/sqlalchemy.md
           - how-to/celery.md
           - how-to/approval.md

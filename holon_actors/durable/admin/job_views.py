@@ -7,12 +7,14 @@ from collections.abc import Sequence
 from dataclasses import asdict
 from typing import Any
 
+from holon_transports import CodecError
+
 from holon_actors.durable.admin.dead_letters import count_dead_letters
 from holon_actors.durable.admin.job_reports import plain_input, plain_progress, plain_value
 from holon_actors.durable.admin.job_search import Search, find_jobs
 from holon_actors.durable.admin.plain_values import plain_of
 from holon_actors.durable.client import JobStore, read_schedules, why_held, with_paused_children
-from holon_actors.durable.codec import error_traceback
+from holon_actors.durable.codec import error_traceback, values
 from holon_actors.durable.entities import Hosts
 from holon_actors.durable.rows import (
     SCHEDULING,
@@ -26,6 +28,7 @@ from holon_actors.durable.rows import (
     unpack,
 )
 from holon_actors.jobs import FINISHED, STATUSES
+from holon_actors.runtime.call_samples import input_text
 from holon_actors.storage.store import Row
 from holon_actors.util.progress_values import shown_progress
 
@@ -42,6 +45,7 @@ __all__ = [
     "summaries",
     "summary",
     "summary_of",
+    "value_reprs",
 ]
 
 COUNT_MAX = 10_000  # at which the store stops counting
@@ -202,6 +206,27 @@ async def job_values(jobs: JobStore, job_id: str) -> dict[str, Any]:
     if outcome_row is not None and not (outcome := Outcome.of(outcome_row.value)).is_error:
         found["result"] = json_text(plain_of(outcome.data).value)
     return found
+
+
+async def value_reprs(jobs: JobStore, job_id: str, *, is_plain: bool) -> dict[str, str]:
+    """Return the input and the result without secrets and fields with `repr=False`, which only
+    their classes mark. So an input that is not validated is hidden, unless its type `is_plain`.
+    """
+    found = {}
+    if data := await jobs.input_of(job_id):
+        is_shown = is_plain or values.is_validated(data)
+        found["input"] = _repr_of(data) if is_shown else "(hidden: submitted by name)"
+    (row,) = await jobs.connection.get([keys.outcome(job_id)])
+    if row is not None and not (outcome := Outcome.of(row.value)).is_error:
+        found["result"] = _repr_of(outcome.data)
+    return found
+
+
+def _repr_of(data: bytes) -> str:
+    try:
+        return input_text(values.load(data))
+    except CodecError:
+        return "(hidden: its class is unknown here, or has changed)"
 
 
 async def output(jobs: JobStore, job_id: str, after: int | None) -> dict[str, Any]:

@@ -1,0 +1,85 @@
+"""Jobs in Django's admin. The permission to change them equals the dashboard's control rights."""
+
+from typing import Any
+
+from django.contrib import admin, messages
+from django.contrib.admin.utils import unquote
+from django.core.exceptions import PermissionDenied
+from django.http import HttpResponse, HttpResponseRedirect
+from django.template.loader import render_to_string
+
+from holon_actors.errors import HolonError
+from holon_actors.integrations.django.models import Job
+
+__all__ = ["JobAdmin"]
+
+_DONE = {"cancel": "Cancellation requested", "resume": "Resumed"}
+
+
+class JobAdmin(admin.ModelAdmin):
+    """Reads the store instead of a table."""
+
+    def has_add_permission(self, *_: Any, **__: Any) -> bool:
+        """Jobs are neither added nor deleted here."""
+        return False
+
+    has_delete_permission = has_add_permission
+
+    def get_object(self, _request: Any, object_id: str, *_: Any) -> Job:
+        """The log of changes outlives the job."""
+        return Job(object_id)
+
+    def changelist_view(self, request: Any, extra_context: Any = None) -> Any:
+        """List jobs, or act on the checked ones."""
+        return self._respond(request, None, extra_context)
+
+    def change_view(self, request: Any, object_id: str, extra_context: Any = None) -> Any:
+        """Show a job, or act on it."""
+        return self._respond(request, unquote(object_id), extra_context)
+
+    def _respond(self, request: Any, pk: str | None, extra_context: Any) -> Any:
+        from holon_actors.integrations.django import admin_jobs  # noqa: PLC0415  # slow to import
+        from holon_actors.jobs import JobNotFound  # noqa: PLC0415
+
+        may_change = self.has_change_permission(request)
+        if request.method == "POST" and may_change:
+            self._act(request, [pk] if pk else request.POST.getlist("_selected_action"))
+            return HttpResponseRedirect(request.get_full_path())
+        if request.method == "POST" or not self.has_view_or_change_permission(request):
+            raise PermissionDenied
+        request.current_app = self.admin_site.name
+        context = self.admin_site.each_context(request) | (extra_context or {})
+        context |= {"opts": self.opts, "pk": pk, "may_change": may_change, "query": request.GET}
+        context |= {"title": f"Job {pk}" if pk else "Jobs", "subtitle": None}
+        page, status = "job" if pk else "list", 200
+        try:
+            context |= admin_jobs.read_page(pk, request.GET, with_values=may_change)
+        except HolonError as error:
+            page, status = "base", 404 if isinstance(error, JobNotFound) else 503
+            context["problem"] = str(error)
+        html = render_to_string(f"admin/holon/job/{page}.html", context, request)
+        return HttpResponse(html.encode(errors="backslashreplace"), status=status)
+
+    def _act(self, request: Any, pks: list[str]) -> None:
+        from holon_actors.durable import StoreUnavailable  # noqa: PLC0415
+        from holon_actors.integrations.django import admin_jobs  # noqa: PLC0415
+
+        action, count = request.POST.get("action"), 0
+        if action not in _DONE or not pks:
+            self.message_user(request, "Select jobs and an action.", messages.WARNING)
+            return
+        for pk in dict.fromkeys(pks):
+            try:
+                admin_jobs.act(action, pk)
+            except HolonError as error:
+                self.message_user(request, str(error), messages.ERROR)
+                if isinstance(error, StoreUnavailable):
+                    break
+            else:
+                self.log_change(request, Job(pk), f"{_DONE[action]}.")
+                count += 1
+        if count:
+            self.message_user(request, f"{_DONE[action]}: {count} of {len(pks)}.", messages.SUCCESS)
+
+
+admin.site.register(Job, JobAdmin)

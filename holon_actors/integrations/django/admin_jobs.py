@@ -1,0 +1,133 @@
+"""What the admin reads and changes in the project's store.
+
+The `pk` of a job is its id, with percent escapes for what a URL, a form or a column would not keep.
+"""
+
+import re
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from datetime import UTC, datetime
+from functools import cache
+from typing import Any
+from urllib.parse import unquote
+
+from django.conf import settings
+from django.core.exceptions import BadRequest
+
+from holon_actors.durable.admin import Search, Window, find_jobs, job_views, read_timeline
+from holon_actors.durable.client import JobStore
+from holon_actors.errors import ConfigError, HolonError
+from holon_actors.flows.json_input import InputTypes
+from holon_actors.flows.secret_input import takes_secrets
+from holon_actors.integrations.django.client import jobs
+from holon_actors.integrations.django.project import load_project
+from holon_actors.jobs import FINISHED, STATUSES
+from holon_actors.serving.hinted_classes import allow_hinted_classes
+from holon_actors.util.core_schemas import schemas_in
+
+__all__ = ["act", "read_page"]
+
+_ESCAPED = re.compile(r"^\.|[%\x00-\x1f\ud800-\udfff]")
+_TESTED_MAX = 400  # jobs of a key that one page tests for a tag
+
+
+def read_page(pk: str | None, query: Mapping[str, str], *, with_values: bool) -> Any:
+    """Return the context for a job, or for the list. Raises `HolonError` and `BadRequest`."""
+    if pk is None:
+        return _run(lambda store: _list(store, query))
+    if with_values:
+        _plain_flows()  # imports the project, which may use the ORM, outside of the event loop
+    return _run(lambda store: _job(store, _id_of(pk), query, with_values))
+
+
+def act(action: str, pk: str) -> None:
+    """Cancel or resume a job, without waiting for it. Raises `HolonError` and `BadRequest`."""
+
+    async def change(store: JobStore) -> None:
+        job = await job_views.details(store, _id_of(pk), with_values=False)
+        if action not in _actions_for(job):
+            raise ConfigError(f"Cannot {action} job {pk}: it is {job['status']}.")
+        if action == "resume":
+            await store.resume(job["id"], force=False)
+        else:
+            await store.cancel(job["id"])
+
+    _run(change)
+
+
+def _actions_for(job: Mapping[str, Any]) -> list[str]:
+    can_resume = job["status"] in ("failed", "paused") or job["paused_child"]
+    return (["resume"] if can_resume else []) + ([] if job["status"] in FINISHED else ["cancel"])
+
+
+def _run(work: Callable[[JobStore], Awaitable[Any]]) -> Any:
+    async def limited() -> Any:
+        async with jobs._engine._jobs.connection.time_limit():
+            return await work(jobs._engine._jobs)
+
+    try:
+        return jobs._loop.run(limited())
+    except HolonError:
+        raise
+    except (ValueError, OverflowError) as error:  # an invalid page or escape
+        raise BadRequest(str(error)) from error
+
+
+@cache
+def _plain_flows() -> set[str]:
+    """Allow the classes of the project's flows, and return those whose input has none."""
+    names, typed = set(), set()
+    with suppress(HolonError):  # workers report it, and the values stay hidden
+        for flow in load_project().flows:
+            allow_hinted_classes(flow, owners=True)
+            names.add(flow.label)
+            parts = schemas_in(InputTypes(flow).schema)
+            if takes_secrets(flow) or any("cls" in each for each in parts):
+                typed.add(flow.label)
+    return names - typed
+
+
+async def _list(store: JobStore, query: Mapping[str, str]) -> dict[str, Any]:
+    status, flow, key, tag = (query.get(name) or None for name in ("status", "flow", "key", "tag"))
+    after = bytes.fromhex(query.get("after", ""))
+    search = Search(query.get("q", ""), status, flow, after, key=key, tag=tag)
+    # No index has both a key and a tag.
+    indexed = replace(search, tag=None, limit=_TESTED_MAX) if key and tag else search
+    found = await find_jobs(store, indexed)
+    rows = [_shown(job_views.summary_of(each)) for each in found.heads if search.matches(each)]
+    page = {"jobs": rows, "next": found.next and found.next.hex(), "statuses": STATUSES}
+    return page | await job_views.flows(store)
+
+
+async def _job(store: JobStore, job_id: str, query: Mapping[str, str], with_values: bool) -> Any:
+    job = await job_views.details(store, job_id, with_values=False)
+    window = Window(end=int(query["end"]) if query.get("end") else None)
+    timeline = await read_timeline(store.connection, job_id, window)
+    is_plain = with_values and job["flow"] in _plain_flows()
+    return {
+        "job": _shown(job),
+        "actions": _actions_for(job),
+        "steps": [*map(_shown, timeline["entries"])],
+        "earlier": timeline["earlier"],
+        "values": with_values and await job_views.value_reprs(store, job_id, is_plain=is_plain),
+    }
+
+
+def _shown(row: dict[str, Any]) -> dict[str, Any]:
+    """Convert the times and the ids of a job or a step."""
+    for name, value in row.items():
+        if value and name.endswith("_at"):
+            with suppress(ValueError, OverflowError):  # after the year 9999
+                row[name] = datetime.fromtimestamp(value, UTC if settings.USE_TZ else None)
+        elif value and name in ("id", "parent", "child"):
+            row[name] = _ESCAPED.sub(_escape, value)
+    return row
+
+
+def _escape(character: re.Match[str]) -> str:
+    return "%" + character[0].encode(errors="surrogatepass").hex("%")
+
+
+def _id_of(pk: str) -> str:
+    return unquote(pk, errors="surrogatepass")
