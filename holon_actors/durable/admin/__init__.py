@@ -13,7 +13,6 @@ from holon_actors.durable.admin.entity_queries import (
 )
 from holon_actors.durable.admin.history_checks import check_histories
 from holon_actors.durable.admin.job_checks import CheckReport, JobProblem, check_jobs
-from holon_actors.durable.admin.job_reports import plain_input, plain_progress, plain_value
 from holon_actors.durable.admin.job_search import Search, find_jobs
 from holon_actors.durable.admin.job_selections import (
     Resumed,
@@ -22,7 +21,13 @@ from holon_actors.durable.admin.job_selections import (
     selected_by,
 )
 from holon_actors.durable.admin.job_timeline import FILTERS, Window, read_timeline
-from holon_actors.durable.admin.job_views import COUNT_MAX, json_text
+from holon_actors.durable.admin.job_views import (
+    COUNT_MAX,
+    json_text,
+    plain_input,
+    plain_progress,
+    plain_value,
+)
 from holon_actors.durable.admin.message_drops import Dropped, MessageNotFound, drop_messages
 from holon_actors.durable.admin.plain_values import Plain, plain_result
 from holon_actors.durable.admin.secret_flows import record_secret_flows

@@ -10,9 +10,9 @@ from typing import Any
 from holon_transports import CodecError
 
 from holon_actors.durable.admin.dead_letters import count_dead_letters
-from holon_actors.durable.admin.job_reports import plain_input, plain_progress, plain_value
 from holon_actors.durable.admin.job_search import Search, find_jobs
 from holon_actors.durable.admin.plain_values import plain_of
+from holon_actors.durable.admin.secret_flows import read_secret_flows, shown_input
 from holon_actors.durable.client import JobStore, read_schedules, why_held, with_paused_children
 from holon_actors.durable.codec import error_traceback, values
 from holon_actors.durable.entities import Hosts
@@ -25,6 +25,7 @@ from holon_actors.durable.rows import (
     Peers,
     Record,
     keys,
+    output_rows,
     unpack,
 )
 from holon_actors.jobs import FINISHED, STATUSES
@@ -40,6 +41,9 @@ __all__ = [
     "job_values",
     "json_text",
     "output",
+    "plain_input",
+    "plain_progress",
+    "plain_value",
     "schedules",
     "step_details",
     "summaries",
@@ -65,6 +69,25 @@ def json_text(value: Any, longest: int = _VALUE_MAX) -> str:
     text = json.dumps(value, indent=2, ensure_ascii=False, default=repr)
     left_out = len(text) - longest
     return text if left_out <= 0 else f"{text[:longest]}\n... and {left_out:,} more characters"
+
+
+def plain_value(data: bytes) -> Any:
+    """Return a stored value as JSON data, or as a string with the reason why it is unreadable."""
+    return plain_of(data).value
+
+
+async def plain_input(jobs: JobStore, job_id: str, flow: str) -> Any:
+    """Return the input of a job, or a mask if it may have a secret."""
+    data = await jobs.input_of(job_id)
+    if data is None:
+        return None
+    return shown_input(data, flow, await read_secret_flows(jobs.connection)).value
+
+
+async def plain_progress(jobs: JobStore, ids: Sequence[str]) -> list[Any]:
+    """Return the progress of each job, with one read."""
+    rows = await jobs.connection.get([*map(output_rows.progress_key, ids)])
+    return [row and plain_value(unpack(row.value)[0]) for row in rows]
 
 
 def summary_of(head: Head) -> dict[str, Any]:
