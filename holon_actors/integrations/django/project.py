@@ -42,12 +42,14 @@ def load_project(
     flows = [*{(each.meta.name, each.meta.version, each.body): each for each in flows}.values()]
     file = replace(DurableFile.of(None, flows, modules), concurrency=default_concurrency())
     tasks = _flows_of_tasks(queues)
+    found = (each for each in public_values(None, modules) if issubclass(type(each), Schedule))
+    own = (each for each in found if queues is None or (each._queue or DEFAULT_QUEUE) in queues)
+    file = replace(file, schedules=list(dict.fromkeys(own)))
     if queues is not None and DEFAULT_QUEUE not in queues:
         return replace(file, flows=tasks, entities=[])
     warn_of_skipped_modules(modules)
     file = file.with_imported(None, modules)
-    schedules = (each for each in public_values(None, modules) if issubclass(type(each), Schedule))
-    return replace(file, flows=file.flows + tasks, schedules=list(dict.fromkeys(schedules)))
+    return replace(file, flows=file.flows + tasks)
 
 
 def _flows_of_tasks(queues: Collection[str] | None) -> list[Flow[Any, Any]]:
