@@ -12,7 +12,7 @@ import sys
 from datetime import UTC, datetime
 from functools import partial
 from importlib import import_module
-from inspect import iscoroutinefunction, signature
+from inspect import iscoroutinefunction
 from traceback import format_exception
 from typing import Any, TypedDict
 
@@ -21,12 +21,13 @@ from django.conf import settings
 from django.utils.module_loading import autodiscover_modules
 
 from holon_actors.errors import ConfigError
-from holon_actors.flows import Flow, FlowInputError, current_call, flow, now
+from holon_actors.flows import Flow, current_call, flow, now
+from holon_actors.flows.combinators.failure import RetryBody
 from holon_actors.flows.inputs import bind_input, parameters_of
-from holon_actors.flows.retrying import is_covered
 from holon_actors.integrations.django.task_options import options_of
 from holon_actors.integrations.django.tasks_api import base, module_of, normalize_json
 from holon_actors.runtime.nesting import current_execution
+from holon_actors.util.annotations import signature_of
 from holon_actors.util.libraries import package_of_task
 from holon_actors.util.tracebacks import mark_as_logged
 
@@ -112,7 +113,7 @@ def function_of(task: Any, fake: Any = None) -> partial[Any]:
 def scheduled_call(task: Any, data: Any) -> tuple[str, TaskCall]:
     """Return the flow's name and the input for the jobs of a schedule. Raises `FlowInputError`."""
     function = partial(task.func, None) if task.takes_context else task.func
-    bound = bind_input(task.module_path, parameters_of(signature(function)), data)
+    bound = bind_input(task.module_path, parameters_of(signature_of(function)), data)
     call = call_of(task, bound.args, dict(bound.kwargs))
     call["enqueued_at"] = call["run_after"] = None
     return flow_name(task, call["queue_name"]), call
@@ -233,10 +234,10 @@ class _Attempt:
         return self._execution is not None and self._execution.is_stopping
 
     def _is_retried(self, error: BaseException) -> bool:
-        options = options_of(self._result.task.module_path)
-        if self._result.attempts > options.get("retries", 0) or isinstance(error, FlowInputError):
+        body = flow_of(self._result.task, self._result.task.queue_name).body
+        if not isinstance(body, RetryBody) or self._result.attempts > body.policy.max_retries:
             return False
-        return is_covered(error, options.get("retry_on", Exception))
+        return body.covers(error if isinstance(error, Exception) else RuntimeError(error))
 
     def _finish(self, status: str, **fields: Any) -> None:
         update(self._result, status, finished_at=datetime_of(now().timestamp()), **fields)
