@@ -231,13 +231,14 @@ async def job_values(jobs: JobStore, job_id: str) -> dict[str, Any]:
     return found
 
 
-async def value_reprs(jobs: JobStore, job_id: str, *, is_plain: bool) -> dict[str, str]:
+async def value_reprs(jobs: JobStore, job_id: str, flow: str, plain: set[str]) -> dict[str, str]:
     """Return the input and the result without secrets and fields with `repr=False`, which only
-    their classes mark. So an input that is not validated is hidden, unless its type `is_plain`.
+    their classes mark. So an input that is not validated is hidden, unless its flow is in `plain`.
     """
     found = {}
     if data := await jobs.input_of(job_id):
-        is_shown = is_plain or values.is_validated(data)
+        secret = await read_secret_flows(jobs.connection)
+        is_shown = values.is_validated(data) or flow in plain - secret
         found["input"] = _repr_of(data) if is_shown else "(hidden: submitted by name)"
     (row,) = await jobs.connection.get([keys.outcome(job_id)])
     if row is not None and not (outcome := Outcome.of(row.value)).is_error:

@@ -1,14 +1,11 @@
-"""What the admin reads and changes in the project's store.
-
-The `pk` of a job is its id, with percent escapes for what a URL, a form or a column would not keep.
-"""
+"""What the admin reads and changes in the project's store."""
 
 import re
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
-from functools import cache
+from functools import cache, partial
 from typing import Any
 from urllib.parse import unquote
 
@@ -28,8 +25,10 @@ from holon_actors.util.core_schemas import schemas_in
 
 __all__ = ["act", "read_page"]
 
+# The `pk` of a job is its id, with percent escapes for what a URL, form or column would not keep.
 _ESCAPED = re.compile(r"^\.|[%\x00-\x1f\ud800-\udfff]")
 _TESTED_MAX = 400  # jobs of a key that one page tests for a tag
+_id_of = partial(unquote, errors="surrogatepass")
 
 
 def read_page(pk: str | None, query: Mapping[str, str], *, with_values: bool) -> Any:
@@ -79,7 +78,8 @@ def _plain_flows() -> set[str]:
     """Allow the classes of the project's flows, and return those whose input has none."""
     names, typed = set(), set()
     with suppress(HolonError):  # workers report it, and the values stay hidden
-        for flow in load_project().flows:
+        project = load_project()
+        for flow in (*project.flows, *project.imported):
             allow_hinted_classes(flow, owners=True)
             names.add(flow.label)
             parts = schemas_in(InputTypes(flow).schema)
@@ -104,14 +104,9 @@ async def _job(store: JobStore, job_id: str, query: Mapping[str, str], with_valu
     job = await job_views.details(store, job_id, with_values=False)
     window = Window(end=int(query["end"]) if query.get("end") else None)
     timeline = await read_timeline(store.connection, job_id, window)
-    is_plain = with_values and job["flow"] in _plain_flows()
-    return {
-        "job": _shown(job),
-        "actions": _actions_for(job),
-        "steps": [*map(_shown, timeline["entries"])],
-        "earlier": timeline["earlier"],
-        "values": with_values and await job_views.value_reprs(store, job_id, is_plain=is_plain),
-    }
+    values = with_values and await job_views.value_reprs(store, job_id, job["flow"], _plain_flows())
+    steps = {"steps": [*map(_shown, timeline["entries"])], "earlier": timeline["earlier"]}
+    return steps | {"job": _shown(job), "actions": _actions_for(job), "values": values}
 
 
 def _shown(row: dict[str, Any]) -> dict[str, Any]:
@@ -127,7 +122,3 @@ def _shown(row: dict[str, Any]) -> dict[str, Any]:
 
 def _escape(character: re.Match[str]) -> str:
     return "%" + character[0].encode(errors="surrogatepass").hex("%")
-
-
-def _id_of(pk: str) -> str:
-    return unquote(pk, errors="surrogatepass")
