@@ -16,14 +16,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.integrations.django import task_flows
 from holon_actors.integrations.django.client import jobs
-from holon_actors.integrations.django.task_options import options_by_pattern
-from holon_actors.integrations.django.tasks_api import (
-    BaseTaskBackend,
-    base,
-    calling_package,
-    module_of,
-    task_backends,
-)
+from holon_actors.integrations.django.task_flows import BaseTaskBackend, base, module_of
 from holon_actors.jobs import FINISHED, JobNotFound
 from holon_actors.runtime import FlowExited
 
@@ -43,7 +36,7 @@ class Backend(BaseTaskBackend):
 
     def __init__(self, alias: str, params: dict[str, Any]) -> None:
         super().__init__(alias, params)
-        self._package = calling_package()
+        self._package = task_flows.calling_package()
         import_module(f"{self._package}.signals")  # which follows changes of the setting
         if self.task_class is base.Task:  # and not that of a subclass
             self.task_class = import_module(f"{self._package}.base").Task
@@ -119,7 +112,7 @@ async def _read_job(job_id: str) -> tuple[DurableJobDetails, Any]:
 
 
 def _backends() -> list[Backend]:
-    return [each for each in task_backends.all() if isinstance(each, Backend)]
+    return [each for each in task_flows.task_backends.all() if isinstance(each, Backend)]
 
 
 def _all_queues() -> set[str]:
@@ -130,7 +123,7 @@ def _all_queues() -> set[str]:
 
 def check_options() -> None:
     """Raise `ConfigError` if `HOLON["TASKS"]` is invalid, or has a key that matches no task."""
-    patterns = options_by_pattern()
+    patterns = task_flows.options_by_pattern()
     if urls := getattr(settings, "ROOT_URLCONF", None):
         import_module(urls)  # views may define tasks
     for pattern in patterns if _backends() else ():

@@ -1,7 +1,8 @@
 """Runs a `@task` as a flow of one function.
 
 Each queue has its own flow for a task, so a worker claims only the jobs of its queues. The input of
-a job is a `TaskCall`.
+a job is a `TaskCall`. A project may use both `django.tasks` and its backport `django_tasks`. The
+constants here are of one of them, for what is equal in both.
 """
 
 from __future__ import annotations
@@ -9,46 +10,49 @@ from __future__ import annotations
 import json
 import re
 import sys
+from collections.abc import Mapping
 from datetime import UTC, datetime
+from fnmatch import fnmatchcase
 from functools import partial
 from importlib import import_module
+from importlib.util import find_spec
 from inspect import iscoroutinefunction
-from traceback import format_exception
+from traceback import format_exception, walk_stack
 from typing import Any, TypedDict
 
+import django
 from asgiref.sync import sync_to_async
 from django.conf import settings
-from django.utils.module_loading import autodiscover_modules
+from django.utils.module_loading import autodiscover_modules, import_string
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, current_call, flow, now
 from holon_actors.flows.combinators.failure import RetryBody
 from holon_actors.flows.inputs import bind_input, parameters_of
-from holon_actors.integrations.django.task_options import options_of
-from holon_actors.integrations.django.tasks_api import base, module_of, normalize_json
+from holon_actors.integrations.django.store_settings import InvalidSettings
 from holon_actors.runtime.nesting import current_execution
 from holon_actors.util.annotations import signature_of
-from holon_actors.util.libraries import package_of_task
+from holon_actors.util.libraries import TASK_PACKAGES, package_of_task
 from holon_actors.util.tracebacks import mark_as_logged
 
-__all__ = [
-    "TaskCall",
-    "call_of",
-    "datetime_of",
-    "defined_tasks",
-    "error_of",
-    "find_task",
-    "flow_name",
-    "flow_of",
-    "function_of",
-    "is_call",
-    "note_task",
-    "result_of",
-    "scheduled_call",
-    "update",
-]
+_IS_BACKPORT = django.VERSION < (6,) or (
+    settings.configured and "django_tasks" in settings.INSTALLED_APPS
+)
+_PACKAGE = "django_tasks" if _IS_BACKPORT else "django.tasks"
+
+if find_spec(_PACKAGE) is None:
+    raise ImportError("before Django 6, @task needs a package: pip install 'django-tasks>=0.12'")
+
+task_backends = import_module(_PACKAGE).task_backends
+base = import_module(f"{_PACKAGE}.base")
+BaseTaskBackend = import_module(f"{_PACKAGE}.backends.base").BaseTaskBackend
+normalize_json = import_module(
+    "django_tasks.utils" if _IS_BACKPORT else "django.utils.json"
+).normalize_json
 
 FORMAT = 1
+_LIMITS = ("max_concurrency", "global_concurrency", "global_rate")
+_OPTIONS = ("retries", "retry_on", "timeout", "isolation", "idempotent", "requires", *_LIMITS)
 _WORKER_ID = "holon"  # a store does not keep the engines of past attempts
 
 _tasks: dict[str, Any] = {}  # by `module_path`
@@ -65,6 +69,17 @@ class TaskCall(TypedDict):
     run_after: float | None
     enqueued_at: float | None  # None from a schedule
     task_format: int
+
+
+def module_of(task: Any, name: str) -> Any:
+    """Return a module, such as "signals", of the package that has defined a task."""
+    return import_module(f"{package_of_task(task)}.{name}")
+
+
+def calling_package() -> str:
+    """Return the package that is creating a backend. Both pass the same arguments."""
+    callers = (frame.f_globals.get("__name__") for frame, _ in walk_stack(sys._getframe()))
+    return next((str(name) for name in callers if name in TASK_PACKAGES), _PACKAGE)
 
 
 def note_task(task: Any) -> None:
@@ -89,6 +104,49 @@ def defined_tasks() -> dict[str, Any]:
 def find_task(path: str) -> Any:
     """Return a task, or None. A path from a store causes no import of its own."""
     return _tasks.get(path) or defined_tasks().get(path)
+
+
+def options_by_pattern() -> dict[str, dict[str, Any]]:
+    """Return `HOLON["TASKS"]`. Raises `ConfigError` with the path of what is invalid."""
+    given = _mapping('HOLON["TASKS"]', getattr(settings, "HOLON", {}).get("TASKS", {}))
+    return {key: _checked(f'HOLON["TASKS"]["{key}"]', each) for key, each in given.items()}
+
+
+def options_of(path: str) -> dict[str, Any]:
+    """Return the options of a task. Its path overrides patterns, and longer ones shorter ones."""
+    given, options = options_by_pattern(), dict[str, Any]()
+    for pattern in sorted(given, key=lambda each: (each == path, len(each))):
+        if fnmatchcase(path, pattern):
+            options |= given[pattern]
+    if options.get("retry_on") and options.get("retries") is None:
+        raise InvalidSettings(f'HOLON["TASKS"] gives {path} "retry_on", but no "retries"')
+    return {name: value for name, value in options.items() if value is not None}
+
+
+def _mapping(where: str, value: object) -> dict[str, Any]:
+    if not (isinstance(value, Mapping) and all(isinstance(key, str) for key in value)):
+        raise InvalidSettings(f"{where} is {value!r}: expected a dict whose keys are strings")
+    return dict(value)
+
+
+def _checked(where: str, given: object) -> dict[str, Any]:
+    options = _mapping(where, given)
+    for name, value in options.items():
+        if name not in _OPTIONS:
+            raise InvalidSettings(f'{where}["{name}"]: expected one of {", ".join(_OPTIONS)}')
+        try:
+            options[name] = _imported(value) if name == "retry_on" else value
+            flow(lambda: None, **{"retries": 0, name: options[name]})
+        except (ConfigError, ImportError) as error:
+            raise InvalidSettings(f'{where}["{name}"]: {error}') from None
+    return options
+
+
+def _imported(value: object) -> object:
+    """Settings cannot import most modules of a project, so they may have dotted paths."""
+    if isinstance(value, list | tuple):
+        return tuple(map(_imported, value))
+    return import_string(value) if isinstance(value, str) else value
 
 
 def flow_name(task: Any, queue: str) -> str:

@@ -12,7 +12,7 @@ from holon_actors.durable import Schedule
 from holon_actors.flows import Args, FlowInputError, FlowTimeout
 from holon_actors.integrations.django import jobs, task_flows
 from holon_actors.integrations.django.project import load_project
-from holon_actors.integrations.django.tasks_api import module_of
+from holon_actors.integrations.django.task_flows import module_of
 
 
 def finished(engine, result):

@@ -15,7 +15,7 @@ from ledger import tasks
 from ledger.models import Note, Order
 
 from holon_actors.integrations.django import Backend, jobs
-from holon_actors.integrations.django.tasks_api import module_of
+from holon_actors.integrations.django.task_flows import module_of
 from holon_actors.testing import TestEngine
 
 DIARY = jobs.ref(tasks.Diary, "ada")  # before the test environment is set up
