@@ -11,12 +11,12 @@ from holon_actors.cli.servers.durable_file import load_durable
 
 STORE = ("--store", "jobs.db")
 SHOP = """
-from holon_actors import flow
+from holon_actors import current_call, flow
 from holon_actors.durable import Schedule
 
 @flow
-def report(customer: int, title: str = "") -> str:
-    return title
+def report(customer: int, title: str = "") -> list[object]:
+    return [customer, title, current_call().job_key]
 
 @flow
 def other() -> None: ...

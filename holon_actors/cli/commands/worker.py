@@ -127,7 +127,8 @@ def command(
 
     The worker runs only the flows of FILE and of --import, until SIGTERM or Ctrl-C. Exits with 0
     once the running tasks have finished, or with 1 if some had to be cancelled. Those are retried
-    on other workers. With --store, it also runs the schedules of FILE and hosts its entities.
+    on other workers. With --store, it also runs the flows that these import, the schedules of FILE
+    and its entities.
     """
     store = settings_of(options, coordinator="join")
     dashboard = dashboard_of(options)

@@ -8,6 +8,7 @@ constants here are of one of them, for what is equal in both.
 from __future__ import annotations
 
 import json
+import logging
 import re
 import sys
 from collections.abc import Mapping
@@ -23,6 +24,7 @@ from typing import Any, TypedDict
 import django
 from asgiref.sync import sync_to_async
 from django.conf import settings
+from django.utils.log import AdminEmailHandler
 from django.utils.module_loading import autodiscover_modules, import_string
 
 from holon_actors.errors import ConfigError
@@ -285,7 +287,8 @@ class _Attempt:
         if self._is_abandoned() or self._is_retried(error):
             return
         self._finish("FAILED", errors=[error_of(self._result.task, error)])
-        mark_as_logged(error, self._result.id)
+        if _writes_errors(self._signals.logger):
+            mark_as_logged(error, self._result.id)
 
     def _is_abandoned(self) -> bool:
         """A thread continues after a timeout or a cancellation."""
@@ -301,6 +304,18 @@ class _Attempt:
         update(self._result, status, finished_at=datetime_of(now().timestamp()), **fields)
         # The error of a receiver is logged, and does not change the outcome.
         self._signals.task_finished.send_robust(self._sender, task_result=self._result)
+
+
+def _writes_errors(logger: Any) -> bool:
+    """Return whether errors reach a log. Without DEBUG, Django's own handlers only send mail."""
+    record = logging.makeLogRecord({"name": logger.name, "levelno": logging.ERROR})
+    is_enabled, handlers = logger.isEnabledFor(logging.ERROR), []
+    while logger is not None:
+        handlers += logger.handlers
+        logger = logger.parent if logger.propagate and logger is not logging.root else None
+    writing = (h for h in handlers if not isinstance(h, AdminEmailHandler | logging.NullHandler))
+    is_written = any(each.level <= record.levelno and each.filter(record) for each in writing)
+    return bool(is_enabled) and (is_written or not handlers)
 
 
 def _run(module: str, path: str, fake: Any, call: Any) -> Any:

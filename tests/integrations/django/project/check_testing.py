@@ -1,12 +1,14 @@
 """Tests as a user writes them, with pytest-django."""
 
 import asyncio
+import logging
 from datetime import timedelta
 
 import pytest
 from django.db.models import TextChoices
 from django.utils import timezone
 from django.utils.functional import SimpleLazyObject
+from django.utils.log import AdminEmailHandler
 from django.utils.safestring import mark_safe
 from django.utils.translation import gettext_lazy
 from holon_transports import CodecError
@@ -111,3 +113,14 @@ def test_models_and_querysets_are_rejected_without_a_query():
                 jobs.submit(target, value)
     with pytest.raises(CodecError, match="primary key"):
         dumps(Note(pk=1))
+
+
+def test_holon_logs_a_failed_task_whose_error_django_only_mails(holon_engine, caplog, monkeypatch):
+    for logger in map(logging.getLogger, ("django.tasks", "django_tasks")):
+        monkeypatch.setattr(logger, "handlers", [AdminEmailHandler()])
+        monkeypatch.setattr(logger, "propagate", False)
+    engine = holon_engine()
+    result = tasks.fail.enqueue("raise")
+    engine.run_until_idle()
+    (record,) = [each for each in caplog.records if each.levelno == logging.ERROR]
+    assert result.id in record.getMessage()
