@@ -15,8 +15,8 @@ from holon_actors.cli.servers.served_flows import (
     loaded_schedules,
 )
 from holon_actors.durable import DurableEngine, Entity, Schedule
+from holon_actors.durable.admin import is_same_flow
 from holon_actors.durable.client import check_can_be_job
-from holon_actors.durable.replay.same_flows import is_same_flow
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.flows.resources import Resource

@@ -33,6 +33,7 @@ from holon_actors.durable.admin.plain_values import Plain, plain_result
 from holon_actors.durable.admin.secret_flows import record_secret_flows
 from holon_actors.durable.admin.store_copy import CopyReport, StoreCopy
 from holon_actors.durable.entities import JsonMessage, allow_classes_of
+from holon_actors.durable.replay import is_same_flow
 
 __all__ = [
     "COUNT_MAX",
@@ -64,6 +65,7 @@ __all__ = [
     "drop_messages",
     "entity_queries",
     "find_jobs",
+    "is_same_flow",
     "job_views",
     "json_text",
     "plain_input",

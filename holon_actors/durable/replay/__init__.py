@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from holon_actors.durable.replay.same_flows import defines_another
+from holon_actors.durable.replay.same_flows import defines_another, is_same_flow
 from holon_actors.util.lazy_names import on_first_use
 
 if TYPE_CHECKING:
@@ -42,6 +42,7 @@ __all__ = [
     "defines_another",
     "flows_named_in",
     "is_running_job_code",
+    "is_same_flow",
     "is_submission",
     "mark_as_message",
     "pause_for",
