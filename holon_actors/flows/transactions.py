@@ -37,6 +37,9 @@ class OpenReceipt(Protocol):
     async def write(self, connection: AppConnection, result: Any) -> None:
         """Store the result, or raise if the attempt must not commit."""
 
+    async def explain(self, connection: AppConnection, error: Exception) -> None:
+        """Add to an error what only the connection knows about it."""
+
 
 @dataclass(frozen=True, eq=False)
 class TransactionBody(FunctionBody):
@@ -71,8 +74,12 @@ class TransactionBody(FunctionBody):
             if receipt is None:
                 return self.function(*args, **kwargs)
             connection = run_now(self._checked(label, given, receipt))
-            result = self.function(*args, **kwargs)
-            run_now(receipt.write(connection, result))
+            try:
+                result = self.function(*args, **kwargs)
+                run_now(receipt.write(connection, result))
+            except Exception as error:
+                run_now(receipt.explain(connection, error))
+                raise
             return result
 
     async def _call_async(self, label: str, /, *args: Any, **kwargs: Any) -> Any:
@@ -81,8 +88,12 @@ class TransactionBody(FunctionBody):
             if receipt is None:
                 return await self.function(*args, **kwargs)
             connection = await self._checked(label, given, receipt)
-            result = await self.function(*args, **kwargs)
-            await receipt.write(connection, result)
+            try:
+                result = await self.function(*args, **kwargs)
+                await receipt.write(connection, result)
+            except Exception as error:
+                await receipt.explain(connection, error)
+                raise
             return result
 
     async def _checked(self, label: str, given: object, receipt: OpenReceipt) -> AppConnection:

@@ -10,6 +10,7 @@ import re
 import sys
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from functools import partial
 from traceback import walk_tb
 from typing import Any, TypeVar
@@ -33,21 +34,23 @@ _ASYNC = (
 _IDLE = 0  # libpq's status of a connection outside of a transaction
 _CALLBACKS = "holon_after_commit"  # in the `info` of a session
 _STEP = "holon_step"  # there too: the transaction that the session must not commit yet
-_MARK = "SET LOCAL holon.step = 'on'"  # it takes no snapshot, so SET TRANSACTION can follow
+_NO_ROWS = ("SET ", "ROLLBACK ")
 _RULE = "a function with transaction= must not commit or roll back: use flush() or begin_nested()"
-_TRANSIENT_STATES = re.compile("40001|40P01|08...|57P0[1235]")
+_TRANSIENT_STATES = re.compile("40001|40P01|08...|57P0[1235]|25006")
 _LOST = re.compile(  # the drivers have no codes for these
     "connection.*(closed|lost|refused|reset|time|released)|closed the conn|terminating conn"
-    "|SSL SYSCALL|the database system is|server running",
+    "|SSL SYSCALL|the database system is|server running|session is read-only|hot standby mode"
+    "|None of the hosts match",
     re.IGNORECASE,
 )
 _PARAMETER_OR_NAME = re.compile(r'\$\d+|"[^"]*"')
 
 
 class AppConnection(ABC):
-    """A connection that Holon neither commits, rolls back nor closes."""
+    """A connection that Holon neither commits nor closes."""
 
     is_async = False
+    is_first_at_address = False  # so it has run a query that later ones will not
 
     def __init__(self, given: Any) -> None:
         self._given = given
@@ -63,9 +66,19 @@ class AppConnection(ABC):
         first value of each row.
         """
 
-    async def start_step(self) -> None:
+    async def start_step(self, stamp: int) -> None:
         """Begin the transaction, if the library would wait for the first statement, and mark it."""
-        await self.execute(_MARK)
+        # These take no snapshot, so SET TRANSACTION can follow. Only a commit keeps the first.
+        await self.execute(f"SET holon.step = '{stamp}'")
+        await self.execute("SET LOCAL holon.step = 'on'")
+
+    async def has_committed_step(self, stamp: int) -> bool:
+        """Discard a failed transaction, and return whether that of `start_step` was committed."""
+        with suppress(Exception):  # there may be none
+            await self.execute("ROLLBACK AND CHAIN")
+        with suppress(Exception):  # the connection may be lost
+            return await self.execute("SHOW holon.step") == [str(stamp)]
+        return False
 
     async def finish_step(self) -> bool:
         """Return whether it is still in the transaction of `start_step`."""
@@ -103,7 +116,8 @@ class _AsyncPsycopg(AppConnection):
         psycopg = sys.modules["psycopg"]
         async with psycopg.AsyncCursor(self._given, row_factory=psycopg.rows.tuple_row) as cursor:
             await cursor.execute(_in_percent_style(statement), parameters, prepare=False)
-            return [] if statement == _MARK else [row[0] for row in await cursor.fetchall()]
+            rows = [] if statement.startswith(_NO_ROWS) else await cursor.fetchall()
+            return [row[0] for row in rows]
 
 
 class _Psycopg2(AppConnection):
@@ -117,6 +131,9 @@ class _Asyncpg(AppConnection):
     is_async = True
 
     async def execute(self, statement: str, *parameters: Any) -> list[Any]:
+        if statement.startswith(_NO_ROWS):  # a stamp would fill the cache of prepared statements
+            await self._given.execute(statement)
+            return []
         return [row[0] for row in await self._given.fetch(statement, *parameters)]
 
     @property
@@ -176,8 +193,8 @@ class _SqlAlchemy(AppConnection):
         run = partial(connection.exec_driver_sql, statement, [parameters], options)
         return await self._run(lambda _: _first_values(statement, run()))
 
-    async def start_step(self) -> None:
-        await super().start_step()
+    async def start_step(self, stamp: int) -> None:
+        await super().start_step(stamp)
         if (session := self._session) is not None and session.bind is not self._connection:
             if _STEP not in session.info:
                 sys.modules["sqlalchemy.event"].listen(session, "before_commit", _reject_commit)
@@ -216,7 +233,7 @@ class _AsyncSqlAlchemy(_SqlAlchemy):
 
 
 def _first_values(statement: str, cursor: Any) -> list[Any]:
-    return [] if statement == _MARK else [row[0] for row in cursor.fetchall()]
+    return [] if statement.startswith(_NO_ROWS) else [row[0] for row in cursor.fetchall()]
 
 
 def _reject_commit(session: Any) -> None:
@@ -285,7 +302,7 @@ def sqlstate(error: BaseException) -> str:
 
 
 def is_transient(error: BaseException) -> bool:
-    """Return whether it comes from a serialization failure, a deadlock or a lost connection."""
+    """Return whether it comes from a conflict, a lost connection or a read-only server."""
     if code := sqlstate(error):
         return bool(_TRANSIENT_STATES.match(code))
     return any(map(_is_lost_connection, _causes(error)))

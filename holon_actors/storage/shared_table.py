@@ -102,6 +102,7 @@ class SharedTable(NamedTuple):
         if connection.address is None or connection.address not in known:
             await self._compare(where, connection)
             known.add(connection.address)
+            connection.is_first_at_address = connection.address is not None
 
     async def _compare(self, where: str, connection: AppConnection) -> None:
         (found,) = map(bytes, await connection.execute(f"SELECT {DATABASE_IDENTITY}"))

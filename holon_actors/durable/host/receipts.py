@@ -34,6 +34,10 @@ __all__ = ["Committed", "Receipts", "RolledBack"]
 _IDLE_MIN_S = 5.0
 _IDLE_MAX_S = 3_600.0
 _ATTEMPTS_MAX = 50  # of a step that is rolled back each time
+# Notes on an error, which also reach the engine from a worker process.
+_HAS_COMMITTED = "the step is not repeated, as it has committed by itself despite transaction="
+_READ_ONLY = "the connection is read-only: after a switchover, stop the old server"
+_AFTER_CHECK = "Holon's check of a new address was a query: set the isolation level in the resource"
 
 _log = logging.getLogger("holon_actors.durable")
 
@@ -58,8 +62,13 @@ class _OpenReceipt(NamedTuple):
     step: str
 
     async def check(self, where: str, connection: AppConnection) -> None:
-        await self.table.check(where, connection)
-        await connection.start_step()
+        try:
+            await self.table.check(where, connection)
+        except ConfigError as error:
+            if await connection.execute("SHOW transaction_read_only") == ["on"]:
+                error.add_note(_READ_ONLY)
+            raise
+        await connection.start_step(self.stamp)
         if not connection.is_in_transaction:
             raise ConfigError(
                 f"{where}: the connection would commit each statement: let the resource begin a"
@@ -76,6 +85,12 @@ class _OpenReceipt(NamedTuple):
         data = values.dump(result)
         if not await self.table.replace(connection, self.key, self.stamp, data, self.idle_s):
             raise ExecutionCancelled("a step that another attempt has replaced")
+
+    async def explain(self, connection: AppConnection, error: Exception) -> None:
+        if sqlstate(error) == "25001" and connection.is_first_at_address:
+            error.add_note(_AFTER_CHECK)
+        elif is_transient(error) and await connection.has_committed_step(self.stamp):
+            error.add_note(_HAS_COMMITTED)
 
 
 class Receipts:
@@ -124,14 +139,16 @@ class Receipts:
                 return Committed(data)
             cause = error.__cause__ if isinstance(error, ResourceError) else None
             is_late = cause is not None and sqlstate(cause) == "25P03"  # frozen before its commit
-            # The first `check` of an address runs a query, which SET TRANSACTION cannot follow.
-            is_after_check = sqlstate(error) == "25001" and record.attempts == 1
+            notes = getattr(error, "__notes__", ())
+            is_after_check = _AFTER_CHECK in notes
             if isinstance(error, ConfigError):  # a restart makes the server look like a copy
                 current = await self._connection.shared_table(retry_config_errors=True)
-                is_after_check = current.database != table.database
+                is_after_check = current.database != table.database or _READ_ONLY in notes
             may_repeat = record.attempts < _ATTEMPTS_MAX and not record.at_most_once
-            if may_repeat and (is_late or is_after_check or is_transient(error)):
-                _log.info("job %r: step %r is repeated: %s", head.id, record.name, error)
+            may_succeed = is_late or is_after_check or is_transient(error)
+            if may_repeat and may_succeed and _HAS_COMMITTED not in notes:
+                level = logging.INFO if sqlstate(error).startswith("40") else logging.WARNING
+                _log.log(level, "job %r: step %r is repeated: %s", head.id, record.name, error)
                 record.may_have_run = False
                 delay_s = backoff_s(record.attempts, 0.05, 0.5)
                 await asyncio.sleep(self._connection.rng.uniform(0, delay_s))

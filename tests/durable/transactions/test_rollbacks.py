@@ -16,6 +16,7 @@ from holon_actors.durable.host import receipts
 from holon_actors.jobs import JobCancelled
 from holon_actors.storage.app_connections import is_transient
 from holon_actors.storage.postgres_store import PostgresStore
+from holon_actors.storage.shared_table import _checked_addresses
 from tests.durable.transactions.drivers import ALL, SYNC, result_of, run_sql, transaction
 from tests.support.ports import free_ports
 from tests.support.waiting import until
@@ -208,3 +209,66 @@ async def test_a_table_that_cannot_be_located_fails_the_step(postgres_url, monke
     monkeypatch.setattr(PostgresStore, "shared_table", deny)
     with pytest.raises(ConfigError, match="permission denied"):
         await execute(postgres_url, step_of(postgres_url, "psycopg", []))
+
+
+@pytest.mark.parametrize("driver", ALL)
+async def test_a_conflict_after_a_commit_of_the_step_is_not_repeated(driver, balance, postgres_url):
+    attempts = [[ADD, "COMMIT", FAIL.format("40001")], [ADD]]
+    with pytest.raises(Exception, match="not repeated"):
+        await execute(postgres_url, step_of(postgres_url, driver, attempts))
+    assert balance() == 1
+
+
+@flow(transaction=session, isolation="process")
+def commit_and_conflict(db=needs(session)):
+    for statement in (ADD, "COMMIT", FAIL.format("40001")):
+        run_sql(db, statement)
+
+
+async def test_a_commit_in_a_process_is_not_repeated(balance, postgres_url, monkeypatch):
+    monkeypatch.setenv("LEDGER_URL", postgres_url)
+    with pytest.raises(Exception, match="not repeated"):
+        await execute(postgres_url, commit_and_conflict)
+    assert balance() == 1
+
+
+async def test_a_later_attempt_in_a_new_process_can_set_its_isolation(balance, postgres_url):
+    url = postgres_url.replace("127.0.0.1", "localhost")
+    attempts = [[lambda _: _checked_addresses.cache_clear(), FAIL.format("40001")]]
+    await execute(postgres_url, step_of(url, "psycopg", attempts + [[SERIALIZABLE, ADD]] * 2))
+    assert balance() == 1
+
+
+async def test_a_step_that_is_not_idempotent_is_not_repeated(postgres_url):
+    step = step_of(postgres_url, "psycopg", [[FAIL.format("40001")], []], idempotent=False)
+    with pytest.raises(psycopg.errors.SerializationFailure):
+        await execute(postgres_url, step)
+
+
+async def test_a_server_that_is_read_only_for_a_switchover_fails_no_step(balance, postgres_url):
+    url = f"{postgres_url}?target_session_attrs=read-write"
+    settings = {"default_transaction_read_only": "on"}
+    attempts = [
+        ["SET TRANSACTION READ ONLY", ADD],
+        [lambda _: psycopg.connect(url, options="-cdefault_transaction_read_only=on")],
+        [lambda _: asyncpg.connect(url, server_settings=settings)],
+        [ADD],
+    ]
+    await execute(postgres_url, step_of(postgres_url, "psycopg", attempts))
+    assert balance() == 1
+
+
+async def test_a_pool_that_still_leads_to_a_read_only_database_fails_no_step(balance, postgres_url):
+    pool = [{}, {"dbname": "postgres", "options": "-cdefault_transaction_read_only=on"}]
+
+    @resource(scope="call")
+    def database():
+        with psycopg.connect(postgres_url, **pool.pop()) as connection:
+            yield connection
+
+    @flow(transaction=database)
+    def credit(db=needs(database)):
+        db.execute(ADD)
+
+    await execute(postgres_url, credit)
+    assert (pool, balance()) == ([], 1)
