@@ -1,5 +1,5 @@
 """What the rows of a store hold, in format 1. The row of a job with a key or tags has format 2,
-so that 0.2.0 leaves it alone.
+so that 0.2.0 leaves it alone. That of a job which 0.3.0 cannot replay has format 3.
 
 A row is a MessagePack list: the format number, then the fields of its class in order. New fields
 go at the end and have a default, as an older engine ignores and drops them. The values of users are
@@ -23,6 +23,7 @@ Kind = Literal["step", "sleep", "backoff", "timeout", "event", "child", "loop", 
 HOLON_VERSION = "holon"  # in `Lease.capabilities`; an engine of 0.2.0 has none
 
 _KEYED_FORMAT = 2
+_NEWEST_FORMAT = 3
 _DAMAGED = "the store has a damaged row: restore it from a backup"
 _PACKER_BYTES = 4_096
 
@@ -50,13 +51,13 @@ def unpack(data: bytes) -> list[Any]:
     values: list[Any]
     try:
         number, *values = msgpack.unpackb(data, unicode_errors="surrogatepass")
-        is_newer = number > _KEYED_FORMAT
+        is_newer = number > _NEWEST_FORMAT
     except (ValueError, TypeError) as error:
         raise ConfigError(_DAMAGED) from error
     if is_newer:
         raise ConfigError(
             f"the store has a row of format {number}, and this version of Holon reads format"
-            f" {_KEYED_FORMAT}: upgrade Holon"
+            f" {_NEWEST_FORMAT}: upgrade Holon"
         )
     return values
 
@@ -149,10 +150,13 @@ class Head(Layout):
     small_input: bytes | None = None  # a copy of its input row until its claim, which saves a read
     is_only_claimed: bool = False
     last_start_at: float | None = None  # which counts for `key_rate`
+    needs_0_4: bool = False  # an engine of 0.3.0 could not replay it
     paused_child: str | None = field(default=None, init=False)  # not stored: a reader looks it up
 
     def packed(self, format_number: int = FORMAT) -> bytes:
         """Return the value of the row."""
+        if self.needs_0_4:
+            return Layout.packed(self, _NEWEST_FORMAT)
         is_plain = self.key is None and self.tags is None
         return Layout.packed(self, format_number if is_plain else _KEYED_FORMAT)
 
