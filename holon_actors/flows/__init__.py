@@ -151,6 +151,8 @@ if TYPE_CHECKING:  # with the imports above the one list of public names; see `l
         coerce_input as coerce_input,
     )
     from holon_actors.flows.steps import (
+        in_durable_function as in_durable_function,
+        record as record,
         step as step,
     )
     from holon_actors.flows.submitting import (

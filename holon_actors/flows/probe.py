@@ -72,6 +72,9 @@ class Recorder(IdleProbe):
         """Run a flow, sync or async, for `flows.step`."""
         raise NotImplementedError
 
+    def note_closure(self, result_hint: Any) -> None:
+        """Note that the next step is that of a `flows.record`."""
+
     def submit(self, target: Any, data: Any, options: dict[str, Any]) -> Awaitable[str]:
         """Submit a job, for `flows.submit`."""
         raise NotImplementedError

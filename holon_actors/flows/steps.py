@@ -1,10 +1,12 @@
-"""`step`: runs any callable as a step of a durable function."""
+"""`step` and `record`: run any callable as a step of a durable function."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from contextlib import suppress
+from contextvars import ContextVar
+from dataclasses import dataclass, replace
 from functools import lru_cache, partial
 from inspect import isawaitable, iscoroutine, isfunction, isroutine
 from types import ModuleType
@@ -24,13 +26,17 @@ from holon_actors.flows.inputs import Args, CallArguments, bind_input
 from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.probe import Recorder, active_probe
 from holon_actors.flows.running import current_execution
-from holon_actors.flows.stages import attempt_of
+from holon_actors.flows.stages import Limit, Settings, attempt_of
+from holon_actors.typed_values.setting_checks import require
 from holon_actors.util.asyncio_private import running_loop, set_running_loop
 
-__all__ = ["as_in_thread", "step", "step_flow"]
+__all__ = ["as_in_thread", "in_durable_function", "record", "step", "step_flow"]
 
 P = ParamSpec("P")
 R = TypeVar("R")
+
+# The flow of a `record` finds its closure here, so that it is built once and keeps none alive.
+_closure: ContextVar[Callable[[], Any]] = ContextVar("holon_closure")
 
 
 @overload
@@ -78,6 +84,78 @@ async def step(fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
     return await result if isawaitable(result) else result
 
 
+def in_durable_function() -> bool:
+    """Return True in a durable function's own code, and False in a step or without a store."""
+    return isinstance(active_probe.get(), Recorder)
+
+
+@overload
+async def record(name: str, function: Callable[[], Awaitable[R]], *, key: Any = None) -> R: ...
+@overload
+async def record(name: str, function: Callable[[], R], *, key: Any = None) -> R: ...
+async def record(name: str, function: Callable[[], Any], *, key: Any = None) -> Any:
+    """Run a closure as a step, in the engine's process. Outside a durable function, only call it.
+
+    Args:
+        name: the step's name. A replay matches by `name`, `key` and the number among such calls.
+        function: it has no parameters, and runs in a thread if it is sync. Its return hint names
+            the classes of its result. A flow keeps its options; the calls of a name share limits.
+        key: the step's input, which tells concurrent calls apart. A test's fake receives it.
+
+    Raises:
+        ConfigError: an argument is invalid.
+    """
+    require("record(name)", name, isinstance(name, str) and bool(name), "a non-empty string")
+    require("record(function)", function, callable(function), "a callable")
+    recorder = active_probe.get()
+    given = function if isinstance(function, Flow) else _new_flow(function, _is_simulated(), name)
+    if not isinstance(recorder, Recorder):
+        return await step(given)
+    from holon_actors.flows.combinators.attempts import with_attempts  # noqa: PLC0415
+
+    token = _closure.set(function)
+    try:
+        flow = with_attempts(given, {}, partial(_recorded, recorder, name))
+        return await recorder.step(flow, CallArguments((), {"key": key}))
+    finally:
+        with suppress(ValueError):  # the collector closes it in another context
+            _closure.reset(token)
+
+
+def _recorded(recorder: Recorder, name: str, attempt: AnyFlow) -> AnyFlow:
+    """Set the closure of a `record`, and return the flow that stands for it."""
+    body: Any = attempt.body
+    meta, limit = attempt.meta, attempt.settings.limit
+    is_plain = type(body) in (FunctionBody, _PlainBody, _InlineBody) and not body.is_generator
+    if not is_plain or body.parameters.required or meta.durable or meta.isolation == "process":
+        raise ConfigError(
+            f"flows.record({name!r}) takes one function without parameters, and no generator. For a"
+            ' composition, durable=True, transaction= or isolation="process", use flows.step'
+        )
+    if limit is not None and not _is_permanent(body.function):  # it may be new in each call
+        limit = vars(body).setdefault(f"_limit_{limit.most}", _limit_of(name, limit.most))
+    recorder.note_closure(body.contract.result_hint)
+    _closure.set(body.callable_as(name))
+    return _closure_flow(name, meta, limit, body.is_async)
+
+
+@lru_cache(maxsize=1024)
+def _limit_of(name: str, most: int) -> Limit | None:
+    return Limit.of(most)
+
+
+@lru_cache(maxsize=1024)
+def _closure_flow(name: str, meta: FlowMeta, limit: Limit | None, is_async: bool) -> AnyFlow:
+    async def run(key: Any) -> Any:
+        return await _closure.get()()
+
+    body = FunctionBody(run) if is_async else _PlainBody(lambda key: _closure.get()())
+    if meta.isolation == "auto":
+        meta = replace(meta, isolation="loop" if is_async else "thread")
+    made: AnyFlow = build(body, replace(meta, name=name), Settings(meta.isolation, limit))
+    return made
+
+
 def _call(call: Callable[[], Any]) -> Any:
     try:
         return call()
@@ -96,7 +174,7 @@ def step_flow(fn: Callable[..., Any]) -> AnyFlow:
     return (_cached_flow if _is_permanent(fn) else _new_flow)(fn, _is_simulated())
 
 
-def _new_flow(fn: Any, is_simulated: bool) -> AnyFlow:
+def _new_flow(fn: Any, is_simulated: bool, name: str = "") -> AnyFlow:
     if not callable(fn):
         if iscoroutine(fn):
             fn.close()
@@ -104,7 +182,7 @@ def _new_flow(fn: Any, is_simulated: bool) -> AnyFlow:
             f"flows.step() expected a callable, got {type(fn).__name__}: write"
             " flows.step(f, x), not flows.step(f(x))"
         )
-    name, body = _name_of(fn), FunctionBody(fn)
+    name, body = name or _name_of(fn), FunctionBody(fn)
     if not body.is_async and not body.is_generator:
         body = _InlineBody(fn) if is_simulated else _PlainBody(fn)
     made: AnyFlow = build(body, FlowMeta(name=name))
