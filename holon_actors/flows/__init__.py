@@ -84,6 +84,7 @@ if TYPE_CHECKING:  # with the imports above the one list of public names; see `l
     from holon_actors.flows.combinators.waiting import (
         child as child,
         sleep as sleep,
+        wait_for_any as wait_for_any,
         wait_for_event as wait_for_event,
     )
     from holon_actors.flows.errors import (

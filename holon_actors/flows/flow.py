@@ -95,6 +95,8 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
         facts["is_async"] = body.is_async
         facts["label"] = (meta.name if meta is not None else body.kind).replace("/", "_")
         facts["_direct"] = body.callable_as(self.label) if isinstance(body, FunctionBody) else None
+        for part in () if active_probe.get() is None else body.parts:
+            vars(part.flow.body)["_is_used"] = True  # a job warns of waits that are not
         if body.wrapped_function is not None:
             facts.update(_function_attributes(body.wrapped_function))
         if body.is_async:

@@ -75,6 +75,9 @@ class Recorder(IdleProbe):
     def note_closure(self, result_hint: Any) -> None:
         """Note that the next step is that of a `flows.record`."""
 
+    def expect_await(self, made: Any, name: str) -> None:
+        """Note the coroutine of a new step, or the body of a new wait."""
+
     def submit(self, target: Any, data: Any, options: dict[str, Any]) -> Awaitable[str]:
         """Submit a job, for `flows.submit`."""
         raise NotImplementedError

@@ -89,7 +89,7 @@ def summary_of(flow: Flow[Any, Any]) -> Summary:
 
 def attempt_of(flow: Flow[Any, Any]) -> Flow[Any, Any]:
     """Return a flow without its options `retries` and `timeout`. It has the explicit settings."""
-    return flow.body.per_attempt or flow
+    return flow if (attempt := flow.body.per_attempt) is None else attempt
 
 
 def is_durable(flow: Flow[Any, Any]) -> bool:

@@ -225,6 +225,8 @@ class Operations:
         """Act on the calls and permits that the code has given up since it last ran."""
         for call in program.withdrawn:
             self.withdraw(call)
+        while program.lost_events.calls:
+            self._keep_event(*program.lost_events.calls.popitem())
         for record in program.replay.exempted:
             self._journal.save(record)
         for permit in program.unused:
@@ -234,6 +236,20 @@ class Operations:
         program.withdrawn = []
         program.replay.exempted = []
         program.unused = []
+
+    def _keep_event(self, call: Call, gives_back: bool) -> None:
+        """Put the event of a wait into the inbox again, unless an earlier run has."""
+        record, head = call.record, self._journal.head
+        if record is None or record.event_row is None:
+            return
+        (sent_at, suffix), record.event_row = record.event_row, None
+        event = Event(record.event_name, call.value, sent_at)
+        # No wait reads the events under the empty name.
+        key = keys.events(head.id, head.nonce, event.name if gives_back else "") + suffix
+        self._journal.rows.put(key, event.packed())
+        self._journal.save(record)
+        if gives_back:
+            self.waits.give_back(key, event)
 
     def withdraw(self, call: Call) -> None:
         """Stop what a call has started, as the code no longer waits for it."""
@@ -304,13 +320,14 @@ class Operations:
         self.waits.remove(call)
         self.pending.pop(call, None)
         if isinstance(what, Event):
+            assert result.key is not None
+            record.event_name, record.event_row = what.name, [what.sent_at, result.key[-16:]]
             journal.succeed(record, what.value)
         elif isinstance(what, Outcome):
             journal.take_outcome(record, what)
         elif call.kind == "event":
-            journal.fail(
-                record, FlowTimeout(f"wait_for_event({call.name})", call.subject.timeout_s)
-            )
+            wait = call.subject
+            journal.fail(record, FlowTimeout(f"{wait.made_by}({call.name})", wait.timeout_s))
         else:
             journal.succeed(record, self._timer_result(call))
         return call
@@ -322,7 +339,7 @@ class Operations:
         assert isinstance(event, Event)
         assert result.key is not None
         try:
-            values.load_as(event.value, call.subject.type)
+            values.load_as(event.value, call.subject.types[event.name])
         except ValueError as error:
             event.error = str(error)
         else:

@@ -48,6 +48,7 @@ class Waits:
         self._by_name: dict[str, dict[Call, None]] = {}
         self._by_nonce: dict[bytes, Call] = {}
         self._events: dict[str, deque[tuple[bytes, Event]]] = {}  # by the names that were read
+        self._given_back: dict[bytes, Event] = {}  # a read in flight does not have them
         self._firsts: list[tuple[float, str]] = []  # a heap of those events, with outdated entries
         self._has_all = False  # the last read has shown all events, whatever their names
         self._has_too_many = False  # it has tried to
@@ -63,8 +64,9 @@ class Waits:
             self._by_nonce[child_nonce] = call
         elif call.kind == "event":
             self.takes_events = True
-            self._by_name.setdefault(call.name, {})[call] = None
-            self._note_first(call.name)
+            for name in call.subject.types:
+                self._by_name.setdefault(name, {})[call] = None
+                self._note_first(name)
         if call.record.due is not None:
             self._timer_count += 1
             heappush(self._timers, (call.record.due, self._timer_count, call))
@@ -76,9 +78,10 @@ class Waits:
         if (nonce := self.calls.pop(call)) is not None:
             del self._by_nonce[nonce]
         elif call.kind == "event":
-            del self._by_name[call.name][call]
-            if not self._by_name[call.name]:
-                del self._by_name[call.name]
+            for name in call.subject.types:
+                del self._by_name[name][call]
+                if not self._by_name[name]:
+                    del self._by_name[name]
         if len(self._timers) > 2 * len(self.calls) + 16:
             self._timers = [each for each in self._timers if each[2] in self.calls]
             heapify(self._timers)
@@ -152,13 +155,24 @@ class Waits:
         self._firsts = []
         for row in events[0] if self._has_all else ():
             event = Event.of(row.value)
-            self._events.setdefault(event.name, deque()).append((row.key, event))
+            if not row.key.startswith(keys.events(*self._job, "")):  # else it is only listed
+                self._events.setdefault(event.name, deque()).append((row.key, event))
         for name, rows in () if names is None else zip(names, events, strict=True):
             self._events[name] = deque((row.key, Event.of(row.value)) for row in rows)
             if len(rows) == _EVENTS:
                 self._has_more.add(name)
         for name in self._events:
             self._note_first(name)
+        for key, event in self._given_back.items():
+            self.give_back(key, event)
+
+    def give_back(self, key: bytes, event: Event) -> None:
+        """Let a later wait take an event again, in its original order."""
+        self._given_back[key] = event
+        if self._has_all or event.name in self._events:
+            events = dict(self._events.get(event.name, ())) | {key: event}
+            self._events[event.name] = deque(sorted(events.items()))
+            self._note_first(event.name)
 
     def _note_first(self, name: str) -> None:
         if events := self._events.get(name):
@@ -191,7 +205,8 @@ class Waits:
     def take(self, result: WaitResult) -> None:
         """Remove the row that `peek` has returned."""
         if isinstance(result.what, Event):
-            self._events[result.what.name].popleft()
+            key, _ = self._events[result.what.name].popleft()
+            self._given_back.pop(key, None)
             self._note_first(result.what.name)
         elif result.what is not None:
             self._outcomes.popleft()

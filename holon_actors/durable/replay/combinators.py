@@ -17,13 +17,14 @@ from holon_actors.flows import Flow, FlowTimeout, Ok
 from holon_actors.flows._body import AsyncCall, Wiring
 from holon_actors.flows.combinators.group import first_of, first_success, gather_all
 from holon_actors.flows.combinators.items import items_of
-from holon_actors.flows.combinators.waiting import EventBody, SleepBody
+from holon_actors.flows.combinators.waiting import AnyEventBody, EventBody, SleepBody
 from holon_actors.flows.inputs import single
+from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.stages import summary_of
 from holon_actors.flows.wiring import extend_path
 from holon_actors.serving.errors import OutcomeUnknown
 
-__all__ = ["combined", "sleeping", "waiting_for_event"]
+__all__ = ["combined", "keeping_events", "sleeping", "waiting_for_event"]
 
 AnyFlow = Flow[Any, Any]
 Calls = Sequence[AsyncCall]
@@ -57,13 +58,35 @@ def sleeping(body: SleepBody) -> AsyncCall:
 
 
 def waiting_for_event(body: EventBody) -> AsyncCall:
-    """Return the callable of `flows.wait_for_event`."""
+    """Return the callable of `flows.wait_for_event` or `flows.wait_for_any`."""
     values.allow_type(body.type)
+    is_any = isinstance(body, AnyEventBody)
+    digest = value_digest(sorted(body.types)) if is_any else b""
 
     async def run(_: Any) -> Any:
         program = current_place.get().program
-        call = program.request("event", body.name, subject=body, has_effects=True)
-        return await program.result_of(call)
+        program.head.needs_0_4 |= is_any
+        call = program.request("event", body.name, digest, body, has_effects=True)
+        program.lost_events.note_wait(call)
+        value = await program.result_of(call)
+        assert call.record is not None
+        return (call.record.event_name, value) if is_any else value
+
+    return run
+
+
+def keeping_events(flow: AnyFlow, call: AsyncCall) -> AsyncCall:
+    """Return the callable of a flow as one whose stages lose no event if it is cancelled."""
+    if not flow.body.parts or not any(isinstance(s.body, EventBody) for s in stages_of(flow)):
+        return call
+
+    async def run(value: Any) -> Any:
+        place, watch = current_place.get(), Watch()
+        try:
+            return await run_at(place._replace(watches=(*place.watches, watch)), call, value)
+        except asyncio.CancelledError:
+            place.program.lost_events.add(watch.calls)
+            raise
 
     return run
 
@@ -113,6 +136,7 @@ def _timeout(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
         except asyncio.CancelledError:
             if not watch.has_lost or task.cancelling() > cancels:
                 raise
+            program.lost_events.add(watch.calls)
             # The result of the timer names a step that may not repeat, and was in flight.
             step = timer.future.result()
             error = OutcomeUnknown(step) if step else FlowTimeout(body.flow.label, body.limit_s)
@@ -220,6 +244,8 @@ def _in_stable_order(items: Iterable[Any]) -> list[Any]:
 
 
 def _race(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
+    is_repeatable = [_has_no_effects(part.flow) for part in flow.body.parts]
+
     async def in_turn(value: Any) -> Any:
         errors: list[Exception] = []
         for at, call in enumerate(calls):
@@ -241,8 +267,11 @@ def _race(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
             own = watches[at]
             inside = place._replace(scope=f"{place.scope}/{at}", watches=(*place.watches, own))
             result = await run_at(inside, calls[at], value)
-            for watch in () if own.has_lost else watches:
+            for other, watch in enumerate(() if own.has_lost else watches):
                 watch.has_lost = watch is not own
+                # The event of a branch that has failed would make it fail again.
+                if watch.calls and other != at and is_repeatable[other] and not tasks[other].done():
+                    place.program.lost_events.add(watch.calls, gives_back=True)
             return result
 
         try:
@@ -259,8 +288,16 @@ def _race(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
     return run if flow.is_async else in_turn
 
 
+def _has_no_effects(flow: AnyFlow) -> bool:
+    """Return whether a flow only waits and computes, so that it may receive an event twice."""
+    if flow.body.parts:
+        return all(_has_no_effects(part.flow) for part in flow.body.parts)
+    return flow.meta.pure or isinstance(flow.body, EventBody)
+
+
 def _exempt_losers(place: Place, watches: Sequence[Watch]) -> None:
     for call in (call for watch in watches if watch.has_lost for call in watch.calls):
+        place.program.lost_events.add([call])
         if call.record is not None and not call.record.is_exempt:
             call.record.is_exempt = True
             place.program.replay.exempted.append(call.record)

@@ -53,7 +53,8 @@ def compiled(flow: Flow[Any, Any]) -> AsyncCall:
     found: AsyncCall | None = flow.__dict__.get("_durable")
     if found is None:
         _check_parts(flow)
-        found = flow.__dict__["_durable"] = _compile(flow, _Inherited())
+        call = _compile(flow, _Inherited())
+        found = flow.__dict__["_durable"] = combinators.keeping_events(flow, call)
     return found
 
 
@@ -128,7 +129,7 @@ def _compile(flow: Flow[Any, Any], inherited: _Inherited) -> AsyncCall:
     if _is_step(flow):
         return _as_step(flow, inherited)
     inner = _with_same_options(flow)
-    if flow.meta.global_rate not in (None, inner and inner.meta.global_rate):
+    if flow.meta.global_rate not in (None, None if inner is None else inner.meta.global_rate):
         raise ConfigError(
             f"flow {step_name(flow)!r} has global_rate, which limits the attempts of a step, but is"
             " a composition or a durable function: give the option to one of its steps"

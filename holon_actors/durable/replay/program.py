@@ -19,6 +19,7 @@ from holon_actors.durable.replay.job_loop import Unwind
 from holon_actors.durable.replay.matching import Pause, Replay, Start
 from holon_actors.durable.replay.submissions import Submission, submit_as_step
 from holon_actors.durable.replay.tasks import current_job_task
+from holon_actors.durable.replay.unused import LostEvents, Unawaited
 from holon_actors.durable.rows import Head, JobInput, JobSpan, Kind, Record
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Context as FlowContext
@@ -90,6 +91,7 @@ class Program(Recorder):
     ) -> None:
         self._first = first
         self._flow = flow
+        self.head = head
         self.replay = Replay(records, is_forced=head.is_forced)
         self.withdrawn: list[Call] = []  # the code no longer waits for them
         self.unused: list[Permit] = []  # of compositions that have finished
@@ -102,6 +104,8 @@ class Program(Recorder):
         self.input: Any = ...  # once it has been read
         self.failures = Failures(self.replay.records, head.nonce)
         self.code = JobCode(self._run(flow, head, given), context.copy(), self.failures)
+        self.lost_events = LostEvents(self.code)
+        self._unawaited = Unawaited()
         self._loop = self.code.loop
         self._loop.flow_name = flow.meta.name
 
@@ -168,7 +172,9 @@ class Program(Recorder):
             if record.status == "failed":
                 call.future.set_exception(self.failures.mark(record, _raisable(load_error(data))))
             elif call.kind == "event":
-                call.future.set_result(values.load_as(data, call.subject.type))
+                call.value = data  # in case it is lost
+                hint = call.subject.types[record.event_name or call.name]
+                call.future.set_result(values.load_as(data, hint))
             else:
                 call.future.set_result(values.load(data) if data else None)
         except ValueError as error:
@@ -197,6 +203,7 @@ class Program(Recorder):
         self._unread = None
         if not self._loop.is_closing:
             self.code.close()
+        self._unawaited.close()
 
     def _not_a_step(self, what: str) -> Pause:
         advice = "make it a step with @flow or flows.step, or use flows.sleep or flows.timeout"
@@ -205,6 +212,8 @@ class Program(Recorder):
     def _finished(self) -> Finished:
         code = self.code
         assert code.main is not None
+        if not code.is_stopped:
+            self._unawaited.report(self.head.id)
         result = error = None
         try:
             result = code.main.result()
@@ -238,7 +247,9 @@ class Program(Recorder):
     def call(self, flow: Flow[Any, Any], value: Any) -> Any:
         """Run a flow that a durable function calls."""
         if flow.is_async:
-            return self._call(flow, value)
+            run = self._call(flow, value)
+            self._unawaited.add(run, flow.label)
+            return run
         if not flow.meta.pure:
             name = flow.meta.name
             raise ConfigError(
@@ -253,6 +264,15 @@ class Program(Recorder):
         """Run the flow of a `flows.step`."""
         is_one_input = not flow._is_function and len(arguments.args) == 1 and not arguments.kwargs
         return await self._call(flow, arguments.args[0] if is_one_input else arguments)
+
+    def note_closure(self, result_hint: Any) -> None:
+        """Allow the classes of the result of a `flows.record`."""
+        values.allow_type(result_hint)
+        self.head.needs_0_4 = True
+
+    def expect_await(self, made: Any, name: str) -> None:
+        """Warn at the end of the job if a step or a wait is still unused."""
+        self._unawaited.add(made, name)
 
     async def submit(self, target: Any, data: Any, options: dict[str, Any]) -> str:
         """Run a `flows.submit`."""

@@ -242,6 +242,8 @@ class Record(Layout):
     exhaustion: list[Any] | None = None  # an `Exhaustion`, if that has led to the job's failure
     uncounted: int = 0  # the failures before a `resume`, which use up none of the attempts
     has_receipt: bool = False  # it is a step with `transaction=`
+    event_name: str = ""  # of the event that a wait has taken
+    event_row: list[Any] | None = None  # its time and the end of its key, unless it is unread again
     data: bytes = field(default=b"", init=False)  # the result, wherever it is stored
 
     @classmethod

@@ -137,7 +137,8 @@ class ObservedStore:
         place = head.nonce, record.seq
         if record.kind not in _WAITS or (record.status == "waiting") == (place in self._waiting):
             return False
-        what = f"event {shown(record.name)}" if record.kind == "event" else record.kind
+        name = record.event_name or record.name
+        what = f"event {shown(name)}" if record.kind == "event" else record.kind
         if record.status != "waiting":
             self._waiting.remove(place)
             if record.kind == "event":

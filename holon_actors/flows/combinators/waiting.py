@@ -1,4 +1,4 @@
-"""Flows that wait: `sleep`, `wait_for_event` and `child`.
+"""Flows that wait: `sleep`, `wait_for_event`, `wait_for_any` and `child`.
 
 The bodies here say what they do without a store. With a store, the durable engine runs them itself.
 A durable function builds one of these flows for each call, so building does little work.
@@ -12,11 +12,11 @@ from __future__ import annotations
 
 import builtins
 import time
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import Callable, Coroutine, Generator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, overload
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, Self, Union, overload
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows._body import AsyncCall, Body, Part, Wiring
@@ -27,6 +27,7 @@ from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, Out, P, SyncFunction, build
 from holon_actors.flows.inputs import Args, CallArguments
 from holon_actors.flows.meta import FlowMeta
+from holon_actors.flows.probe import Recorder, active_probe
 from holon_actors.flows.running import current_step
 from holon_actors.flows.stages import NO_SETTINGS
 from holon_actors.typed_values.setting_checks import require
@@ -44,10 +45,27 @@ class _Wait(_Coroutine[Out]):
     each task gets a run of its own.
     """
 
+    body: Body
+    label: str
+
     if not TYPE_CHECKING:
 
         def __call__(self, *args: Any, **kwargs: Any) -> Any:
             return super().__call__(*args, **kwargs) if args or kwargs else self.apply(None)
+
+        def apply(self, value: Any) -> Any:
+            self.close()
+            return super().apply(value)
+
+    def __bool__(self) -> bool:
+        if isinstance(active_probe.get(), Recorder):
+            raise TypeError("a wait has no truth value: put `await` in front of it")
+        return True
+
+    def _expecting_await(self) -> Self:
+        if isinstance(recorder := active_probe.get(), Recorder):
+            recorder.expect_await(self.body, self.label)
+        return self
 
     def __await__(self: Any) -> Generator[Any, None, Out]:
         run: Generator[Any, None, Out] = self.apply(None).__await__()
@@ -59,10 +77,12 @@ class _Wait(_Coroutine[Out]):
 
     def throw(self, *error: Any) -> Any:
         """Raise an error in the run of the current task."""
+        self.close()
         return self._resume(lambda run: run.throw(*error))
 
     def close(self) -> None:
-        """Do nothing, as a run starts only in its task."""
+        """Only note that the wait was not forgotten, as a run starts in its task."""
+        vars(self.body)["_is_used"] = True
 
     def _resume(self, resume: Callable[[Coroutine[Any, Any, Out]], Any]) -> Any:
         from asyncio import current_task  # noqa: PLC0415
@@ -166,7 +186,7 @@ def sleep(duration_or_datetime: Duration | datetime) -> Sleep:
         body = SleepBody(None, min(max(0.0, given.timestamp()), _LAST_TIME))
     else:
         body = SleepBody(float(seconds_of(setting, given, zero=True)), None)
-    return Sleep(body, _SLEEP, NO_SETTINGS)
+    return Sleep(body, _SLEEP, NO_SETTINGS)._expecting_await()
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -174,9 +194,15 @@ class EventBody(Body):
     """Ignores the input, and returns the next event with a name."""
 
     kind: ClassVar[str] = "wait_for_event"
+    made_by: ClassVar[str] = kind
     name: str
     type: Any
     timeout_s: float | None
+
+    @property
+    def types(self) -> Mapping[str, Any]:
+        """The type of each event that it takes, by name."""
+        return {self.name: self.type}
 
     @property
     def is_async(self) -> bool:
@@ -198,9 +224,9 @@ class EventBody(Body):
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         async def run(value: Any) -> Any:
-            _reject_in_step(self.kind)
+            _reject_in_step(self.made_by)
             raise ConfigError(
-                f"flows.wait_for_event({self.name!r}) needs a store: run the flow on a"
+                f"flows.{self.made_by}({self.name!r}) needs a store: run the flow on a"
                 ' DurableEngine, in a test on DurableEngine(":memory:")'
             )
 
@@ -236,7 +262,40 @@ def wait_for_event(name: str, type: Any = Any, timeout: Duration | None = None) 
     require("wait_for_event(type)", type, is_hint, "a type; pass a time limit as timeout=")
     if timeout is not None:
         timeout = float(seconds_of("wait_for_event(timeout)", timeout, zero=True))
-    return EventWait(EventBody(name, type, timeout))
+    return EventWait(EventBody(name, type, timeout))._expecting_await()
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class AnyEventBody(EventBody):
+    """Ignores the input, and returns the name and the value of the first of several events."""
+
+    made_by: ClassVar[str] = "wait_for_any"
+    events: Mapping[str, Any]
+
+    @property
+    def types(self) -> Mapping[str, Any]:
+        """The `events`."""
+        return self.events
+
+
+def wait_for_any(
+    events: Mapping[str, Any], timeout: Duration | None = None
+) -> EventWait[tuple[str, Any]]:
+    """Like `wait_for_event`, but take the earliest event of several names, and only that one:
+    `name, value = await flows.wait_for_any({"approved": Approval, "rejected": str})`.
+
+    Its step has the sorted names, as in "approved|rejected". Other names make it another step.
+    """
+    is_valid = isinstance(events, Mapping) and all(
+        name and isinstance(name, str) and not isinstance(hint, int | Duration)
+        for name, hint in events.items()
+    )
+    require("wait_for_any(events)", events, is_valid and bool(events), "a dict of names to types")
+    if timeout is not None:
+        timeout = float(seconds_of("wait_for_any(timeout)", timeout, zero=True))
+    result = tuple[str, Union[*events.values()]]  # type: ignore[valid-type]
+    body = AnyEventBody("|".join(sorted(events)), result, timeout, dict(events))
+    return EventWait(body)._expecting_await()
 
 
 @dataclass(frozen=True, eq=False, repr=False)
