@@ -85,6 +85,7 @@ nav:
           - how-to/sqlalchemy.md
           - how-to/celery.md
           - how-to/approval.md
+          - how-to/messages.md
           - how-to/schedule.md
           - how-to/charge-once.md
           - how-to/change-code.md
