@@ -222,7 +222,7 @@ def _make(function: Any, options: dict[str, Any]) -> Any:
     facts = _completed({name: value for name, value in options.items() if value is not None})
     on_error = facts.pop("on_error", None)
     attempts = {name: facts.pop(name) for name in _OF_ATTEMPTS if name in facts}
-    if attempts or (facts and isinstance(function, Flow) and function.body.per_attempt):
+    if attempts or (facts and isinstance(function, Flow) and function.body.per_attempt is not None):
         from holon_actors.flows.combinators.attempts import with_attempts  # noqa: PLC0415
 
         made = with_attempts(function, attempts, lambda each: _with_facts(each, facts))

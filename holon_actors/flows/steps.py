@@ -7,10 +7,10 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
-from functools import lru_cache, partial
+from functools import lru_cache, partial, update_wrapper
 from inspect import isawaitable, iscoroutine, isfunction, isroutine
 from types import ModuleType
-from typing import Any, ParamSpec, TypeVar, overload
+from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar, overload
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows._function import FunctionBody
@@ -122,6 +122,26 @@ async def record(name: str, function: Callable[[], Any], *, key: Any = None) -> 
             _closure.reset(token)
 
 
+class _ExpectingAwait(partial[Any]):
+    """Reports its calls to the job. As a `partial`, it still counts as a coroutine function."""
+
+    def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
+        run = self.func(*args, **kwargs)
+        if isinstance(recorder := active_probe.get(), Recorder):
+            recorder.expect_await(run, self.func.__name__)
+        return run
+
+    def __get__(self, instance: Any, owner: Any = None) -> Any:
+        return self  # `inspect` then sees a routine
+
+    def __reduce__(self) -> str:
+        return self.func.__name__
+
+
+if not TYPE_CHECKING:
+    step, record = (update_wrapper(_ExpectingAwait(each), each) for each in (step, record))
+
+
 def _recorded(recorder: Recorder, name: str, attempt: AnyFlow) -> AnyFlow:
     """Set the closure of a `record`, and return the flow that stands for it."""
     body: Any = attempt.body
@@ -170,6 +190,7 @@ def step_flow(fn: Callable[..., Any]) -> AnyFlow:
     while isinstance(fn, partial):
         fn = fn.func
     if isinstance(fn, Flow):
+        vars(fn.body)["_is_used"] = True  # if it is a wait
         return fn
     return (_cached_flow if _is_permanent(fn) else _new_flow)(fn, _is_simulated())
 

@@ -9,7 +9,6 @@ import pytest
 
 from holon_actors import flow, flows
 from holon_actors.durable import ConfigError, DurableEngine
-from holon_actors.runtime import Engine
 from holon_actors.testing import TestEngine
 
 
@@ -69,11 +68,8 @@ async def test_closures_share_a_limit_stay_in_the_process_and_are_freed():
         await flows.record("collect", gc.collect)
         return results, await flows.record("count", lambda: len(closures))
 
-    async with (
-        Engine(isolation="process") as steps,
-        DurableEngine(":memory:", [job], engine=steps) as engine,
-    ):
-        results, alive = await (await engine.submit(job)).result()
+    async with DurableEngine(":memory:", [job], isolation="process") as engine:
+        results, alive = await (await engine.submit(job))
     assert results == [(1, at) for at in range(20)]
     assert alive < 10
 

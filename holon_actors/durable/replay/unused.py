@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import sys
 from collections.abc import Iterable
+from functools import partial
 from inspect import CORO_CREATED, getcoroutinestate
 from types import CodeType, CoroutineType
 from typing import Any
@@ -12,6 +14,7 @@ from typing import Any
 from holon_actors.durable.replay.calls import Call
 from holon_actors.durable.replay.job_code import JobCode
 from holon_actors.durable.replay.tasks import JobTask
+from holon_actors.util.asyncio_private import error_of, gathered_by
 
 __all__ = ["LostEvents", "Unawaited"]
 
@@ -44,7 +47,12 @@ class LostEvents:
 
     def _task_finished(self, task: JobTask) -> None:
         call = self._last.pop(task)
-        if task.cancelled():
+        self._add_if_cancelled(call, task)
+        if task.parent is not None and task in gathered_by(task.parent.awaited):
+            task.parent.awaited.add_done_callback(partial(self._add_if_cancelled, call))
+
+    def _add_if_cancelled(self, call: Call, future: Any) -> None:
+        if future.cancelled() or isinstance(error_of(future), asyncio.CancelledError):
             self.add([call])
 
 

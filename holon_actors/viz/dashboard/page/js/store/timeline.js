@@ -19,7 +19,7 @@ export class Timeline {
   // The name of an event that the job waits for.
   awaitedIn({ timeline }) {
     return timeline.entries.find((each) => each.kind === "event" && each.status === "waiting")
-      ?.name;
+      ?.name.split("|")[0]; // of a `wait_for_any`
   }
 
   paint({ job, timeline, now }) {
