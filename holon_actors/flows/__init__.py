@@ -32,6 +32,9 @@ if TYPE_CHECKING:  # with the imports above the one list of public names; see `l
     from holon_actors.flows.current_time import (
         now as now,
     )
+    from holon_actors.flows.function_calls import (
+        inline_executor as inline_executor,
+    )
     from holon_actors.flows.combinators.basic import (
         constant as constant,
         identity as identity,

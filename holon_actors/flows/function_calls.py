@@ -7,7 +7,8 @@ calls in its own code are called plainly, as they are without an engine.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
@@ -19,7 +20,9 @@ __all__ = [
     "FunctionCalls",
     "RunningFunction",
     "hidden_loop",
+    "inline_executor",
     "internal",
+    "is_executor_inline",
     "is_internal",
     "running_function",
     "thread_work",
@@ -113,3 +116,20 @@ def internal(function: F) -> F:
 def is_internal(function: Callable[..., Any]) -> bool:
     """Return whether a function has the mark of `internal`."""
     return _INTERNAL in getattr(function, "__dict__", ())
+
+
+is_executor_inline = ContextVar("holon_is_executor_inline", default=False)
+
+
+@contextmanager
+def inline_executor() -> Iterator[None]:
+    """In a durable function, run the calls of `run_in_executor`, `asyncio.to_thread` and
+    `anyio.to_thread` in place, instead of pausing the job. Elsewhere it has no effect.
+
+    Use it only for quick, pure code: that blocks the engine, and runs again in every replay.
+    """
+    token = is_executor_inline.set(True)
+    try:
+        yield
+    finally:
+        is_executor_inline.reset(token)

@@ -9,7 +9,7 @@ from holon_actors.durable import Entity
 
 @flow(durable=True)
 async def pauses() -> None:
-    await asyncio.sleep(1)  # it is no step
+    await asyncio.to_thread(print)  # it is no step
 
 
 @dataclass

@@ -448,7 +448,7 @@ async def test_a_job_that_pauses_in_its_cleanup_stays_paused_and_cancelled(world
     @flow(durable=True)
     async def undo():
         if not is_fixed:
-            await asyncio.sleep(1)
+            await asyncio.to_thread(print)
         await log.step("undo")()
 
     is_fixed = False
@@ -522,7 +522,7 @@ async def test_a_shutdown_hands_a_job_over_only_when_its_cancelled_step_has_exit
     job = undone(log.step("work", 99, unwinding_s=0.9), log.step("undo"))
     node = await world.start(job)
     submitted = await world.client.submit(job)
-    await asyncio.sleep(1)
+    await asyncio.to_thread(print)
     await world.start(job)
     await asyncio.gather(world.stop(node, timeout=0), submitted.cancel())
     assert log == ["work cancelled", "undo"]
@@ -534,7 +534,7 @@ async def test_a_pause_in_one_task_cancels_no_child_of_another(world):
 
     async def pausing():
         await flows.sleep(1)
-        await asyncio.sleep(1)
+        await asyncio.to_thread(print)
 
     job = undone(lambda: in_a_group(flows.child(child), pausing), world.step("undo"))
     await world.start(job, child)

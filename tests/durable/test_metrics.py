@@ -23,7 +23,7 @@ async def test_engines_report_the_jobs_of_the_store_and_count_their_own(world):
     @durable
     async def job(kind: str) -> None:
         if kind == "pause":
-            await asyncio.sleep(1)
+            await asyncio.to_thread(print)
         if kind == "wait":
             await flows.wait_for_event("go", int)
 

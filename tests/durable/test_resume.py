@@ -186,7 +186,7 @@ class Family:
         @flow(durable=True)
         async def grandchild(_=None):
             if not self.is_fixed:
-                await asyncio.sleep(1)
+                await asyncio.to_thread(print)
             return "fixed"
 
         child = flow(flows.child(grandchild) | flows.identity, name="child")

@@ -160,7 +160,7 @@ def test_a_new_pure_step_runs():
 def test_a_paused_job_raises_until_its_code_is_corrected(file):
     async def wrong(_):
         await render("a")
-        await asyncio.sleep(1)
+        await asyncio.to_thread(print)
 
     async def corrected(_):
         await render("a")

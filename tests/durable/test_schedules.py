@@ -104,7 +104,7 @@ async def test_a_time_is_missed_while_the_previous_job_runs(world, options, ran,
 async def test_a_paused_job_does_not_hold_up_its_schedule(world):
     @flow(durable=True)
     async def forgetful() -> None:
-        await asyncio.sleep(1)
+        await asyncio.to_thread(print)
 
     clock = await Clock.of(world)
     await world.start(schedules=[Schedule(forgetful, every="10s")])

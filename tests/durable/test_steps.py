@@ -229,12 +229,8 @@ async def test_a_job_has_the_context_and_the_caller_of_its_submitter(world):
         assert await world.client.execute(who, id="x") == ["x", "ada", 7]
 
 
-async def _sleeps():
-    await asyncio.sleep(1)
-
-
-async def _yields():
-    await asyncio.sleep(0)
+async def _starts_a_process():
+    await asyncio.create_subprocess_exec("true")
 
 
 async def _uses_a_thread():
@@ -251,7 +247,7 @@ async def _waits_for_ever():
 
 
 @pytest.mark.parametrize(
-    "forgotten", [_sleeps, _yields, _uses_a_thread, _connects, _waits_for_ever]
+    "forgotten", [_starts_a_process, _uses_a_thread, _connects, _waits_for_ever]
 )
 async def test_a_wait_that_is_no_step_pauses_the_job_and_names_the_line(forgotten):
     @durable

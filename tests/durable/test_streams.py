@@ -270,7 +270,7 @@ async def test_a_step_that_reads_another_job_leaves_it_its_slot(world):
 async def test_a_stream_stays_open_while_a_child_is_paused(world):
     @flow(durable=True)
     async def stuck():
-        await asyncio.sleep(1)
+        await asyncio.to_thread(print)
 
     @durable
     async def job():

@@ -163,7 +163,7 @@ async def test_a_job_that_pauses_and_is_then_terminated_has_a_span_for_each(worl
 
     @durable
     async def job() -> None:
-        await asyncio.sleep(1)
+        await asyncio.to_thread(print)
 
     await spans.engine(world, job)
     with in_trace():

@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 from types import FrameType
 from typing import Any
 
+from holon_actors.durable.replay import cancel_scopes
 from holon_actors.durable.replay.tasks import JobTask
 from holon_actors.util.asyncio_private import (
     awaited_by,
@@ -30,6 +31,7 @@ __all__ = ["Cancellations"]
 # Attributes of a `TaskGroup`: the lowest level of its tasks, and whether it has cancelled its body.
 _LEVEL = "_holon_level"
 _IS_DELIVERED = "_holon_is_delivered"
+_REPETITIONS_MAX = 20  # by anyio in one turn, for a task that waits again after each
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +45,8 @@ class _Request:
     failed_group: asyncio.TaskGroup | None = None  # that cancels its body, as a task has failed
     repeats: _Delivery | None = None  # an earlier one, which may have got lost
     spares_handlers: bool = False  # it waits for their end, whatever they do
+    scope: Any = None  # the cancel scope that it comes from
+    is_own: bool = False  # the task has entered that scope itself
 
 
 @dataclass(slots=True, eq=False)
@@ -71,11 +75,14 @@ class Cancellations:
         self._passing: _Delivery | None = None
         self._last: dict[JobTask, _Delivery] = {}
         self._aborting: dict[JobTask, dict[asyncio.TaskGroup, None]] = {}  # by owner
+        self._by_scopes: dict[JobTask, list[_Delivery]] = {}  # that have not been taken back
+        self.repetitions: dict[tuple[JobTask, object], int] = {}  # by scope; cleared after a turn
 
     def close(self) -> None:
         """Drop the references to tasks, which refer to the job."""
         for tasks in (self.deferred, self._shields, self._cleanups, self._last, self._aborting):
             tasks.clear()
+        self._by_scopes.clear()
 
     # --- cleanup ---
 
@@ -103,6 +110,8 @@ class Cancellations:
         running = asyncio.current_task(task.get_loop())
         if (source := self._passing) is not None:
             self._take(task, _Request(source.request.level, message, source))
+        elif (scope := cancel_scopes.scope_in(caller)) is not None:
+            self._cancel_for_scope(task, message, scope)
         elif (group := task_group_in(caller)) is None:
             level = running.level() if isinstance(running, JobTask) else 0
             self._take(task, _Request(level, message))
@@ -114,6 +123,24 @@ class Cancellations:
         elif not self.protects_cleanup:  # from 3.13 on, a group that has failed cancels once more
             task.cancel_now(message)
 
+    def _cancel_for_scope(self, task: JobTask, message: Any, scope: Any) -> None:
+        is_own = cancel_scopes.host_of(scope) is task
+        request = _Request(cancel_scopes.level_of(scope, task), message, scope=scope, is_own=is_own)
+        if cancel_scopes.polls_for_cancellation(task):
+            self._deliver(task, request)
+            return
+        if any(each.scope is scope for each in self.deferred.get(task, ())):
+            return
+        last = self.last_delivery(task)
+        if last is not None and last.request.scope is scope:
+            waits_for_cleanup = task.call is None and self._cleanups.get(task)
+            count = self.repetitions.get((task, scope), 0)
+            is_pending = last.cancels_received == task.cancels_received
+            if waits_for_cleanup or is_pending or count >= _REPETITIONS_MAX:
+                return
+            self.repetitions[task, scope] = count + 1
+        self._take(task, request)
+
     def _request_of_group(self, group: asyncio.TaskGroup, running: object) -> _Request:
         owner = owner_of(group)
         assert isinstance(owner, JobTask)
@@ -122,16 +149,21 @@ class Cancellations:
         if running is not owner:
             return _Request(level)
         is_cancelled = isinstance(sys.exception(), asyncio.CancelledError)
-        source = self._last.get(owner) if is_cancelled else None
+        source = self.last_delivery(owner) if is_cancelled else None
         level = min(level, max(owner.level() - 1, 0))  # the group's own exit is no cleanup
         return _Request(level, source=source, through_group=True)
 
-    def may_uncancel(self, caller: FrameType) -> bool:
-        """Return False for a `TaskGroup` whose cancellation has not been delivered."""
+    def take_back(self, task: JobTask, caller: FrameType) -> int:
+        """Return how many cancellations an `uncancel` takes back: those that were delivered."""
+        if cancel_scopes.scope_in(caller) is not None:
+            every = self._by_scopes.get(task, [])
+            kept = [each for each in every if cancel_scopes.host_of(each.request.scope)]
+            self._by_scopes[task] = kept
+            return len(every) - len(kept)
         group = task_group_in(caller)
         if group is None or not self.protects_cleanup:
-            return True
-        return bool(vars(group).pop(_IS_DELIVERED, False))
+            return 1
+        return int(vars(group).pop(_IS_DELIVERED, False))
 
     def cancel_task(self, task: JobTask) -> None:
         """Cancel a task from where it was created. For the main task, that is outside the job."""
@@ -145,11 +177,11 @@ class Cancellations:
             self._defer(task, _Request(spares_handlers=task in self._last))
 
     def _take(self, task: JobTask, request: _Request) -> None:
-        if request.level > task.base_level:
+        if request.level > task.base_level and not request.is_own:
             request = replace(request, level=task.base_level)
         may_wait = (
             task in self.deferred
-            or task in self._shields
+            or (task in self._shields and not request.is_own)
             or task in self._aborting
             or task is asyncio.current_task(task.get_loop())
         )
@@ -159,14 +191,16 @@ class Cancellations:
             self._deliver(task, request)
 
     def _defer(self, task: JobTask, request: _Request) -> None:
-        if request.failed_group is None:
+        if request.failed_group is None and not request.is_own:
             task.was_asked_to_stop = True
         self.deferred.setdefault(task, []).append(request)
         self._unchecked[task] = self.newly_deferred[task] = None
 
     def _deliver(self, task: JobTask, request: _Request) -> None:
         delivery = _Delivery(task, request, awaited_by(task), task.cancels_received)
-        if request.failed_group is None:
+        if request.is_own:
+            self._by_scopes.setdefault(task, []).append(delivery)
+        elif request.failed_group is None:
             task.was_asked_to_stop = True
             self._last[task] = delivery
         else:
@@ -179,9 +213,10 @@ class Cancellations:
 
     # --- deferred requests ---
 
-    def last_delivery(self, task: JobTask) -> object:
+    def last_delivery(self, task: JobTask) -> _Delivery | None:
         """Return a value that changes whenever a cancellation from outside reaches a task."""
-        return self._last.get(task)
+        every = filter(None, [self._last.get(task), *self._by_scopes.get(task, [])[-1:]])
+        return max(every, key=lambda each: each.cancels_received, default=None)
 
     def deliver_due(self, active: Iterable[JobTask]) -> None:
         """Deliver what need not wait any more. The `active` tasks have run since the last call."""
@@ -205,6 +240,8 @@ class Cancellations:
         for request in requests:
             # A group that waits for its cancelled tasks would swallow another cancellation.
             is_held = bool(groups) and request.failed_group is None
+            if request.is_own:  # its scope may be within the group
+                is_held = any(map(is_exiting, groups))
             if is_held or self._must_wait(task, request, level):
                 waiting.append(request)
             else:
@@ -214,7 +251,8 @@ class Cancellations:
 
     def _must_wait(self, task: JobTask, request: _Request, level: int) -> bool:
         earlier = request.repeats
-        if task in self._shields or (earlier and earlier.awaited is awaited_by(task)):
+        is_shielded = task in self._shields and not request.is_own
+        if is_shielded or (earlier and earlier.awaited is awaited_by(task)):
             return True
         if level <= request.level:
             return False
@@ -234,7 +272,7 @@ class Cancellations:
         if task in self._shields:
             del self._shields[task]
             self.remove_cleanup(task, task)
-        for by_task in (self._cleanups, self._last, self._aborting):
+        for by_task in (self._cleanups, self._last, self._aborting, self._by_scopes):
             by_task.pop(task, None)
         for request in self.deferred.pop(task, ()):
             self._return(task, request)
@@ -258,5 +296,7 @@ class Cancellations:
 def _is_obsolete(task: JobTask, request: _Request) -> bool:
     if request.failed_group is not None:
         return is_exiting(request.failed_group)
+    if request.scope and (task.done() or not cancel_scopes.reaches(request.scope, task)):
+        return True
     earlier = request.repeats
     return earlier is not None and task.cancels_received > earlier.cancels_received

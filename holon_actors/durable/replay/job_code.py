@@ -11,6 +11,7 @@ from typing import Any
 
 from holon_actors.durable.replay.barriers import Barriers
 from holon_actors.durable.replay.calls import Call
+from holon_actors.durable.replay.cancel_scopes import note_entry
 from holon_actors.durable.replay.cancellations import Cancellations
 from holon_actors.durable.replay.failures import Failures
 from holon_actors.durable.replay.job_loop import JobLoop, is_internal
@@ -42,25 +43,30 @@ class JobCode:
         """True once the function has returned or raised. Its tasks may still run."""
         return self.main is None or self.main.done()
 
-    def run_turn(self) -> None:
-        """Run the code until all its tasks wait."""
+    def run_turn(self) -> bool:
+        """Run the code until all its tasks wait. Returns False if that needs another call."""
         loop = self.loop
         cancellations = self.cancellations
         if not loop.run() and not cancellations.newly_deferred:
-            return
-        while (cancellations.deferred or self._left_over) and not loop.is_unwinding:
+            return True
+        while (cancellations.deferred or self._left_over) and not (loop.is_unwinding or loop.ready):
             left_over, self._left_over = self._left_over, []
             for task in (each for each in left_over if not each.done()):
                 cancellations.cancel_left_over(task)
             cancellations.deliver_due(self._active)
-            if not loop.run() and not cancellations.has_unchecked:
+            if not cancellations.has_unchecked:
                 break
+        if loop.ready:
+            return False
+        loop.batches = 0
+        cancellations.repetitions.clear()
         if cancellations.newly_deferred:
             self._wait_for_protected_steps()
         if self._barriers.is_in_use:
             self._barriers.end_turn(self._active, self._calls)
         self._active.clear()
         self._calls.clear()
+        return True
 
     def stop(self) -> None:
         """Cancel the function."""
@@ -94,6 +100,10 @@ class JobCode:
         if call.kind != "timeout":
             self.failures.call_made(task)
             task.call = call
+        if call.kind in ("loop", "backoff"):  # a replay may skip the steps before it
+            task.last_step = None
+        elif call.has_effects:
+            task.last_step = call.name, call.digest, call.number
         if call.level and call.kind in _PROTECTED:
             self.cancellations.add_cleanup(task, call, call.level)
 
@@ -135,6 +145,7 @@ class JobCode:
         task.group = task_group_in(caller)
         if isinstance(creator, JobTask):
             task.parent = creator
+            task.last_step = creator.last_step
             task.base_level = creator.level()
             task.is_shielded = creator.is_shielded
         elif not self.has_returned:  # a callback has created it
@@ -191,6 +202,8 @@ class JobCode:
         """Cancel a task, now or after its cleanup."""
         self.cancellations.cancel(task, message, caller)
 
-    def may_uncancel(self, caller: FrameType) -> bool:
-        """Return whether the caller has a cancellation to take back."""
-        return self.cancellations.may_uncancel(caller)
+    cancels_counted = staticmethod(note_entry)
+
+    def take_back(self, task: JobTask, caller: FrameType) -> int:
+        """Return how many cancellations a call of `uncancel` takes back."""
+        return self.cancellations.take_back(task, caller)

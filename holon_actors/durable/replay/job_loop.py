@@ -1,6 +1,6 @@
 """The event loop of one job.
 
-The tasks of a job run on a loop of their own, which has callbacks but no timers, threads or
+The tasks of a job run on a loop of their own, which has callbacks and timers but no threads or
 sockets. So they run in the same order in every replay, whatever else the process does, and it is
 known when all of them wait. Code that needs more of the loop waits for something that is no step.
 """
@@ -16,14 +16,18 @@ from collections.abc import Callable, Coroutine, Generator, Iterable, Iterator
 from contextlib import suppress
 from contextvars import Context, copy_context
 from os.path import dirname
-from types import FrameType
+from types import FrameType, MethodType
 from typing import Any, NoReturn
 
 import holon_actors
 from holon_actors.durable.replay.calls import current_place
+from holon_actors.durable.replay.cancel_scopes import is_repetition, replace_anyio_threads
+from holon_actors.durable.replay.sleeps import Timer
 from holon_actors.durable.replay.tasks import JobTask, TaskObserver, suspended_frames
+from holon_actors.flows.function_calls import is_executor_inline
 from holon_actors.runtime.errors import FlowExited
 from holon_actors.util.asyncio_private import (
+    callback_of,
     enter_task,
     leave_task,
     loop_of,
@@ -46,7 +50,10 @@ _LIBRARIES = (
 )
 _INTERNALS = (dirname(asyncio.__file__), dirname(holon_actors.__file__))  # noqa: PTH120
 _CANCELS_MAX = 3  # for a task that continues after it was cancelled
-_CALLBACKS_MAX = 100_000  # after each of them
+_BATCH = 100  # callbacks, after which other jobs may run
+_UNWINDING_BATCHES = 1_000  # after each cancellation
+_TURN_BATCHES = 10_000  # without a wait; a job with many tasks has up to five times as many
+_FOREVER_S = 1e10
 
 _log = logging.getLogger("holon_actors.durable")
 
@@ -89,12 +96,18 @@ class _Watched(Coroutine[Any, Any, Any]):
         finally:
             self.is_running = False
         task.awaited = awaited
-        if loop_of(awaited) is not self._loop:
-            what = "asyncio.sleep(0)" if awaited is None else "a future outside of the job"
-            self._loop.reject(what, _waiting_in(self.work))
+        if awaited is None:  # `sleep(0)`, with which anyio also starts each call in a thread
+            self._loop.needs_0_4 = True
+            self._loop.has_anyio = self._loop.has_anyio or replace_anyio_threads()
+        elif loop_of(awaited) is not self._loop:
+            self._loop.reject("a future outside of the job", _waiting_in(self.work))
         return awaited
 
     FIRST_FRAME = _resume.__code__  # of a running task
+    # For `inspect.getcoroutinestate`.
+    cr_running = property(lambda self: self.is_running)
+    cr_suspended = property(lambda self: self.work.cr_suspended)
+    cr_frame = property(lambda self: self.work.cr_frame)
 
     def close(self) -> None:
         self.work.close()
@@ -114,13 +127,18 @@ class JobLoop(asyncio.AbstractEventLoop):
         self.is_closing = False
         self.is_unwinding = False  # the job does not continue here, so cancellations mean nothing
         self._observer: TaskObserver | None = observer
-        self._ready: deque[asyncio.Handle] = deque()
+        self.ready: deque[asyncio.Handle] = deque()
         self.tasks: dict[JobTask, None] = {}  # that have not finished
         self._task_count = 0
+        self.now = 0.0  # see `flows.now`
+        self.new_timers: dict[int, Timer] = {}  # of this turn, by id
+        self.batches = 0  # of this turn
+        self.needs_0_4 = self.has_anyio = False
+        self._repetitions: list[asyncio.Handle] = []  # they wait until other code runs
 
-    def run(self, max_callbacks: int | None = None) -> bool:
-        """Run callbacks until all tasks wait. Returns False if there were none."""
-        ready = self._ready
+    def run(self) -> bool:
+        """Run a batch of callbacks. Returns False if there were none."""
+        ready = self.ready
         if not ready:
             return False
         outer = running_loop()
@@ -133,16 +151,23 @@ class JobLoop(asyncio.AbstractEventLoop):
         hooks = sys.get_asyncgen_hooks()
         sys.set_asyncgen_hooks(None, hooks.finalizer)
         try:
-            while ready and max_callbacks != 0:
+            left = _BATCH
+            while ready and left:
                 handle = ready.popleft()
+                if self._repetitions and not is_repetition(callback_of(handle)):
+                    ready += self._repetitions
+                    self._repetitions.clear()
                 if not handle.cancelled():
                     run_handle(handle)
-                max_callbacks = max_callbacks and max_callbacks - 1
+                left -= 1
         finally:
             sys.set_asyncgen_hooks(*hooks)
             set_running_loop(outer)
             if outer is not None and caller is not None:
                 enter_task(outer, caller)
+        self.batches += 1
+        if ready and self.batches > _TURN_BATCHES + min(self._task_count // 5, 4 * _TURN_BATCHES):
+            self.rejected = self.where_stuck("an endless series of callbacks or of sleep(0)")
         return True
 
     def cancel_all(self) -> None:
@@ -154,11 +179,13 @@ class JobLoop(asyncio.AbstractEventLoop):
         for _ in range(_CANCELS_MAX):
             for task in tuple(self.tasks):
                 task.cancel()
-            self.run(_CALLBACKS_MAX + 10 * len(self.tasks))
+            for _ in range(_UNWINDING_BATCHES + len(self.tasks)):
+                if not (self.run() and self.tasks):
+                    break
         for task in self.tasks:
             silence_destruction(task)
-        self.tasks.clear()
-        self._ready.clear()
+        for each in (self.tasks, self.ready, self._repetitions, self.new_timers):
+            each.clear()
 
     def reject(self, what: str, frames: Iterable[tuple[FrameType, int]]) -> NoReturn:
         """Note that the code waits for `what`, and unwind it. `frames` start at the outermost."""
@@ -166,10 +193,10 @@ class JobLoop(asyncio.AbstractEventLoop):
         self.is_unwinding = True
         raise Unwind
 
-    def where_stuck(self) -> str:
-        """Describe the wait of a job whose tasks all wait for each other."""
-        watched: Any = next(reversed(self.tasks)).get_coro()
-        return f"it waits for something that no step completes{_line_of(_waiting_in(watched.work))}"
+    def where_stuck(self, what: str = "something that no step completes") -> str:
+        """Describe the wait of a job whose tasks make no progress."""
+        task: Any = min(reversed(self.tasks), key=lambda each: bool(each.awaited), default=None)
+        return f"it waits for {what}{_line_of(_waiting_in(task and task.get_coro().work))}"
 
     # --- what asyncio needs ---
 
@@ -177,8 +204,56 @@ class JobLoop(asyncio.AbstractEventLoop):
         self, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> asyncio.Handle:
         handle = asyncio.Handle(callback, args, self, context)
-        self._ready.append(handle)
+        if type(callback) is MethodType and is_repetition(callback) and not asyncio.current_task():
+            self.needs_0_4 = True
+            self._repetitions.append(handle)
+        else:
+            self.ready.append(handle)
         return handle
+
+    def call_soon_threadsafe(self, *args: Any, **options: Any) -> Any:
+        if running_loop() is not self:
+            self.reject("a thread", _running_in(sys._getframe(1)))
+        self.needs_0_4 = True
+        return self.call_soon(*args, **options)
+
+    def time(self) -> float:
+        self.needs_0_4 = True
+        return self.now
+
+    def call_later(self, delay: float, *args: Any, **options: Any) -> Timer:  # type: ignore[override]
+        return self.call_at(self.now + delay, *args, **options)
+
+    def call_at(self, when: float, callback: Any, *args: Any, context: Any = None) -> Timer:  # type: ignore[override]
+        if self.is_unwinding:
+            raise Unwind
+        timer = Timer(when, callback, args, self, context)
+        if when <= self.time():
+            self.ready.append(timer)
+        elif when < self.now + _FOREVER_S:
+            timer.prepare(self, when - self.now)
+            self.new_timers[id(timer)] = timer
+        return timer
+
+    def _timer_handle_cancelled(self, timer: Timer) -> None:
+        self.new_timers.pop(id(timer), None)
+        timer.withdraw()
+
+    def run_in_executor(self, executor: Any, func: Any, *args: Any) -> asyncio.Future[Any]:  # type: ignore[override]
+        if not is_executor_inline.get():
+            self.reject("a thread", _running_in(sys._getframe(1)))
+        self.needs_0_4 = True
+        future = self.create_future()
+        try:
+            future.set_result(func(*args))
+        except Exception as error:  # noqa: BLE001  # for the code that awaits it
+            future.set_exception(error)
+        return future
+
+    def get_task_factory(self) -> None:
+        self.needs_0_4 = True
+
+    get_exception_handler = get_task_factory
 
     def create_future(self) -> asyncio.Future[Any]:
         future: asyncio.Future[Any] = asyncio.Future(loop=self)
@@ -242,11 +317,12 @@ def _rejecting(what: str) -> Callable[..., NoReturn]:
 
 def _reject_other_methods() -> None:
     """Replace each method of `AbstractEventLoop` that `JobLoop` does not have."""
-    known = {"run_in_executor": "a thread", "call_soon_threadsafe": "a thread"}
-    known |= dict.fromkeys(("call_later", "call_at", "time"), "a timer, such as asyncio.sleep")
+    known = {"subprocess": "a subprocess", "pipe": "a pipe", "signal": "a signal"}
+    known |= dict.fromkeys(("sock", "connection", "server", "datagram", "info", "tls"), "a socket")
     for name in vars(asyncio.AbstractEventLoop):
         if not name.startswith("_") and name not in vars(JobLoop):
-            setattr(JobLoop, name, _rejecting(known.get(name, f"I/O (loop.{name})")))
+            what = next((known[part] for part in known if part in name), "the process's event loop")
+            setattr(JobLoop, name, _rejecting(f"{what} (loop.{name})"))
 
 
 _reject_other_methods()

@@ -79,6 +79,7 @@ class Replay:
         self._owed = {each.seq: each for each in every if each.has_effects and not each.is_exempt}
         self._passed: set[int] = set()
         self._added_sleeps = AddedSleeps()
+        self._new_sleeps: dict[bytes, Call] = {}  # recorded steps may follow them
         self._newest_requested = 0
         self._counts: dict[int, dict[_Identity, int]] = {}  # by loop
         self._deliverable: dict[int, Call] = {}  # by the order of their results
@@ -142,6 +143,22 @@ class Replay:
         is_moved = may_match and call.record is None and call.kind != "sleep"
         moved = self._with_same_content(call) if is_moved else ()
         self._added_sleeps.note(call, moved[0] if moved else call.record)
+
+    def request_timers(self, calls: list[Call]) -> None:
+        """Register the calls of a turn's `Timer`s. Those with a new length take what is left."""
+        for call in calls:
+            self.number(call)
+        for call in sorted(calls, key=lambda each: self._numbered(each, each.number) is None):
+            others = (each for each in self._with_same_content(call) if each.loop == call.loop)
+            left = (each for each in others if each.seq in self._unrequested)
+            if (record := self._numbered(call, call.number) or next(left, None)) is not None:
+                self._match(call, record)
+            else:
+                self._hold(call, is_new=True)
+            if call.name == "asyncio.sleep":
+                self._added_sleeps.note(call, record)
+                if record is None and self._owed:
+                    self._new_sleeps.setdefault(call.digest, call)
 
     def _with_same_content(self, call: Call) -> deque[Record]:
         records = self._by_content.get((call.kind, call.name, call.digest), deque())
@@ -283,7 +300,8 @@ class Replay:
             return True, None
         if (call := self._first_deliverable(self._deliverable_order)) is not None:
             return False, call
-        if not self._new and (self._others or self._running):
+        is_delayed = any(not each.future.done() for each in self._new_sleeps.values())
+        if (is_delayed or not self._new) and (self._others or self._running):
             return False, self._start(self._others)
         if not self._is_forced:
             return False, self._pause()

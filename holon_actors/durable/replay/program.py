@@ -97,7 +97,7 @@ class Program(Recorder):
         self.unused: list[Permit] = []  # of compositions that have finished
         self.stop_record: Record | None = None  # once the code has been cancelled
         self.has_input = False  # it is valid for the flow
-        self._now = head.started_at or head.created_at  # see `flows.now`
+        self.last_timer: Record | None = None  # of the loop, that has expired and is no sleep
         self._pause: Pause | None = None
         self._histories = Histories()
         self._unread: Call | None = None  # whose result is next, and is not in memory
@@ -108,6 +108,7 @@ class Program(Recorder):
         self._unawaited = Unawaited()
         self._loop = self.code.loop
         self._loop.flow_name = flow.meta.name
+        self._loop.now = head.started_at or head.created_at
 
     async def _run(self, flow: Flow[Any, Any], head: Head, given: JobInput) -> Any:
         first = self._first
@@ -118,7 +119,7 @@ class Program(Recorder):
             self.abort(pause_for(error, "its input cannot be read", None))
         self.has_input = True
         self.input = value
-        function_clock.set(lambda: self._now)
+        function_clock.set(lambda: self._loop.now)
         current_place.set(Place(self, head.nonce.hex()))
         active_probe.set(self)
         return await self._call(flow, value, is_job=True)
@@ -134,11 +135,19 @@ class Program(Recorder):
         for _ in range(_RESULTS_PER_TURN):
             if self._unread is not None and (missing := self._deliver_unread(self._unread)):
                 return missing
-            self.code.run_turn()
+            is_waiting = self.code.run_turn()
+            self.head.needs_0_4 |= self._loop.needs_0_4
             if self._loop.rejected is not None:
                 return self._not_a_step(self._loop.rejected)
             if self._pause is not None:
                 return self._pause
+            if not is_waiting:
+                if must_yield():
+                    break
+                continue
+            if self._loop.new_timers:
+                timers, self._loop.new_timers = sorted(self._loop.new_timers.values()), {}
+                self.replay.request_timers([each.call for each in timers if each.call])
             if not self._loop.tasks:
                 return self.replay.decide_finish() or self._finished()
             decision = self.replay.decide()
@@ -165,7 +174,7 @@ class Program(Recorder):
             return
         self.replay.forget(call)
         self.failures.last_received = record
-        self._now = record.finished_at or self._now
+        self._loop.now = record.finished_at or self._loop.now
         self.code.cancellations.protects_cleanup = record.protects_cleanup
         data, record.data = record.data, b""
         try:
@@ -194,7 +203,7 @@ class Program(Recorder):
     def stop(self, record: Record) -> None:
         """Cancel the function."""
         self.stop_record = record
-        self._now = record.started_at
+        self._loop.now = record.started_at
         self.code.cancellations.protects_cleanup = record.protects_cleanup
         self.code.stop()
 
@@ -206,7 +215,7 @@ class Program(Recorder):
         self._unawaited.close()
 
     def _not_a_step(self, what: str) -> Pause:
-        advice = "make it a step with @flow or flows.step, or use flows.sleep or flows.timeout"
+        advice = "make it a step with @flow or flows.step"
         return Pause("not-a-step", None, f"{what}, which is not a step; {advice}")
 
     def _finished(self) -> Finished:
@@ -219,6 +228,9 @@ class Program(Recorder):
             result = code.main.result()
         except BaseException as raised:  # noqa: BLE001  # of the job, not of this code
             error = raised
+        timer = self.last_timer
+        if timer and isinstance(error, TimeoutError) and not any(self.failures.causes_of([error])):
+            self.failures.mark(timer, error)  # so that a `resume` starts it again
         hidden = self.failures.still_hidden(is_stopped=code.is_stopped)
         errors = [error, *hidden] if isinstance(error, Exception) else hidden
         if not errors:

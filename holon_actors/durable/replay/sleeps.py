@@ -1,4 +1,4 @@
-"""Distinguishes sleeps after a change of the code.
+"""Makes sleeps of asyncio's timers, and distinguishes sleeps after a change of the code.
 
 Sleeps have no name, and one whose duration has changed keeps its record. So they are matched by
 their order, and their lengths only show whether the code has removed or added one.
@@ -6,14 +6,54 @@ their order, and their lengths only show whether the code has removed or added o
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
+from hashlib import blake2b
 from typing import Any, NamedTuple
 
 from holon_actors.durable.codec import values
-from holon_actors.durable.replay.calls import Call
+from holon_actors.durable.replay.calls import Call, current_place
 from holon_actors.durable.rows import Record
+from holon_actors.util.asyncio_private import callback_of, run_handle
 
-__all__ = ["AddedSleeps", "past_removed_sleeps"]
+__all__ = ["AddedSleeps", "Timer", "past_removed_sleeps"]
+
+
+class Timer(asyncio.TimerHandle):
+    """A timer of a job's loop. Its digest is that of the step before it and its scope has its
+    length, so that it finds its record although a library has added or removed other timers.
+    """
+
+    call: Call | None = None
+
+    def prepare(self, loop: asyncio.AbstractEventLoop, seconds: float) -> None:
+        """Make its call, which is requested when the job next waits."""
+        is_sleep = getattr(callback_of(self), "__module__", "") == "asyncio.futures"
+        name = "asyncio.sleep" if is_sleep else "timer"
+        place = current_place.get()
+        after = place.scope, place.late_attempt, getattr(asyncio.current_task(), "last_step", None)
+        digest = blake2b(ascii(after).encode(), digest_size=16).digest()
+        body = _Replaced(round(seconds, 6), None, round(seconds, 4))
+        place = place._replace(scope=f"{place.scope}/{body.length}s")
+        self.call = Call("sleep", name, digest, False, place, loop.create_future(), body)
+        self.call.future.add_done_callback(self._expire)
+        for tasks in place.task_sets:
+            tasks.add(self.call)
+
+    def withdraw(self) -> None:
+        """Give up its call, as it has expired or is cancelled."""
+        call, self.call = self.call, None
+        if call is not None:
+            call.place.program.withdraw(call)
+            for tasks in call.place.task_sets:
+                tasks.discard(call)
+
+    def _expire(self, _: object) -> None:
+        if (call := self.call) is not None:
+            if call.name == "timer":
+                call.place.program.last_timer = call.record
+            self.withdraw()
+            run_handle(self)
 
 
 def past_removed_sleeps(call: Call, numbered: Callable[[int], Record | None]) -> int:
@@ -65,13 +105,13 @@ class AddedSleeps:
     """
 
     def __init__(self) -> None:
-        self._taken: dict[tuple[int, str], _Taken] = {}
+        self._taken: dict[tuple[int, object], _Taken] = {}
 
     def note(self, call: Call, record: Record | None) -> None:
         """Register a call, with the record that it continues."""
         if not self._taken and call.kind != "sleep":
             return
-        place = call.loop, call.scope
+        place = call.loop, call.digest if call.name == "asyncio.sleep" else call.scope
         taken = self._taken.pop(place, None)
         if call.kind != "sleep":
             if taken is not None and record is not None and record.seq < taken.record.seq:

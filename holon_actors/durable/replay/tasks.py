@@ -40,8 +40,11 @@ class TaskObserver(Protocol):
     def cancel(self, task: JobTask, message: Any, caller: FrameType) -> None:
         """Cancel an unfinished task, now or later."""
 
-    def may_uncancel(self, caller: FrameType) -> bool:
-        """Return whether the caller has a cancellation to take back."""
+    def cancels_counted(self, task: JobTask, caller: FrameType) -> None:
+        """Note a call of `cancelling`, as at the start of a cancel scope."""
+
+    def take_back(self, task: JobTask, caller: FrameType) -> int:
+        """Return how many cancellations a call of `uncancel` takes back."""
 
 
 class JobTask(asyncio.Task[Any]):
@@ -58,6 +61,7 @@ class JobTask(asyncio.Task[Any]):
     base_level = 0  # at its creation
     group: asyncio.TaskGroup | None = None
     call: Call | None = None  # that it waits for
+    last_step: object = None  # its own or its creator's, which identifies its next timers
     awaited: Any = None  # the future that it waits for, or has last waited for
     barriers: tuple[Barrier, ...] = ()  # that its next calls wait for
     is_shielded = False  # by `asyncio.shield`
@@ -116,9 +120,14 @@ class JobTask(asyncio.Task[Any]):
         return True
 
     def uncancel(self) -> int:
-        if self.observer is None or self.observer.may_uncancel(_getframe(1)):
-            return super().uncancel()
-        return self.cancelling()
+        for _ in range(1 if self.observer is None else self.observer.take_back(self, _getframe(1))):
+            super().uncancel()
+        return super().cancelling()
+
+    def cancelling(self) -> int:
+        if self.observer is not None:
+            self.observer.cancels_counted(self, _getframe(1))
+        return super().cancelling()
 
     def result(self) -> Any:
         self._note_inspection()

@@ -152,7 +152,7 @@ class Resumption:
 
     def _unknown(self, repeated: list[Record]) -> list[Record]:
         """Return the steps that would run for a second time, although they may not."""
-        if any(each.kind in _TIME_LIMITS for each in repeated):
+        if any(each.kind in (*_TIME_LIMITS, "sleep") for each in repeated):
             repeated = [*repeated, *(each for each in self._records if each.status == "cancelled")]
         return [each for each in repeated if each.at_most_once and each.may_have_run]
 
@@ -231,7 +231,7 @@ class Resumption:
     def _reset(self, record: Record) -> None:
         if record.kind in _TIME_LIMITS:
             self.job.discard(record)
-        elif record.status != "done":
+        elif record.status != "done" or record.kind == "sleep":
             record.status = "interrupted"
             record.error = ""
             record.crashes = 0

@@ -10,6 +10,8 @@ from collections.abc import Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 
+import anyio
+
 from holon_actors import Request, flow, flows, message
 from holon_actors.durable import Entity
 from holon_actors.flows import FlowTimeout
@@ -91,6 +93,7 @@ class Compensations:
         nested += (self.try_except, self.gather, self.gather_all, self.task_group, self.parallel)
         nested += (self.shield, self.race, self.timeout, self.retry, self.child, self.child)
         nested += (self.handled, self.cancelled_task, self.repeat)
+        nested += (self.deadline, self.deadline, self.anyio_group, self.cancelled_scope)
         is_leaf = around.depth <= 0 or not self.sim.draw("nested", 8)
         kinds = leaves if is_leaf else nested
         kinds = [each for each in kinds if each.__name__ in self._only] or kinds
@@ -152,12 +155,13 @@ class Compensations:
 
     def sleep(self, around):
         seconds = self.pick(0.2, 1, 3, 60)
-        return lambda: flows.sleep(seconds)(), str(seconds)
+        sleep = self.pick(lambda seconds: flows.sleep(seconds)(), asyncio.sleep, anyio.sleep)
+        return lambda: sleep(seconds), str(seconds)
 
     def pausing(self, around):
         async def run():
             if not self.ledger.are_pauses_repaired:
-                await asyncio.sleep(1)
+                await asyncio.to_thread(print)
 
         return (run,)
 
@@ -197,7 +201,8 @@ class Compensations:
 
     def undo_timed(self, around):
         step, name = self._step(replace(around, is_protected=False, may_be_cancelled=True))
-        return lambda: _within(step, 0.3), name
+        within = self.pick(_within, _in_timeout, _in_scope)
+        return lambda: within(step, 0.3), within.__name__, name
 
     def undo_shielded(self, around):
         step, name = self.undo(around)
@@ -313,6 +318,32 @@ class Compensations:
         function = self._durable(a)
         return lambda: _within(function, seconds), a
 
+    def deadline(self, around):
+        a, seconds = self.part(self._cancelling(around)), self.pick(0.3, 1, 2.5)
+        within = self.pick(_in_timeout, _in_scope)
+        return lambda: within(a.run, seconds), within.__name__, a
+
+    def anyio_group(self, around):
+        a, b = self._two(replace(around, is_protected=False))
+
+        async def run():
+            async with anyio.create_task_group() as group:
+                group.start_soon(_call, a.run)
+                await b.run()
+
+        return run, a, b
+
+    def cancelled_scope(self, around):
+        a, seconds = self.part(self._cancelling(around)), self.pick(0, 0.3, 1)
+
+        async def run():
+            async with anyio.create_task_group() as group:
+                group.start_soon(_call, a.run)
+                await anyio.sleep(seconds)
+                group.cancel_scope.cancel()
+
+        return run, a
+
     def cancelled_task(self, around):
         a, seconds = self.part(self._cancelling(around)), self.pick(0.3, 1)
 
@@ -369,3 +400,14 @@ async def _in_group(*functions):
 async def _within(function, seconds):
     with suppress(FlowTimeout):
         await flows.timeout(function, seconds)()
+
+
+async def _in_timeout(function, seconds):
+    with suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            await function()
+
+
+async def _in_scope(function, seconds):
+    with anyio.move_on_after(seconds):
+        await function()

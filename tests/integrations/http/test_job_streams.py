@@ -69,7 +69,7 @@ async def count(to: int) -> int:
 @flow(durable=True)
 async def counting(to: int) -> int:
     if to == 7:
-        await asyncio.sleep(1)  # pauses the job
+        await asyncio.to_thread(print)  # pauses the job
     return await flows.retry(count, 2, delay=0, retry_on=ConnectionError)(to)
 
 

@@ -43,7 +43,7 @@ async def order(cents: int) -> Receipt:
     if cents > 1000:
         await flows.wait_for_event("approved")
     if cents == 7:
-        await asyncio.sleep(1)  # pauses the job
+        await asyncio.to_thread(print)  # pauses the job
     return await charge(cents)
 
 

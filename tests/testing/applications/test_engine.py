@@ -293,7 +293,7 @@ def test_a_job_is_stuck_after_a_thousand_skips():
 def test_only_a_wait_for_the_result_raises_and_a_paused_child_ends_it():
     @flow(durable=True)
     async def sleeps() -> None:
-        await asyncio.sleep(1)
+        await asyncio.to_thread(print)
 
     parent = flow(flows.child(sleeps), name="parent")
     with TestEngine([parent]) as engine:
