@@ -139,7 +139,7 @@ def _checked(where: str, given: object) -> dict[str, Any]:
         try:
             options[name] = _imported(value) if name == "retry_on" else value
             flow(lambda: None, **{"retries": 0, name: options[name]})
-        except (ConfigError, ImportError) as error:
+        except (ConfigError, ImportError, TypeError, ValueError) as error:
             raise InvalidSettings(f'{where}["{name}"]: {error}') from None
     return options
 

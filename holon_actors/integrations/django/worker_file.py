@@ -5,9 +5,12 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Sequence
+from contextlib import suppress
+from importlib import import_module
 
 import django
 from django.apps import apps
+from django.conf import settings
 from django.db import connections
 
 from holon_actors.cli.servers.durable_file import DurableFile
@@ -19,6 +22,8 @@ def holon_durable_file(packages: Sequence[str]) -> DurableFile:
     """See `load_durable`."""
     if not apps.ready:
         django.setup()
+        with suppress(Exception):  # the system checks of the first process report it
+            import_module(settings.ROOT_URLCONF)  # as they do, since views may define tasks
     project = load_project(json.loads(os.environ["HOLON_DJANGO_QUEUES"]), packages)
     if not (project.flows or project.imported or project.schedules or project.entities):
         raise ConfigError(

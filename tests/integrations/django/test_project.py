@@ -23,6 +23,19 @@ def test_jobs_check_knows_the_tasks_of_all_queues(tmp_path):
         assert "flow-missing" not in project.run("manage.py", "holon", "jobs", "check", *more)
 
 
+def test_a_process_that_a_worker_starts_knows_the_tasks_of_views(tmp_path):
+    (tmp_path / "pages.py").write_text("from ledger.tasks import task\n@task\ndef render(): ...")
+    program = f"""
+import os, sys, settings
+from holon_actors.integrations.django.worker_file import holon_durable_file
+sys.path.append({str(tmp_path)!r})
+settings.ROOT_URLCONF = "pages"
+os.environ.update(DJANGO_SETTINGS_MODULE="settings", HOLON_DJANGO_QUEUES='["default"]')
+print(*(each.label for each in holon_durable_file([]).flows))
+"""
+    assert "pages.render" in Project.ledger(str(tmp_path / "db")).run("-c", program).split()
+
+
 @each_django_and_database
 def test_workers_run_the_jobs_and_tasks_of_a_project(django, store_url):
     Project.ledger(store_url, django).run_tests("check_workers.py")

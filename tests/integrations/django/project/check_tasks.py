@@ -55,6 +55,7 @@ def test_a_task_times_out(settings, holon_engine):
         ({"*": {"durable": True}}, '["*"]["durable"]'),
         ({"*": {"timeout": "soon"}}, '["*"]["timeout"]'),
         ({"*": {"retry_on": "ledger.Missing"}}, '["*"]["retry_on"]'),
+        ({"*": {"retry_on": ".tasks.Overdrawn"}}, '["*"]["retry_on"]'),
         ({"*.note": {"retry_on": OSError}}, " gives ledger.tasks.note"),
         ({"leger.*": {}}, '["leger.*"] matches no'),
     ],
