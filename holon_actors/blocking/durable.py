@@ -324,6 +324,18 @@ class DurableEngine:
         """Continue a failed or paused job, and its failed and paused descendants."""
         return DurableJob(self, self._loop.run(self._engine.resume(id, force)))
 
+    def fork(
+        self,
+        id: str,  # noqa: A002
+        *,
+        before: str | int,
+        new_id: str | None = None,
+        force: bool = False,
+    ) -> DurableJob[Any]:
+        """Return a new job that runs a job again from a step, given by its name or position."""
+        fork = self._engine.fork(id, before=before, new_id=new_id, force=force)
+        return DurableJob(self, self._loop.run(fork))
+
     def shutdown(self, timeout: float | None = DRAIN_S) -> None:
         """Wait up to `timeout` seconds for the steps in flight (None: without limit), release all
         jobs to other engines, and close the connections. No job is cancelled.

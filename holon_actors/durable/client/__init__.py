@@ -2,6 +2,7 @@
 
 from holon_actors.durable.client.deletion import Deletion
 from holon_actors.durable.client.drivers import Driver, open_driver, set_open_driver
+from holon_actors.durable.client.forks import fork_job
 from holon_actors.durable.client.history_format import History, history_text
 from holon_actors.durable.client.job_client import CANCEL_WAIT_S, DurableJob, JobClient
 from holon_actors.durable.client.job_lists import JobFilter, position_of
@@ -97,6 +98,7 @@ __all__ = [
     "check_tags",
     "child_job",
     "export_job",
+    "fork_job",
     "history_path",
     "history_text",
     "info_of",

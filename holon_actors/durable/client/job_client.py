@@ -10,12 +10,11 @@ from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iter
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
-from functools import lru_cache
-from types import ModuleType
 from typing import Any, Generic, TypeVar, Unpack, overload
 
 from holon_actors.durable.client.direct_submits import DirectSubmits
 from holon_actors.durable.client.drivers import Driver, open_driver
+from holon_actors.durable.client.forks import fork_job
 from holon_actors.durable.client.job_lists import position_of
 from holon_actors.durable.client.job_store import JobStore
 from holon_actors.durable.client.job_streams import Output, StreamPosition
@@ -35,7 +34,7 @@ from holon_actors.durable.client.keywords import (
 from holon_actors.durable.client.many_submits import distinct_jobs
 from holon_actors.durable.client.new_jobs import flow_and_name
 from holon_actors.durable.client.outcomes import FinalState
-from holon_actors.durable.client.reports import DurableJobDetails, info_of
+from holon_actors.durable.client.reports import DurableJobDetails, allow_imported, info_of
 from holon_actors.durable.client.saved_histories import export_job
 from holon_actors.durable.client.submit_options import IfQueued, SubmitOptions, Tags, check_id
 from holon_actors.durable.client.transactions import BlockingCall, Transactions, staged_submit
@@ -124,7 +123,7 @@ class DurableJob(Generic[T]):
 
     def _allow_classes(self, head: Head) -> None:
         if self._client._registry.is_unknown(head.flow):
-            _allow_imported(head.flow, len(sys.modules))
+            allow_imported(head.flow, len(sys.modules))
 
     def __await__(self) -> Generator[Any, None, T]:
         return self._result().__await__()
@@ -469,7 +468,7 @@ class JobClient:
             details = await jobs.describe(id)
             data = await jobs.input_of(id)
         if self._registry.is_unknown(details.info.flow):
-            _allow_imported(details.info.flow, len(sys.modules))
+            allow_imported(details.info.flow, len(sys.modules))
         return details if data is None else replace(details, input=values.load_as_given(data))
 
     async def export(self, id: str, path: str | os.PathLike[str]) -> None:  # noqa: A002
@@ -568,17 +567,26 @@ class JobClient:
         async with jobs.connection.time_limit(id):
             return DurableJob(self, id, await jobs.resume(id, force=bool(force)))
 
+    async def fork(
+        self,
+        id: str,  # noqa: A002
+        *,
+        before: str | int,
+        new_id: str | None = None,
+        force: bool = False,
+    ) -> DurableJob[Any]:
+        """Return a new job that keeps the results which a job had when a step started, and runs the
+        rest again on the current code. `before` is the name of that step, or its position in
+        `describe(id).steps`. Repeating the call with one `new_id` returns the same job.
 
-@lru_cache(maxsize=1_024)
-def _allow_imported(name: str, _modules: int) -> None:
-    """Allow the classes of the flows with this name that the process has imported. The number of
-    modules is part of the cache key, so that a later import is found.
-    """
-    for module in tuple(sys.modules.values()):
-        if type(module) is ModuleType:  # a lazy one would be loaded
-            for each in tuple(vars(module).values()):
-                if issubclass(type(each), Flow) and each.meta.name == name:
-                    values.allow_flow(each)
+        Raises:
+            ConfigError: there is no such step, or one with `idempotent=False` would run again
+                without `force`.
+            JobNotFound: no job has this id.
+            KeyReused: `new_id` belongs to another job.
+        """
+        head = await fork_job(self._jobs, id, before, new_id, force=bool(force))
+        return DurableJob(self, head.id, head)
 
 
 def _check_string(setting: str, text: object) -> None:

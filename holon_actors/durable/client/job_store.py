@@ -50,6 +50,7 @@ from holon_actors.durable.rows import (
     schedule_key,
     schedule_of,
     schedule_rows,
+    unpack,
 )
 from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.runtime.outside_waits import without_slot
@@ -276,9 +277,10 @@ class JobStore:
         records = await read_records(connection, job_id)
         ranges = [keys.under(keys.invalid_events(job_id, head.nonce), _INVALID_EVENTS_SHOWN)]
         ranges += [unread_events_range(head), keys.under(keys.LEASES)]
+        ranges += [keys.only(keys.forked_from(job_id))]
         ranges += [keys.only(keys.outcome(job_id))] if head.status == "failed" else []
         snapshot = await connection.read(ranges)
-        invalid, unread, leases, *outcome = snapshot.rows
+        invalid, unread, leases, origin, *outcome = snapshot.rows
         (head,) = await with_paused_children(connection, [head])
         info = info_of(head)
         reason = head.pause_reason
@@ -301,6 +303,7 @@ class JobStore:
             version=head.version,
             engine=head.owner,
             parent=head.parent[0] if head.parent else None,
+            forked_from=unpack(origin[0].value)[0] if origin else None,
             caller=head.caller,
             paused_child=head.paused_child,
             unread_events=unread_events_of(unread),

@@ -26,6 +26,7 @@ from holon_actors.jobs import FINISHED
 
 __all__ = [
     "cancel_job",
+    "children_of",
     "find_job",
     "plan_resume",
     "read_peers",
@@ -49,7 +50,7 @@ async def find_job(connection: StoreConnection, job_id: str) -> JobRows:
     return job
 
 
-async def _children_of(
+async def children_of(
     connection: StoreConnection, parent: Head, records: Sequence[Record]
 ) -> dict[Record, JobRows]:
     """Return the children that still exist. Another job may have taken the id of a deleted one."""
@@ -174,7 +175,7 @@ async def renew_places(connection: StoreConnection, parent: Head, record: Record
     two would wait for each other.
     """
     while _is_detached(parent):
-        if (child := (await _children_of(connection, parent, [record])).get(record)) is None:
+        if (child := (await children_of(connection, parent, [record])).get(record)) is None:
             return
         share_places(child.head, await _places_above(connection, child.head, parent))
         version = connection.new_row_version()
@@ -194,7 +195,7 @@ async def _prepare_resume(
     awaited = [each for each in records if each.has_open_child]
     following = [
         child
-        for child in (await _children_of(connection, job.head, awaited)).values()
+        for child in (await children_of(connection, job.head, awaited)).values()
         if child.head.status not in FINISHED
         if child.head.status == "paused" or child.head.has_children or _is_detached(child.head)
     ]
@@ -202,7 +203,7 @@ async def _prepare_resume(
         return [] if job.head.needs_place else following
     resumption = Resumption(job, records, force=force)
     failed = resumption.failed_children
-    found = await _children_of(connection, job.head, [*failed])
+    found = await children_of(connection, job.head, [*failed])
     heads: dict[Record, Head | None] = {each: None for each in failed if each not in found}
     for record in heads:
         resumption.check_replacement(record, "was deleted or has expired")

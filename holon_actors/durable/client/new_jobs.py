@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from hashlib import blake2b
@@ -55,11 +55,14 @@ class NewJob(JobRows):
         self.rank = rank  # among the jobs of its queue with the same datetime as their delay
         # Commits the write that stores the job, or gives its input to the job with another `Head`.
         self.writer: Callable[[Head, Write], Awaitable[bool]] | None = None
+        self.further_rows: Sequence[tuple[bytes, bytes]] = ()  # of a fork
         self.set_input(given.packed())
 
     def attempt(self) -> NewJob:
         """Return a copy, for one attempt to store the job."""
-        return NewJob(replace(self.head), self.given, self.rank)
+        job = NewJob(replace(self.head), self.given, self.rank)
+        job._rows.update(self.further_rows)
+        return job
 
     def commit(self, connection: StoreConnection, head: Head, write: Write) -> Awaitable[bool]:
         """Commit a write for this submit. `head` is the job that the submit then returns."""

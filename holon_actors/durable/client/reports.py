@@ -2,27 +2,34 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
+from functools import lru_cache
+from types import ModuleType
 from typing import Any
 
 from holon_actors.durable.codec import values
 from holon_actors.durable.rows import Event, Head, Record, keys
+from holon_actors.flows import Flow
 from holon_actors.jobs import FINISHED, JobInfo
 from holon_actors.storage.store import Range, Row
 from holon_actors.util.wire_names import wire_named
 
 __all__ = [
+    "STEP_KINDS",
     "DurableJobDetails",
     "InvalidEvent",
     "StepInfo",
     "UnreadEvent",
+    "allow_imported",
     "info_of",
     "steps_of",
     "unread_events_of",
     "unread_events_range",
 ]
 
+STEP_KINDS = ("step", "sleep", "event", "child")  # of the records that are listed as steps
 _UNREAD_EVENTS_SHOWN = 100
 
 
@@ -82,6 +89,19 @@ class DurableJobDetails:
     unread_events: Sequence[UnreadEvent] = ()  # at most 100
     progress: Any = None  # the last value of `flows.set_progress`
     input: Any = field(default=None, repr=False)  # with your classes, if this process has them
+    forked_from: str | None = None  # the id of the original, if `fork` has made the job
+
+
+@lru_cache(maxsize=1_024)
+def allow_imported(name: str, _modules: int) -> None:
+    """Allow the classes of the flows with this name that the process has imported. The number of
+    modules is part of the cache key, so that a later import is found.
+    """
+    for module in tuple(sys.modules.values()):
+        if type(module) is ModuleType:  # a lazy one would be loaded
+            for each in tuple(vars(module).values()):
+                if issubclass(type(each), Flow) and each.meta.name == name:
+                    values.allow_flow(each)
 
 
 def info_of(head: Head) -> JobInfo:
@@ -123,7 +143,7 @@ def steps_of(records: Sequence[Record]) -> list[StepInfo]:
         place = record.loop, record.scope
         if record.kind == "backoff" and record.status == "waiting" and place in failed:
             steps[failed[place]] = replace(steps[failed[place]], due_at=record.due)
-        if record.kind not in ("step", "sleep", "event", "child"):
+        if record.kind not in STEP_KINDS:
             continue
         earlier = steps.get(record.key)
         steps[record.key] = StepInfo(

@@ -129,7 +129,9 @@ class Operations:
         journal = self._journal
         record = call.record
         if record is None:
-            journal.succeed(journal.start_attempt(call, "running"), b"")
+            record = journal.start_attempt(call, "running")
+            record.is_idempotent_loop = True
+            journal.succeed(record, b"")
         else:
             try:
                 data = values.dump(call.value)
@@ -140,6 +142,7 @@ class Operations:
                 self._drop_attempts(record, call.subject)
             for each in journal.replay.finish_iteration(record):
                 journal.rows.discard(each)
+                record.is_idempotent_loop &= each.may_repeat
                 has_receipt = each.has_receipt or is_submission(each)
                 if has_receipt and not call.place.is_retried:  # else it may be repeated
                     head = journal.head

@@ -49,7 +49,13 @@ from holon_actors.durable.rows.layouts import (
 )
 from holon_actors.durable.rows.output_rows import OutputBuffer, OutputState, Source
 from holon_actors.durable.rows.peers import Peers
-from holon_actors.durable.rows.resuming import Exhaustion, Resumption, needs_force, share_places
+from holon_actors.durable.rows.resuming import (
+    Exhaustion,
+    Resumption,
+    needs_force,
+    only_with_force,
+    share_places,
+)
 from holon_actors.durable.rows.schedule_layouts import (
     SCHEDULING,
     ScheduleRow,
@@ -121,6 +127,7 @@ __all__ = [
     "moment_of",
     "needs_force",
     "notice_for",
+    "only_with_force",
     "output_rows",
     "pack",
     "request_to",

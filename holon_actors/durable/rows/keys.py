@@ -1,6 +1,7 @@
 """The keys of a store, in format 1. The first byte shows what a row is for.
 
     j ID h | i | o | r SEQ | v SEQ    a job: its row, input, outcome, records, large results
+    j ID f                            the id of the job that it is a fork of
     j ID hs | p | s LAST              its output and progress, see `output_rows`
     m ID NONCE ...                    its inbox: e events, c messages, k event keys, x invalid ones,
                                       d its children, s the receipts of submits and transactions
@@ -131,6 +132,11 @@ def head(job_id: str) -> bytes:
 def job_input(job_id: str) -> bytes:
     """Return the key of a job's input."""
     return job(job_id) + b"i"
+
+
+def forked_from(job_id: str) -> bytes:
+    """Return the key of a fork's origin, which 0.3.0 would drop from the job's row."""
+    return job(job_id) + b"f"
 
 
 def outcome(job_id: str) -> bytes:

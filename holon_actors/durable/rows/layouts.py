@@ -244,6 +244,7 @@ class Record(Layout):
     has_receipt: bool = False  # it is a step with `transaction=`
     event_name: str = ""  # of the event that a wait has taken
     event_row: list[Any] | None = None  # its time and the end of its key, unless it is unread again
+    is_idempotent_loop: bool = False  # the records of its finished iterations were `may_repeat`
     data: bytes = field(default=b"", init=False)  # the result, wherever it is stored
 
     @classmethod
@@ -268,6 +269,13 @@ class Record(Layout):
     def has_result(self) -> bool:
         """True if the step has returned or raised."""
         return self.status in ("done", "failed")
+
+    @property
+    def may_repeat(self) -> bool:
+        """True if it is known to stand for no step with `idempotent=False`."""
+        if self.kind == "loop" and self.has_effects:
+            return self.is_idempotent_loop
+        return not self.at_most_once
 
     @property
     def has_open_child(self) -> bool:

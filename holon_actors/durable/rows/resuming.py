@@ -10,7 +10,7 @@ from holon_actors.durable.rows.job_rows import CLOCKS_DIFFER_S, JobRows
 from holon_actors.durable.rows.layouts import Head, Record
 from holon_actors.errors import ConfigError
 
-__all__ = ["Exhaustion", "Resumption", "needs_force", "share_places"]
+__all__ = ["Exhaustion", "Resumption", "needs_force", "only_with_force", "share_places"]
 
 _TIME_LIMITS = ("timeout", "stop")
 
@@ -109,7 +109,7 @@ class Resumption:
         job = f"job {self.job.head.id!r}"
         advice = "resume it with force to run"
         if unknown := self._unknown(list(self._repeated)):
-            raise _only_with_force(
+            raise only_with_force(
                 f"{job}: step {unknown[0].name!r} has idempotent=False and may have taken effect;"
                 f" {advice} it again"
             )
@@ -124,7 +124,7 @@ class Resumption:
         earliest = min(self._causes, key=lambda each: each.order or float("inf"))
         later += [each for each in self._later_effects(earliest) if each.is_cleanup]
         if later:
-            raise _only_with_force(
+            raise only_with_force(
                 f"{job}: step {later[0].name!r} ran after the failure, and may have undone earlier"
                 f" steps; {advice} the job anyway"
             )
@@ -133,7 +133,7 @@ class Resumption:
         """Raise `ConfigError` if a new job may replace the child of a record only with `force`."""
         is_wanted = record.is_cleanup or not self._keeps_stopping
         if record.at_most_once and is_wanted and not self._force:
-            raise _only_with_force(
+            raise only_with_force(
                 f"job {self.job.head.id!r}: child {record.name!r} {why}, and may have run steps"
                 " with idempotent=False; resume it with force to run it again from its start"
             )
@@ -252,12 +252,13 @@ def _will_report(record: Record, child: Head) -> bool:
     return child.status != "cancelled" and (child.status != "failed" or record.failed_in_cleanup)
 
 
-def _only_with_force(message: str) -> ConfigError:
+def only_with_force(message: str) -> ConfigError:
+    """Return an error for which `needs_force` is True."""
     error = ConfigError(message)
     vars(error)["needs_force"] = True
     return error
 
 
 def needs_force(error: ConfigError) -> bool:
-    """Return whether the `resume` that has raised an error would succeed with `force`."""
+    """Return whether the call that has raised an error would succeed with `force`."""
     return bool(vars(error).get("needs_force"))

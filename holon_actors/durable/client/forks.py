@@ -1,0 +1,175 @@
+"""Makes a new job from the records that another one had when one of its steps started.
+
+Starts and results are numbered in one sequence, so the results below the number of a start are a
+state that the code has been in. The new job replays them, as after a crash.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from hashlib import blake2b
+
+from holon_actors.durable.client.job_store import JobStore
+from holon_actors.durable.client.job_trees import children_of
+from holon_actors.durable.client.new_jobs import NewJob
+from holon_actors.durable.client.records import read_records
+from holon_actors.durable.client.reports import STEP_KINDS
+from holon_actors.durable.client.saved_histories import read_history
+from holon_actors.durable.client.submit_options import SubmitOptions, check_id
+from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.replay import is_submission
+from holon_actors.durable.rows import Head, JobInput, Record, keys, only_with_force, pack
+from holon_actors.errors import ConfigError
+from holon_actors.typed_values.setting_checks import require
+
+__all__ = ["fork_job"]
+
+_NAMES_SHOWN = 50
+
+
+async def fork_job(
+    jobs: JobStore, job_id: str, before: str | int, new_id: str | None, *, force: bool
+) -> Head:
+    """Store a fork in one write, unless it is stored. See `DurableEngine.fork`."""
+    require("fork(id)", job_id, isinstance(job_id, str), "a string")
+    is_step = isinstance(before, str) or type(before) is int
+    require("fork(before)", before, is_step, "the name or the position of a step")
+    connection = jobs.connection
+    new_id = connection.rng.randbytes(16).hex() if new_id is None else new_id
+    check_id("fork(new_id)", new_id)
+    history = await read_history(connection, job_id)
+    original, rows = history.head, history.rows
+    head = _new_head(original, before, new_id, connection.rng.randbytes(16))
+    job = NewJob(head, JobInput.of(rows[keys.job_input(job_id)]))
+    # So that no local engine starts it without reading its records.
+    job.writer = lambda _, write: connection.write(write)
+    async with connection.time_limit(new_id):
+        (row,) = await connection.get([keys.head(new_id)])
+        if row is not None and not (stored := Head.of(row.value)).is_being_deleted:
+            job.check_same_as(stored)
+            return stored
+        prefix = keys.records(job_id)
+        records = [Record.of(value) for key, value in rows.items() if key.startswith(prefix)]
+        start = _start_of(job_id, records, before)
+        repeated = [each for each in records if not _is_kept(each, start)]
+        if not force and (risk := await _risk_in(connection, original, repeated)):
+            raise only_with_force(f"job {job_id!r}: {risk}; fork it with force to run that again")
+        kept = _with_new_keys([each for each in records if _is_kept(each, start)], head.nonce)
+        _continue_behind(head, original, kept)
+        copied = await _receipts(connection, original, head, kept)
+        for record in kept:
+            number = keys.number(record.seq)
+            copied[keys.records(new_id) + number] = record.packed()
+            if result := rows.get(keys.results(job_id) + number):
+                copied[keys.results(new_id) + number] = result
+        job.further_rows = [(keys.forked_from(new_id), pack(job_id)), *copied.items()]
+        return await jobs.create(job, SubmitOptions(timeout_s=original.timeout_s))
+
+
+def _new_head(original: Head, before: str | int, new_id: str, nonce: bytes) -> Head:
+    """Return the row of a fork. Only a repetition of the same call has its digest."""
+    return Head(
+        id=new_id,
+        nonce=nonce,
+        flow=original.flow,
+        version=None,
+        any_version=True,
+        digests=[blake2b(ascii(before).encode(), key=original.nonce, digest_size=16).digest()],
+        created_at=0.0,
+        priority=original.priority,
+        caller=original.caller,
+        key=original.key,
+        tags=original.tags,
+        needs_0_4=original.needs_0_4,
+    )
+
+
+def _continue_behind(head: Head, original: Head, kept: Sequence[Record]) -> None:
+    """Put a fork with records into the state of a resumed job, or of one in its cleanup."""
+    if kept:
+        head.started_at = original.started_at or original.created_at  # for `flows.now`
+        head.stopping = next((each.name for each in kept if each.kind == "stop"), None)
+        head.has_started = True
+        head.starts_again = head.stopping is None
+        done = (each for each in kept if each.status == "done")
+        head.steps_done = sum(each.kind in ("step", "event", "child") for each in done)
+
+
+def _start_of(job_id: str, records: Sequence[Record], before: str | int) -> Record:
+    """Return the first record of a step. For a name, a loop stands for its finished iterations."""
+    steps: dict[str, Record] = {}
+    named: dict[str, Record] = {}
+    loops: dict[int, Record] = {}  # for a record, the outermost such loop around it
+    for record in records:
+        if record.loop in loops or _has_iterations(record):
+            loops[record.seq] = loops.get(record.loop, record)
+        if record.kind in STEP_KINDS:
+            steps.setdefault(record.key, record)
+            named.setdefault(record.name, loops.get(record.seq, record))
+        elif _has_iterations(record):
+            for name in record.name.split("|"):
+                named.setdefault(name, loops[record.seq])
+    if isinstance(before, str) and before in named:
+        return named[before]
+    if isinstance(before, int) and -len(steps) <= before < len(steps):
+        return list(steps.values())[before]
+    known = ", ".join(map(repr, list(named)[:_NAMES_SHOWN])) or "none"
+    more = " and more" if len(named) > _NAMES_SHOWN else ""
+    raise ConfigError(f"job {job_id!r} has no step {before!r}; its steps: {known}{more}")
+
+
+def _has_iterations(record: Record) -> bool:
+    return record.kind == "loop" and (record.is_large or bool(record.inline))
+
+
+def _is_kept(record: Record, start: Record) -> bool:
+    """Return whether the code had received a result before `start`, or given up the call."""
+    if record.order is not None:
+        return record.order < start.seq
+    is_given_up = record.is_exempt and not record.is_stopping and record.seq < start.seq
+    return is_given_up and record.finished_at is not None and record.finished_at < start.started_at
+
+
+def _with_new_keys(kept: Sequence[Record], nonce: bytes) -> list[Record]:
+    """Return the records for the fork, whose further attempts and iterations derive their keys from
+    these. A step that is done keeps its key, so that a `retry` around it cannot repeat its effect.
+    """
+    done = {each.key for each in kept if each.kind == "step" and each.status == "done"}
+
+    def renewed(key: str) -> str:
+        return key if key in done else blake2b(key.encode(), key=nonce, digest_size=16).hexdigest()
+
+    copies = [replace(each, key=renewed(each.key), exhaustion=None) for each in kept]
+    for each in copies:
+        if each.dropped_starts:
+            each.dropped_starts = {renewed(key): n for key, n in each.dropped_starts.items()}
+    return copies
+
+
+async def _receipts(
+    connection: StoreConnection, original: Head, head: Head, kept: Sequence[Record]
+) -> dict[bytes, bytes]:
+    """Return copies of the receipts by which such a `retry` finds what a step has committed."""
+    new_keys = {
+        keys.receipt(original.id, original.nonce, r.key): keys.receipt(head.id, head.nonce, r.key)
+        for r in kept
+        if r.has_receipt or is_submission(r)
+    }
+    return {new_keys[row.key]: row.value for row in await connection.get([*new_keys]) if row}
+
+
+async def _risk_in(connection: StoreConnection, head: Head, repeated: Sequence[Record]) -> str:
+    """Return why these records may be repeated only with `force`, or an empty string."""
+    unsure = [each for each in repeated if each.child and each.at_most_once]
+    children = await children_of(connection, head, unsure)
+    for record in repeated:
+        if record in children:
+            child = children[record].head
+            if risk := await _risk_in(connection, child, await read_records(connection, child.id)):
+                return f"in child {record.name!r}, {risk}"
+        elif record.at_most_once and record.kind == "step":
+            return f"step {record.name!r} has idempotent=False"
+        elif not record.may_repeat:
+            return f"{record.kind} {record.name!r} may have run steps with idempotent=False"
+    return ""
