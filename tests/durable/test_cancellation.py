@@ -522,7 +522,7 @@ async def test_a_shutdown_hands_a_job_over_only_when_its_cancelled_step_has_exit
     job = undone(log.step("work", 99, unwinding_s=0.9), log.step("undo"))
     node = await world.start(job)
     submitted = await world.client.submit(job)
-    await asyncio.to_thread(print)
+    await asyncio.sleep(1)
     await world.start(job)
     await asyncio.gather(world.stop(node, timeout=0), submitted.cancel())
     assert log == ["work cancelled", "undo"]

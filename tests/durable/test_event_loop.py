@@ -87,7 +87,7 @@ async def test_a_deploy_may_add_or_remove_timers(world, adds):
     job = await world.client.submit("job")
     await asyncio.sleep(200)
     await world.replace(node, version(adds))
-    await asyncio.wait_for(job.result(), 330)
+    await asyncio.wait_for(job, 330)
     assert world.runs == {"quick": 2, "slow": 1}
 
 

@@ -370,7 +370,7 @@ async def test_the_stream_ends_when_the_job_pauses(world):
     @durable
     async def job():
         flows.emit("before")
-        await asyncio.sleep(1)
+        await asyncio.to_thread(print)
 
     await world.start(job)
     handle = await world.client.submit("job")

@@ -153,5 +153,5 @@ class _DryRun:
 
 def _is_harmless(call: Call) -> bool:
     if call.kind in ("sleep", "backoff"):
-        return call.record is None
+        return call.record is None and call.name != "timer"  # which may be a time limit
     return not call.has_effects and call.kind != "timeout"

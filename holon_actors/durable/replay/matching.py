@@ -149,9 +149,8 @@ class Replay:
         for call in calls:
             self.number(call)
         for call in sorted(calls, key=lambda each: self._numbered(each, each.number) is None):
-            others = (each for each in self._with_same_content(call) if each.loop == call.loop)
-            left = (each for each in others if each.seq in self._unrequested)
-            if (record := self._numbered(call, call.number) or next(left, None)) is not None:
+            record = self._numbered(call, call.number) or self._with_other_length(call)
+            if record is not None:
                 self._match(call, record)
             else:
                 self._hold(call, is_new=True)
@@ -159,6 +158,13 @@ class Replay:
                 self._added_sleeps.note(call, record)
                 if record is None and self._owed:
                     self._new_sleeps.setdefault(call.digest, call)
+
+    def _with_other_length(self, call: Call) -> Record | None:
+        for record in self._with_same_content(call):
+            if record.loop == call.loop and record.seq in self._unrequested:
+                is_later = self._order and record.seq > (self._order[0].order or 0)
+                return None if is_later and call.name == "timer" else record
+        return None
 
     def _with_same_content(self, call: Call) -> deque[Record]:
         records = self._by_content.get((call.kind, call.name, call.digest), deque())

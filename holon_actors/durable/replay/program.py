@@ -40,6 +40,7 @@ __all__ = ["BUSY", "Finished", "Program", "ReadResult", "enter_job", "key_of", "
 
 BUSY = "busy"  # `advance` has more to do
 _RESULTS_PER_TURN = 200  # so that a long replay does not block the event loop
+_BATCHES_PER_BREAK = 200
 _NOTED_MAX = 5
 
 
@@ -135,19 +136,13 @@ class Program(Recorder):
         for _ in range(_RESULTS_PER_TURN):
             if self._unread is not None and (missing := self._deliver_unread(self._unread)):
                 return missing
-            is_waiting = self.code.run_turn()
-            self.head.needs_0_4 |= self._loop.needs_0_4
+            is_waiting = self._run_turn(must_yield)
             if self._loop.rejected is not None:
                 return self._not_a_step(self._loop.rejected)
             if self._pause is not None:
                 return self._pause
             if not is_waiting:
-                if must_yield():
-                    break
-                continue
-            if self._loop.new_timers:
-                timers, self._loop.new_timers = sorted(self._loop.new_timers.values()), {}
-                self.replay.request_timers([each.call for each in timers if each.call])
+                break
             if not self._loop.tasks:
                 return self.replay.decide_finish() or self._finished()
             decision = self.replay.decide()
@@ -164,6 +159,18 @@ class Program(Recorder):
             if must_yield():
                 break
         return BUSY
+
+    def _run_turn(self, must_yield: Callable[[], bool]) -> bool:
+        """Run the code until it waits, and request its timers. Returns False for a break."""
+        loop = self._loop
+        while not (is_waiting := self.code.run_turn()):
+            if loop.batches % _BATCHES_PER_BREAK == 0 or must_yield():
+                break
+        self.head.needs_0_4 |= loop.needs_0_4
+        if is_waiting and loop.new_timers:
+            timers, loop.new_timers = sorted(loop.new_timers.values()), {}
+            self.replay.request_timers([each.call for each in timers if each.call])
+        return is_waiting
 
     def deliver(self, call: Call) -> None:
         """Give a call the result in its record, or leave that to `advance` if it is not read."""
