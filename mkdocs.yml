@@ -90,6 +90,7 @@ nav:
           - how-to/charge-once.md
           - how-to/change-code.md
           - how-to/resume.md
+          - how-to/fork.md
           - how-to/compensation.md
           - how-to/tenants.md
           - how-to/ordering.md

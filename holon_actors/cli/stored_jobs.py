@@ -194,6 +194,13 @@ class StoredJobs:
         else:
             self.print(data, f"resumed {job_id}" if applies else f"{job_id} is already {status}")
 
+    async def fork(self, job_id: str, before: str, new_id: str | None, *, force: bool) -> None:
+        """Fork a job, and print the new id. Digits are the position of a step."""
+        step = int(before) if before.removeprefix("-").isdecimal() else before
+        async with responding(self.engine, self.timeout_s):
+            job = await self.engine.fork(job_id, before=step, new_id=new_id, force=force)
+        self.print({"id": job.id, "forked_from": job_id}, job.id)
+
     async def delete(self, job_id: str, patience_s: float | None, *, dry_run: bool) -> None:
         """Delete a job. Raises `ConfigError` if it or its parent is unfinished."""
         async with time_limit(f"deleting job {job_id!r}", patience_s):

@@ -67,7 +67,7 @@ BAR_S = 0.2
 VERBS = {
     **dict.fromkeys(("show", "result", "logs", "trace", "cancel", "stream"), ("ID",)),
     "send": ("ID", "NAME"),
-    **dict.fromkeys(("resume", "terminate", "delete"), ("ID",)),
+    **dict.fromkeys(("resume", "fork", "terminate", "delete"), ("ID",)),
     "count": (),
     **dict.fromkeys(("suspend", "unsuspend"), ("FLOW",)),
     "suspended": (),
@@ -96,7 +96,8 @@ _OPTIONS = {
     ("dry_run",): _BY_FILTER,
     ("after",): ("stream",),
     ("follow",): ("logs",),
-    ("force",): ("resume",),
+    ("force",): ("resume", "fork"),
+    ("before", "new_id"): ("fork",),
     ("source", "input_format", "max_input"): ("send",),
 }
 
@@ -153,6 +154,8 @@ JSON of `jobs send`: `id`, and the event's name as `sent`.
 
 JSON of `jobs resume`: the IDs as `resumed`, and `refused` with `id`, `message`. With filters or
 --dry-run, it adds `count` and `dry_run`. `jobs cancel` then prints only these two.
+
+JSON of `jobs fork`: the new `id`, and `forked_from`, which `jobs show` has too.
 
 JSON of `jobs delete`: `count`, `dry_run`, and the number of matching jobs that it has `skipped`.
 
@@ -215,8 +218,10 @@ same.
     "--force",
     is_flag=True,
     help="With `resume`, accept a changed flow, steps that ran after the failure, and a second "
-    "run of a step with idempotent=False.",
+    "run of a step with idempotent=False. With `fork`, accept the last of these.",
 )
+@click.option("--before", metavar="STEP", help="With `fork`, a step's name, or position from 0.")
+@click.option("--new-id", metavar="ID", help="With `fork`, the ID of the new job.")
 @access_options
 def command(
     words: tuple[str, ...],
@@ -245,6 +250,7 @@ def command(
     stream ID       Print a job's output as it arrives, until the job ends.
     send ID NAME    Send an event to a job.
     resume ID       Continue a failed or paused job.
+    fork ID         Run a job again from the step --before, as a new job.
     terminate ID    End a job and its child jobs at once, without their cleanup.
     delete ID       Delete a finished job, with its child jobs and all their data.
     suspend FLOW    Start no more jobs of a flow.
@@ -292,6 +298,8 @@ def _check_words(verb: str, rest: list[str], options: dict[str, Any], *, has_sto
     elif verb and (len(rest) != len(VERBS[verb]) or (verb == "suspend" and not rest[0])):
         wanted = " and ".join(_WORDS[each] for each in VERBS[verb]) or "nothing"
         raise click.UsageError(f"expected {verb}, followed by {wanted}")
+    if verb == "fork" and options["before"] is None:
+        raise click.UsageError("`holon jobs fork ID` needs --before STEP")
 
 
 def _forms_of(verbs: tuple[str, ...]) -> str:
@@ -372,6 +380,7 @@ def _action(verb: str, rest: list[str], timeout_s: float, options: dict[str, Any
         "terminate": lambda jobs: jobs.terminate(first),
         "resume": lambda jobs: jobs.resume(first, force=force, dry_run=dry_run),
         "delete": lambda jobs: jobs.delete(first, patience_s, dry_run=dry_run),
+        "fork": lambda jobs: jobs.fork(first, options["before"], options["new_id"], force=force),
         "suspend": lambda jobs: jobs.suspend(first),
         "unsuspend": lambda jobs: jobs.unsuspend(first),
         "suspended": lambda jobs: jobs.suspended(),

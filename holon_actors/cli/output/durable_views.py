@@ -80,6 +80,7 @@ def details_text(
         ("took", None if job.finished_at is None else f"{took_s(job)}s"),
         ("engine", details.engine),
         ("parent", details.parent),
+        ("fork of", details.forked_from),
         ("caller", details.caller),
         ("error", job.error if job.error and job.error != details.reason else None),
         ("input", shortened(dump_json(details.input), _VALUE_SHOWN)),

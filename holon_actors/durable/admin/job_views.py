@@ -177,10 +177,11 @@ async def details(jobs: JobStore, job_id: str, *, with_values: bool) -> dict[str
         keys.under(keys.inbox(job_id, head.nonce) + b"e", _EVENTS_SHOWN),
         keys.under(keys.invalid_events(job_id, head.nonce), _EVENTS_SHOWN),
         keys.only(keys.messages(job_id, head.nonce)),
+        keys.only(keys.forked_from(job_id)),
     ]
     ranges += [keys.only(keys.outcome(job_id))] if head.status == "failed" else []
     snapshot = await jobs.connection.read(ranges)
-    leases, pending, invalid, cancel, *outcome = snapshot.rows
+    leases, pending, invalid, cancel, origin, *outcome = snapshot.rows
     peers = Peers.of(leases, snapshot.now)
     is_queued = head.ready_at is not None or head.status == "queued"
     failures = [Outcome.of(row.value) for rows in outcome for row in rows]
@@ -194,6 +195,7 @@ async def details(jobs: JobStore, job_id: str, *, with_values: bool) -> dict[str
         "engine": head.owner,
         "is_engine_gone": head.owner not in (None, *(lease.engine for lease in peers.leases)),
         "parent": head.parent and head.parent[0],
+        "forked_from": unpack(origin[0].value)[0] if origin else None,
         "events": _events([*pending, *invalid], with_values=with_values),
     }
     if cancel and head.status not in FINISHED:

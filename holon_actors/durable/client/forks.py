@@ -108,7 +108,7 @@ def _start_of(job_id: str, records: Sequence[Record], before: str | int) -> Reco
             steps.setdefault(record.key, record)
             named.setdefault(record.name, loops.get(record.seq, record))
         elif _has_iterations(record):
-            for name in record.name.split("|"):
+            for name in (*(record.dropped_names or ()), *record.name.split("|")):
                 named.setdefault(name, loops[record.seq])
     if isinstance(before, str) and before in named:
         return named[before]

@@ -142,7 +142,7 @@ class Operations:
                 self._drop_attempts(record, call.subject)
             for each in journal.replay.finish_iteration(record):
                 journal.rows.discard(each)
-                record.is_idempotent_loop &= each.may_repeat
+                record.note_dropped(each)
                 has_receipt = each.has_receipt or is_submission(each)
                 if has_receipt and not call.place.is_retried:  # else it may be repeated
                     head = journal.head

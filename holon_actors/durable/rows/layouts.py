@@ -25,6 +25,7 @@ HOLON_VERSION = "holon"  # in `Lease.capabilities`; an engine of 0.2.0 has none
 _KEYED_FORMAT = 2
 _NEWEST_FORMAT = 3
 _DAMAGED = "the store has a damaged row: restore it from a backup"
+_DROPPED_NAMES_MAX = 32
 _PACKER_BYTES = 4_096
 
 _idle_packers: list[msgpack.Packer] = []  # making one costs more than packing a small row
@@ -245,6 +246,7 @@ class Record(Layout):
     event_name: str = ""  # of the event that a wait has taken
     event_row: list[Any] | None = None  # its time and the end of its key, unless it is unread again
     is_idempotent_loop: bool = False  # the records of its finished iterations were `may_repeat`
+    dropped_names: list[str] | None = None  # of the first steps in those iterations
     data: bytes = field(default=b"", init=False)  # the result, wherever it is stored
 
     @classmethod
@@ -264,6 +266,14 @@ class Record(Layout):
             started_at=at,
             status="done",
         )
+
+    def note_dropped(self, inner: Record) -> None:
+        """Keep what `fork` needs of a record of this loop's finished iteration."""
+        self.is_idempotent_loop &= inner.may_repeat
+        names = self.dropped_names = self.dropped_names or []
+        for name in inner.dropped_names or (inner.name,):
+            if name not in names and len(names) < _DROPPED_NAMES_MAX:
+                names.append(name)
 
     @property
     def has_result(self) -> bool:

@@ -24,7 +24,7 @@ from holon_actors.durable.admin import (
     read_timeline,
     replay_dead_letters,
 )
-from holon_actors.durable.client import JobStore, check_id, needs_force
+from holon_actors.durable.client import JobStore, check_id, fork_job, needs_force
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import Store, StoreFailure
@@ -210,7 +210,10 @@ async def _carry_out(jobs: JobStore, command: Any) -> Data:
                 raise ValueError(f"job {job_id!r} has already finished: it is {status}")
             return {"message": "The job is cancelled." if status in FINISHED else "Cancelling."}
         case {"do": "resume", "id": str(job_id), "force": bool(force)}:
-            return await _resume(jobs, job_id, force=force)
+            return await _forcible(jobs.resume(job_id, force=force), "The job is resumed.")
+        case {"do": "fork", "id": str(job_id), "before": before, "force": bool(force)}:
+            fork = fork_job(jobs, job_id, before, command.get("new_id"), force=force)
+            return await _forcible(fork, "The new job is")
         case {"do": "event", "id": str(job_id), "name": str(name), "value": str(text)}:
             return await _send_event(jobs, job_id, name, text, command.get("key"))
         case {"do": "replay", "id": str(letter_id)}:
@@ -220,14 +223,14 @@ async def _carry_out(jobs: JobStore, command: Any) -> Data:
     raise ValueError("not a valid command")
 
 
-async def _resume(jobs: JobStore, job_id: str, *, force: bool) -> Data:
+async def _forcible(work: Awaitable[Any], message: str) -> Data:
     try:
-        await jobs.resume(job_id, force=force)
+        job = await work
     except ConfigError as error:
         if not needs_force(error):
             raise
         return {"error": str(error), "needs_force": True}
-    return {"message": "The job is resumed."}
+    return {"message": message, "id": job.id}
 
 
 async def _send_event(jobs: JobStore, job_id: str, name: str, text: str, key: Any) -> Data:

@@ -6,6 +6,8 @@ import os
 
 import pytest
 
+from holon_actors import flow
+from holon_actors.durable import DurableEngine
 from holon_actors.storage.addresses import store_at
 from holon_actors.viz import Dashboard
 from tests.viz.dashboard.browser import AXE, missing, opened, violations
@@ -108,6 +110,28 @@ async def test_an_operator_finds_paused_and_failed_jobs_and_continues_them(tmp_p
             await confirm(page, "Force resume")
             await has_status(page, "done")
             assert await job == "new"
+
+
+async def test_an_operator_forks_a_job_with_control_rights_and_force(tmp_path):
+    path, charge = tmp_path / "store.db", flow(lambda: 1, name="charge", idempotent=False)
+    async with (
+        DurableEngine(path, [charge]) as engine,
+        Dashboard(store=path, tokens=[TOKEN]) as dashboard,
+        opened() as page,
+    ):
+        await engine.execute(charge, id="first")
+        await page.goto(f"{dashboard.address}/#/store/jobs/first")
+        await has_status(page, "done")
+        assert not await page.get_by_role("button", name="Fork").count()
+        await unlock(page)
+        await press(page, "Fork")
+        await page.get_by_label("Step: its name").fill("0")
+        await page.get_by_label("New ID").fill("second")
+        await confirm(page, "Fork")
+        await confirm(page, "Force fork")
+        await page.get_by_role("link", name="second").click()
+        await shows(page, "Fork of")
+        assert await engine.job("second") == 1
 
 
 async def test_an_operator_replays_a_dead_letter_after_an_outage(tmp_path, monkeypatch):

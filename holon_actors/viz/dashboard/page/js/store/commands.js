@@ -3,12 +3,14 @@
 import { post } from "../api.js";
 import { control } from "../control.js";
 import { h } from "../dom.js";
+import { jobLink } from "./parts.js";
 
 const RESUME = "The steps that stopped it run again, and the others keep their results.";
 const FORCE = "It accepts the changed code, and runs the steps that have no record.";
 const CANCEL = "Its steps in flight and its child jobs are cancelled, and its cleanup runs.";
 const TERMINATE = "It ends at once, with its child jobs. No cleanup runs, so nothing is undone.";
 const REPLAY = "It is delivered again. If it fails again, it becomes a new dead letter.";
+const TEXT = { autocomplete: "off", spellcheck: "false" };
 
 export class Commands {
   // `onDone` is called after each command. `status` is the element that says what became of it.
@@ -30,6 +32,7 @@ export class Commands {
       canResume && button("Resume", id, () => this.resume(id), "main"),
       reason === "flow-changed" && button("Force resume", id, () => this.force(id, FORCE)),
       isUnfinished && button("Send event", id, () => this.askForEvent(id)),
+      button("Fork", id, () => this.askForFork(id)),
       isOpen && button("Cancel job", id, cancel, "danger"),
       isUnfinished && button("Terminate job", id, terminate, "danger"),
     ];
@@ -63,35 +66,58 @@ export class Commands {
   }
 
   askForEvent(id) {
-    const text = { autocomplete: "off", spellcheck: "false" };
-    const name = h("input", { ...text, required: true, value: this.awaited });
-    const value = h("textarea", { ...text, rows: "4", placeholder: '{"approved": true}' });
-    const key = h("input", text);
+    const name = h("input", { ...TEXT, required: true, value: this.awaited });
+    const value = h("textarea", { ...TEXT, rows: "4", placeholder: '{"approved": true}' });
+    const key = h("input", TEXT);
+    const fields = {
+      Name: name,
+      "Value, as JSON (optional)": value,
+      "Key, to ignore duplicates (optional)": key,
+    };
+    this.ask(`Send an event to ${id}?`, "Send", fields, () =>
+      send({ do: "event", id, name: name.value, value: value.value, key: key.value || null }),
+    );
+  }
+
+  askForFork(id) {
+    const step = h("input", { ...TEXT, required: true });
+    const newId = h("input", TEXT);
+    const fields = { "Step: its name, or position from 0": step, "New ID (optional)": newId };
+    this.ask(`Run ${id} again from a step, as a new job?`, "Fork", fields, async () => {
+      const before = /^-?\d+$/.test(step.value) ? Number(step.value) : step.value;
+      const command = { do: "fork", id, before, new_id: newId.value || null };
+      const response = await send({ ...command, force: false });
+      const text = `Not forked: ${response.error}.`;
+      const force = response.needs_force && (await control.confirm("Force fork", id, text));
+      return force ? send({ ...command, force: true }) : response;
+    });
+  }
+
+  // Shows a form with `fields` by their labels, until `carryOut` returns a response without error.
+  ask(title, verb, fields, carryOut) {
     const error = h("p", { class: "bad", role: "alert" });
-    const submit = h("button", { type: "submit", class: "main" }, "Send");
+    const submit = h("button", { type: "submit", class: "main" }, verb);
     const onsubmit = async (event) => {
       event.preventDefault();
       submit.disabled = true;
-      const given = { name: name.value, value: value.value, key: key.value || null };
-      const response = await send({ do: "event", id, ...given });
+      const response = await carryOut();
       submit.disabled = false;
       error.textContent = response.error ?? "";
       if (response.error) return;
       this.close();
       this.report(response);
+      if (response.id) this.status.append(" ", jobLink(response.id));
     };
     const cancel = h("button", { type: "button", onclick: () => this.close() }, "Cancel");
     const form = h(
       "form",
       { onsubmit },
-      h("h2", { id: "event-title" }, `Send an event to ${id}?`),
-      h("label", {}, "Name", name),
-      h("label", {}, "Value, as JSON (optional)", value),
-      h("label", {}, "Key, to ignore duplicates (optional)", key),
+      h("h2", { id: "form-title" }, title),
+      ...Object.entries(fields).map(([label, field]) => h("label", {}, label, field)),
       error,
       h("div", { class: "actions" }, cancel, submit),
     );
-    const dialog = h("dialog", { class: "store-dialog", "aria-labelledby": "event-title" }, form);
+    const dialog = h("dialog", { class: "store-dialog", "aria-labelledby": "form-title" }, form);
     dialog.addEventListener("close", () => dialog.remove());
     document.body.append(dialog);
     dialog.showModal();

@@ -87,6 +87,7 @@ function factsOf(job, now) {
     ["Priority", job.priority || null],
     ["Engine", job.engine && link("#/store/engines", h("code", {}, job.engine))],
     ["Parent", job.parent && jobLink(job.parent)],
+    ["Fork of", job.forked_from && jobLink(job.forked_from)],
     ["Caller", job.caller],
   ]);
 }
