@@ -97,6 +97,8 @@ nav:
           - how-to/retry-after.md
           - how-to/progress.md
           - how-to/streaming.md
+          - how-to/agents.md
+          - how-to/other-agents.md
           - how-to/managing-jobs.md
           - how-to/customer-schedules.md
           - how-to/state-per-key.md
@@ -186,6 +188,7 @@ nav:
           - Kafka: reference/kafka.md
           - Redis: reference/redis.md
           - Django: reference/django.md
+          - Agents: reference/agents.md
           - Service mesh: reference/mesh.md
           - Jobs: reference/jobs.md
           - Coordinators and workers: reference/distributed.md

@@ -1,67 +1,67 @@
-"""An agent as a durable job: it calls a model and tools, and waits for approvals."""
+"""An agent of pydantic-ai as a durable job: it calls a model and tools, and waits for approvals."""
 
+import os
+from itertools import count
 from pathlib import Path
 
-from model import Message, ToolCall, generate
+from model import generate
+from pydantic_ai import Agent, DeferredToolRequests, DeferredToolResults, ToolCallPart, ToolDenied
+from pydantic_ai.models.function import FunctionModel
 
-from holon_actors import NotFound, Rejected, flow, flows, needs
+from holon_actors import NotFound, flow, flows, needs
 from holon_actors.durable import DurableEngine
 from holon_actors.integrations.http import FileResponse
+from holon_actors.integrations.pydantic_ai import HolonDurability
 from holon_actors.jobs import JobNotFound
 
-TURNS_MAX = 10
+support: Agent[None, str | DeferredToolRequests] = Agent(
+    os.environ.get("AGENT_MODEL") or FunctionModel(stream_function=generate),
+    name="support",
+    instructions="You help with orders. Look an order up before you refund it.",
+    output_type=[str, DeferredToolRequests],
+    capabilities=[HolonDurability(model_options={"retries": 3})],
+)
 
 
-@flow(http=False)
-async def ask_model(messages: list[Message]) -> Message:
-    reply = Message("assistant", "")
-    async for part in generate(messages):
-        if isinstance(part, ToolCall):
-            reply.call = part
-        else:
-            flows.emit({"token": part})
-            reply.text += part
-    return reply
+def shown(tool: str, result: str) -> str:
+    flows.emit({"tool": tool, "result": result})
+    return result
 
 
-@flow(http=False)
+@support.tool_plain
 async def look_up(order: int) -> str:
-    return f"order {order} is a teapot for 24 euros"
+    """Describe an order."""
+    return shown("look_up", f"order {order} is a teapot for 24 euros")
 
 
-@flow(http=False)
+@support.tool_plain(requires_approval=True)
 async def refund(order: int) -> str:
+    """Refund an order."""
     # With this key, a payment provider ignores the second request after a crash.
     print(f"refunding order {order}, key {flows.idempotency_key()}", flush=True)
-    return f"order {order} is refunded"
+    return shown("refund", f"order {order} is refunded")
 
 
-TOOLS = {"look_up": look_up, "refund": refund}
-NEED_APPROVAL = {"refund"}
-
-
-async def is_approved(call: ToolCall, turn: int) -> bool:
-    flows.emit({"question": f"Allow {call.name} of order {call.order}?", "turn": turn})
+async def decision(call: ToolCallPart, turn: int) -> bool | ToolDenied:
+    tool, order = call.tool_name, call.args_as_dict()["order"]
+    flows.emit({"question": f"Allow {tool} of order {order}?", "turn": turn})
     try:  # each question has its own event, so a second click approves nothing else
-        return await flows.wait_for_event(f"approval-{turn}", bool, timeout="3d")
+        is_approved = await flows.wait_for_event(f"approval-{turn}", bool, timeout="3d")
     except flows.FlowTimeout:
-        return False
+        is_approved = False
+    return is_approved or ToolDenied(shown(tool, f"the {tool} was not approved"))
 
 
 @flow(durable=True, http="POST /agent")
 async def agent(request: str) -> str:
-    messages = [Message("user", request)]
-    for turn in range(TURNS_MAX):
-        reply = await ask_model(messages)
-        if (call := reply.call) is None:
-            return reply.text
-        if call.name in NEED_APPROVAL and not await is_approved(call, turn):
-            result = f"the {call.name} was not approved"
-        else:
-            result = await TOOLS[call.name](call.order)
-        flows.emit({"tool": call.name, "result": result})
-        messages += [reply, Message("tool", result)]
-    raise Rejected(f"the agent has no answer after {TURNS_MAX} turns")
+    result, turns = await support.run(request), count(1)
+    while isinstance(result.output, DeferredToolRequests):
+        decisions = DeferredToolResults()
+        for call in result.output.approvals:
+            decisions.approvals[call.tool_call_id] = await decision(call, next(turns))
+        history = result.all_messages()
+        result = await support.run(message_history=history, deferred_tool_results=decisions)
+    return result.output
 
 
 @flow(http="POST /agent/{job}/approvals/{turn}")

@@ -1,45 +1,40 @@
-"""A local stand-in for a language model. Replace `generate` with a call of a real one."""
+"""A scripted stand-in for a language model."""
 
 import asyncio
+import json
 import re
 from collections.abc import AsyncIterator
-from dataclasses import dataclass
+
+from pydantic_ai.messages import ModelMessage, ToolReturnPart, UserPromptPart
+from pydantic_ai.models.function import AgentInfo, DeltaToolCall, DeltaToolCalls
 
 TOKEN_S = 0.15
 
 
-@dataclass
-class ToolCall:
-    name: str
-    order: int
-
-
-@dataclass
-class Message:
-    role: str  # "user", "assistant" or "tool"
-    text: str
-    call: ToolCall | None = None
-
-
-async def generate(messages: list[Message]) -> AsyncIterator[str | ToolCall]:
+async def generate(
+    messages: list[ModelMessage], _: AgentInfo
+) -> AsyncIterator[str | DeltaToolCalls]:
     """Yield the tokens of the next message, and then the tool that it calls, if any."""
-    text, call = _next_message(messages)
+    parts = [part for message in messages for part in message.parts]
+    request = next(str(part.content) for part in parts if isinstance(part, UserPromptPart))
+    number = re.search(r"\d{1,9}", request)
+    if number is None:
+        yield "I can refund an order. Please ask again, with its number."
+        return
+    results = [part.content for part in parts if isinstance(part, ToolReturnPart)]
+    text, tool = _next_message(number[0], results)
     for token in re.findall(r"\S+\s*", text):
         await asyncio.sleep(TOKEN_S)
         yield token
-    if call is not None:
-        yield call
+    if tool is not None:
+        yield {0: DeltaToolCall(tool, json.dumps({"order": int(number[0])}))}
 
 
-def _next_message(messages: list[Message]) -> tuple[str, ToolCall | None]:
-    number = re.search(r"\d{1,9}", messages[0].text)
-    if number is None:
-        return "I can refund an order. Please ask again, with its number.", None
-    order, result = int(number[0]), messages[-1].text
-    match [each.call.name for each in messages if each.call]:
+def _next_message(order: str, results: list[object]) -> tuple[str, str | None]:
+    match results:
         case []:
-            return f"Let me look up order {order} first.", ToolCall("look_up", order)
-        case ["look_up"]:
-            return f"I found it: {result}. A refund needs your approval.", ToolCall("refund", order)
+            return f"Let me look up order {order} first.", "look_up"
+        case [found]:
+            return f"I found it: {found}. A refund needs your approval.", "refund"
         case _:
-            return f"The result is: {result}. Thank you for your patience, and goodbye.", None
+            return f"The result is: {results[-1]}. Thank you for your patience, and goodbye.", None

@@ -1,1 +1,1 @@
-"""Integrations with other systems: HTTP, gRPC, Kafka, Redis and Django."""
+"""Integrations with other systems: HTTP, gRPC, Kafka, Redis, Django and pydantic-ai."""

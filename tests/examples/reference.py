@@ -38,6 +38,7 @@ PAGES = {
     "kafka": ("Kafka", "integrations.kafka"),
     "redis": ("Redis", "integrations.redis"),
     "django": ("Django", "integrations.django"),
+    "agents": ("Agents", "integrations.pydantic_ai"),
     "mesh": ("Service mesh", "mesh"),
     "distributed": ("Coordinators and workers", "distributed"),
     "consensus": ("Raft", "distributed.consensus"),

@@ -39,8 +39,8 @@ import os
 TOKEN_S = 0
 _generate = generate
 
-async def generate(messages):
-    async for part in _generate(messages):
+async def generate(messages, info):
+    async for part in _generate(messages, info):
         if part == "Thank " and os.path.exists("stall"):
             await asyncio.Event().wait()
         yield part
@@ -121,7 +121,7 @@ def test_a_stream_continues_across_a_reload_of_several_processes(example):
             lines += http.get(f"/jobs/{job}/stream", headers=headers).text.splitlines()
     *outputs, end = (json.loads(line[6:]) for line in lines if line.startswith("data: "))
     last_answer = CONVERSATION[4].replace("order 17 is refunded", "the refund was not approved")
-    text = "".join(each["value"].get("token", "") for each in outputs)
+    text = "".join(each["value"] for each in outputs if isinstance(each["value"], str))
     assert text == CONVERSATION[0] + CONVERSATION[2] + last_answer
     assert (end, example.refunds) == ({"status": "done"}, 0)
 

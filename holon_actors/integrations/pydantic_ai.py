@@ -1,0 +1,170 @@
+"""Makes the agents of pydantic-ai durable. It needs the extra `agents`."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterable, Awaitable, Callable, Mapping
+from datetime import timedelta
+from typing import Any
+
+from holon_actors import flows
+from holon_actors.errors import MissingExtra
+
+try:
+    from pydantic_ai import RunContext, durable_exec, messages
+    from pydantic_ai.models import Model
+except ImportError as error:
+    raise MissingExtra("agents", "HolonDurability") from error
+
+__all__ = ["HolonDurability"]
+
+_Options = Mapping[str, Any]
+
+
+class HolonDurability(durable_exec.BaseDurabilityCapability[Any]):
+    """A capability with which each model request, tool call and MCP call of an agent is a step,
+    if the agent runs in a durable function. Elsewhere the agent runs as usual.
+
+    Args:
+        model_options: options of `flow` for model requests, such as `{"retries": 3}`.
+        tool_options: the same for tools and MCP. A tool's `metadata={"holon": {...}}` adds to them.
+        stream: stream the model's responses, and emit their text for `job.stream()`.
+        event_stream_handler: receives the events in place of that. It runs in steps.
+        models: further models that a run may choose, by an id.
+        name: the prefix of the steps' names. By default it is the agent's name.
+
+    Raises:
+        ConfigError: an option is invalid.
+    """
+
+    engine_spec = durable_exec.DurabilityEngineSpec(
+        engine_name="Holon",
+        durable_unit_noun="step",
+        durable_container_noun="job",
+        codec=durable_exec.JSON_CODEC,
+        # Each step opens its own MCP session, as a job may leave memory between two steps.
+        toolset_lifecycles={
+            "function": "enter-always",
+            "mcp": "enter-outside-durable",
+            "dynamic": "enter-never",
+        },
+        # The tools of a toolset that is passed to a run would not be steps.
+        unsupported_runtime_toolset_kinds=frozenset({"function", "mcp", "dynamic"}),
+        tool_config_key="holon",
+        thread_wakeable_loop=False,
+    )
+
+    def __init__(
+        self,
+        *,
+        model_options: _Options | None = None,
+        tool_options: _Options | None = None,
+        stream: bool = True,
+        event_stream_handler: Callable[..., Awaitable[None]] | None = None,
+        models: Mapping[str, Model] | None = None,
+        name: str | None = None,
+    ) -> None:
+        self._emits_text = stream and event_stream_handler is None
+        handler = _emit_text if self._emits_text else event_stream_handler
+        super().__init__(models=models, event_stream_handler=handler, name=name)
+        self._model_options, self._tool_options = model_options or {}, tool_options or {}
+        for options in (self._model_options, self._tool_options):
+            _with_options(_emit_text, options)
+
+    @property
+    def in_durable_context(self) -> bool:
+        """True in a durable function's own code."""
+        return flows.in_durable_function()
+
+    @property
+    def has_wrap_run_event_stream(self) -> bool:
+        """True if the model's responses are streamed."""
+        if not self._emits_text:
+            return super().has_wrap_run_event_stream
+        return self.in_durable_context and _can_stream(getattr(self.agent, "model", None))
+
+    def get_durable_operation_backend(self) -> durable_exec.DurableOperationBackend[Any]:
+        """Return what runs the agent's operations as steps."""
+        config = durable_exec.RoleBasedOperationConfig[Any](
+            model=self._model_options,
+            event=None if self._emits_text else {},  # the other events have no text
+            capability={},
+            tool=self._tool_options,
+            resolve_tool=self._options_of_tool,
+        )
+        return _Steps(agent_name=self.name, default_model_id=self.default_model_id, config=config)
+
+    def _options_of_tool(self, operation: object, tool: Any, name: str) -> Any:
+        own = ((tool and tool.tool_def.metadata) or {}).get("holon", {})
+        return own if own is False else {**self._tool_options, **own}
+
+    async def durable_sleep(self, seconds: float) -> None:
+        """Wait without a process."""
+        await flows.sleep(max(seconds, 0))
+
+    def external_event_waiter(self) -> durable_exec.ExternalEventWaiter:
+        """Return what waits for a resume token: the name of an event for the running job."""
+        return _Waiter()
+
+
+class _Steps(durable_exec.JournalCallableOperationBackend[_Options | None]):
+    async def execute(
+        self,
+        *,
+        operation_id: durable_exec.DurableOperationId,
+        name: str,
+        body: Callable[[], Awaitable[object]],
+        cache_key: tuple[object, ...],
+        config: _Options | None,
+    ) -> object:
+        if config is None:
+            return await body()
+        # Messages cannot identify a step, as they have timestamps and random ids.
+        contexts = [each for each in cache_key if isinstance(each, RunContext)]
+        key = [c.tool_call_id or (isinstance(c.prompt, str) and c.prompt) for c in contexts]
+        return await flows.record(name, _with_options(body, config) if config else body, key=key)
+
+    def execution_attempt(self) -> int:
+        return flows.current_call().attempt
+
+
+class _Waiter(durable_exec.ExternalEventWaiter):
+    async def wait(
+        self, name: str, *, ask: Callable[[str], Awaitable[Any]], timeout: timedelta | None
+    ) -> Any:
+        async def hand_over() -> list[Any]:
+            token = flows.idempotency_key()
+            return [token, await ask(token)]
+
+        token, reply = await flows.record(name, hand_over)
+        try:
+            return await flows.wait_for_event(token, timeout=timeout) if reply is None else reply
+        except flows.FlowTimeout as error:
+            raise durable_exec.ExternalEventError(f"the wait {name!r} has timed out") from error
+
+
+def _with_options(function: Callable[..., Any], options: _Options) -> Any:
+    defaults: _Options = {"retry_on": _may_pass} if options.get("retries") else {}
+    return flows.flow(function, **{**defaults, **options})
+
+
+def _may_pass(error: Exception) -> bool:
+    return not durable_exec.is_non_retryable(error)
+
+
+def _can_stream(model: Any) -> bool:
+    """A model of a test often cannot. One that is given by name is of a provider."""
+    if (inner := getattr(model, "wrapped", None)) is not None:
+        return _can_stream(inner)
+    has_method = getattr(type(model), "request_stream", None) is not Model.request_stream
+    has_function = getattr(model, "stream_function", True) is not None
+    return has_method and has_function and all(map(_can_stream, getattr(model, "models", ())))
+
+
+async def _emit_text(context: object, events: AsyncIterable[object]) -> None:
+    async for event in events:
+        match event:
+            case (
+                messages.PartStartEvent(part=messages.TextPart(content=text))
+                | messages.PartDeltaEvent(delta=messages.TextPartDelta(content_delta=text))
+            ) if text:
+                flows.emit(text)

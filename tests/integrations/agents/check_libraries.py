@@ -1,0 +1,204 @@
+"""Agents of three libraries under faults, and the options of `HolonDurability`."""
+
+import json
+import uuid
+from collections import Counter
+from datetime import timedelta
+from pathlib import Path
+
+import agents
+import durable_langgraph
+import durable_openai
+import pytest
+from agents.testing import ModelStep, ScriptedModel, assistant_message, function_call
+from langchain_core.messages import AIMessage
+from langgraph.graph import START, MessagesState, StateGraph
+from langgraph.prebuilt import ToolNode, tools_condition
+from langgraph.types import interrupt
+from pydantic_ai import Agent, ModelHTTPError, ModelResponse, TextPart, Tool
+from pydantic_ai.capabilities import HandleDeferredToolCalls
+from pydantic_ai.mcp import MCPToolset
+from pydantic_ai.models.function import DeltaToolCall, FunctionModel
+
+from holon_actors import ConfigError, current_call, flow, flows, testing
+from holon_actors.integrations.pydantic_ai import HolonDurability
+from holon_actors.testing import crash_test
+
+agents.set_tracing_disabled(True)
+
+calls = Counter()
+
+
+def next_calls(results):
+    """Return the tools that a model calls after so many results."""
+    calls["model", results] += 1
+    wanted = {0: [("look_up", 1), ("look_up", 2)], 2: [("refund", 2)], 3: []}[results]
+    return [(tool, {"order": order}, uuid.uuid4().hex) for tool, order in wanted]
+
+
+def look_up(order: int) -> str:
+    """Describe an order."""
+    calls["look_up", order] += 1
+    return "lost"
+
+
+async def refund(order: int) -> str:
+    """Refund an order."""
+    calls["refund", order] += 1
+    return "refunded"
+
+
+def with_pydantic_ai():
+    async def model(messages, info):
+        parts = [part.part_kind for message in messages for part in message.parts]
+        wanted = next_calls(parts.count("tool-return"))
+        yield {at: DeltaToolCall(c[0], json.dumps(c[1])) for at, c in enumerate(wanted)} or "done"
+
+    async def approve(context, requests):
+        return requests.build_results(approve_all=await flows.wait_for_event("resume", bool))
+
+    agent = Agent(
+        FunctionModel(stream_function=model),
+        name="support",
+        tools=[look_up, Tool(refund, requires_approval=True)],
+        capabilities=[HandleDeferredToolCalls(approve), HolonDurability()],
+    )
+
+    async def job(question: str) -> str:
+        return (await agent.run(question)).output
+
+    return job
+
+
+def with_openai_agents():
+    def model(call):
+        wanted = next_calls([each.get("type") for each in call.input].count("function_call_output"))
+        return [function_call(*c[:2], call_id=c[2]) for c in wanted] or [assistant_message("done")]
+
+    tools = [agents.function_tool(look_up), agents.function_tool(refund, needs_approval=True)]
+    scripted = ScriptedModel([ModelStep.respond(model)] * 1_000)
+    agent = durable_openai.durable(agents.Agent("support", model=scripted, tools=tools))
+
+    async def job(question: str) -> str:
+        first = await agents.Runner.run(agent, question)
+        state = first.to_state()
+        await flows.wait_for_event("resume")
+        state.approve(first.interruptions[0])
+        second = agents.Runner.run_streamed(agent, state)
+        async for _ in second.stream_events():
+            pass
+        return second.final_output
+
+    return job
+
+
+def with_langgraph():
+    def model(state):
+        wanted = next_calls([each.type for each in state["messages"]].count("tool"))
+        tool_calls = [dict(zip(("name", "args", "id"), each, strict=True)) for each in wanted]
+        return {"messages": [AIMessage("done", tool_calls=tool_calls)]}
+
+    def review(state):
+        if state["messages"][-1].tool_calls[0]["name"] == "refund":
+            interrupt("refund?")
+
+    builder = StateGraph(MessagesState).add_node(model).add_node(review)
+    builder.add_node("tools", ToolNode([look_up, refund]))
+    builder.add_edge(START, "model").add_edge("review", "tools").add_edge("tools", "model")
+    builder.add_conditional_edges(
+        "model", tools_condition, {"tools": "review", "__end__": "__end__"}
+    )
+    durable_langgraph.record_nodes(builder)
+
+    async def job(question: str) -> str:
+        state = await durable_langgraph.run_graph(builder, {"messages": [question]})
+        return state["messages"][-1].content
+
+    return job
+
+
+@pytest.mark.parametrize("fault", ["crash", "cancel"])
+@pytest.mark.parametrize("library", [with_pydantic_ai, with_openai_agents, with_langgraph])
+def test_a_fault_at_any_point_repeats_only_the_calls_in_flight(library, fault):
+    job = flow(library(), durable=True)
+
+    def scenario(engine):
+        calls.clear()
+        handle = engine.submit(job, "Where are my orders?", id="job")
+        engine.advance("2d")
+        assert ("refund", 2) not in calls
+        engine.send_event("job", "resume", True)
+        assert (handle.result(), len(calls)) == ("done", 6)
+
+    def invariant(engine):
+        assert engine.describe("job").info.status in ("done", "cancelled")
+        assert calls.total() <= len(calls) + 2
+
+    assert len(crash_test(scenario, invariant, faults=[fault], flows=[job])) >= 6
+
+
+def run(agent):
+    """Return the output of an agent's job, and the names of its steps."""
+
+    async def job() -> str:
+        return (await agent.run("Hello")).output
+
+    with testing.TestEngine([flow(job, durable=True)]) as engine:
+        return engine.execute("job"), [step.name for step in engine.steps]
+
+
+def test_a_model_that_cannot_stream_is_retried_and_keeps_its_error():
+    def model(messages, info):
+        if current_call().attempt < 3:
+            raise ModelHTTPError(503, "model")
+        return ModelResponse([TextPart("done")])
+
+    def agent(retries):
+        durability = HolonDurability(model_options={"retries": retries})
+        return Agent(FunctionModel(model), name="a", capabilities=[durability])
+
+    assert run(agent(2))[0] == "done"
+    with pytest.raises(ModelHTTPError) as raised:
+        run(agent(1))
+    assert raised.value.status_code == 503
+    with pytest.raises(ConfigError):
+        agent(-1)
+
+
+def test_a_tool_has_its_own_options_in_a_job_and_none_outside():
+    def flaky() -> int:
+        return 1 // (current_call().attempt - 1)
+
+    tool = Tool(flaky, metadata={"holon": {"retries": 1}})
+    agent = Agent("test", name="a", tools=[tool], capabilities=[HolonDurability()])
+    assert run(agent)[0] == '{"flaky":1}'
+    with pytest.raises(ZeroDivisionError):
+        agent.run_sync("Hello")
+
+
+def test_the_calls_of_an_mcp_server_are_steps():
+    toolset = MCPToolset(Path(__file__).with_name("mcp_server.py"), id="shop")
+    agent = Agent("test", name="a", toolsets=[toolset], capabilities=[HolonDurability()])
+    output, steps = run(agent)
+    assert "24 euros" in output
+    assert "a__mcp_server__shop.call_tool" in steps
+
+
+def test_a_resume_token_is_the_name_of_an_event():
+    tokens = []
+
+    async def ask(token):
+        tokens.append(token)
+
+    @flow(durable=True)
+    async def job():
+        waiter = HolonDurability().external_event_waiter()
+        return await waiter.wait("approval", ask=ask, timeout=timedelta(days=3))
+
+    with testing.TestEngine([job]) as engine:
+        handle = engine.submit(job)
+        engine.advance("2d")
+        engine.send_event(handle.id, *tokens, {"approved": True})
+        assert handle.result() == {"approved": True}
+        with pytest.raises(Exception, match="'approval' has timed out"):
+            engine.execute(job)
