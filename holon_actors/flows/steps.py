@@ -105,7 +105,7 @@ async def record(name: str, function: Callable[[], Any], *, key: Any = None) -> 
     Raises:
         ConfigError: an argument is invalid.
     """
-    require("record(name)", name, isinstance(name, str) and bool(name), "a non-empty string")
+    require("record(name)", name, bool(name) and isinstance(name, str), "a non-empty string")
     require("record(function)", function, callable(function), "a callable")
     recorder = active_probe.get()
     given = function if isinstance(function, Flow) else _new_flow(function, _is_simulated(), name)
@@ -147,7 +147,8 @@ def _recorded(recorder: Recorder, name: str, attempt: AnyFlow) -> AnyFlow:
     body: Any = attempt.body
     meta, limit = attempt.meta, attempt.settings.limit
     is_plain = type(body) in (FunctionBody, _PlainBody, _InlineBody) and not body.is_generator
-    if not is_plain or body.parameters.required or meta.durable or meta.isolation == "process":
+    is_valid = is_plain and not (isfunction(body.function) and body.parameters.required)
+    if not is_valid or meta.durable or meta.isolation == "process":
         raise ConfigError(
             f"flows.record({name!r}) takes one function without parameters, and no generator. For a"
             ' composition, durable=True, transaction= or isolation="process", use flows.step'

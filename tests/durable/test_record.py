@@ -74,6 +74,22 @@ async def test_closures_share_a_limit_stay_in_the_process_and_are_freed():
     assert alive < 10
 
 
+def test_a_flow_gets_its_resources_and_its_error_handler():
+    @flows.resource(scope="call")
+    async def rate():
+        yield 3
+
+    async def fail(rate=flows.needs(rate)):
+        raise ValueError(rate)
+
+    @flow(durable=True)
+    async def job():
+        return await flows.record("price", flow(fail, on_error=lambda error: error.args[0]))
+
+    with TestEngine([job]) as engine:
+        assert engine.submit(job).result() == 3
+
+
 async def test_outside_a_job_a_closure_is_only_called():
     assert await flows.record("sync", flows.in_durable_function) is False
     assert await flows.record("async", lambda: asyncio.sleep(0, 7)) == 7

@@ -286,14 +286,15 @@ def wait_for_any(
 
     Its step has the sorted names, as in "approved|rejected". Other names make it another step.
     """
-    is_valid = isinstance(events, Mapping) and all(
-        name and isinstance(name, str) and not isinstance(hint, int | Duration)
+    require("wait_for_any(events)", events, isinstance(events, Mapping), "a dict")
+    is_valid = all(
+        name and not isinstance(hint, int | Duration) and isinstance(name, str)
         for name, hint in events.items()
     )
     require("wait_for_any(events)", events, is_valid and bool(events), "a dict of names to types")
     if timeout is not None:
         timeout = float(seconds_of("wait_for_any(timeout)", timeout, zero=True))
-    result = tuple[str, Union[*events.values()]]  # type: ignore[valid-type]
+    result = tuple[str, Union[*events.values()]]  # type: ignore[valid-type, misc]
     body = AnyEventBody("|".join(sorted(events)), result, timeout, dict(events))
     return EventWait(body)._expecting_await()
 
