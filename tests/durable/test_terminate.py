@@ -63,7 +63,7 @@ async def test_a_step_that_hangs_is_cancelled_and_frees_its_slot(world, pauses):
 
     async def wait():
         await flows.sleep(1)
-        await (asyncio.sleep(1) if pauses else flows.sleep("1d"))
+        await (asyncio.to_thread(print) if pauses else flows.sleep("1d"))
 
     @durable
     async def job():

@@ -211,7 +211,7 @@ class JobLoop(asyncio.AbstractEventLoop):
             self.ready.append(handle)
         return handle
 
-    def call_soon_threadsafe(self, *args: Any, **options: Any) -> Any:
+    def call_soon_threadsafe(self, *args: Any, **options: Any) -> Any:  # type: ignore[override]
         if running_loop() is not self:
             self.reject("a thread", _running_in(sys._getframe(1)))
         self.needs_0_4 = True

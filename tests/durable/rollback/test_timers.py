@@ -35,7 +35,9 @@ async def _run(store, action):
             await engine.resume("job")
             await anext(aiter(engine.job("job").stream()))
         else:
-            print(await (engine.execute(other) if action == "other" else engine.job("job")))
+            sys.stdout.write(
+                await (engine.execute(other) if action == "other" else engine.job("job"))
+            )
     if action == "resume":
         async with DurableEngine(store) as client:
             await client.send_event("job", "go", "done")
@@ -49,5 +51,5 @@ def test_a_job_that_paused_for_a_sleep_resumes_and_0_3_0_then_skips_it(release_0
     program = "tests.durable.rollback.test_timers", str(tmp_path / "jobs.db")
     release_0_3_0.run(*program, "pause")
     THIS_VERSION.run(*program, "resume")
-    assert release_0_3_0.run(*program, "other") == "other\n"
-    assert THIS_VERSION.run(*program, "finish") == "done\n"
+    assert release_0_3_0.run(*program, "other") == "other"
+    assert THIS_VERSION.run(*program, "finish") == "done"
