@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from holon_actors import flow, flows
+from holon_actors import flow, flows, needs
 from holon_actors.durable import ConfigError, DurableEngine
 from holon_actors.testing import TestEngine
 
@@ -79,7 +79,7 @@ def test_a_flow_gets_its_resources_and_its_error_handler():
     async def rate():
         yield 3
 
-    async def fail(rate=flows.needs(rate)):
+    async def fail(rate=needs(rate)):
         raise ValueError(rate)
 
     @flow(durable=True)
