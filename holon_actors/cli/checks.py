@@ -57,6 +57,7 @@ EXTRAS = {
     "redis": {"redis": "redis"},
     "postgres": {"psycopg": "psycopg"},
     "django": {"django": "django"},
+    "agents": {"pydantic-ai-slim": "pydantic_ai"},
     "viz": {
         "aiohttp": "aiohttp",
         "graphviz": "graphviz",
@@ -86,6 +87,7 @@ USES = {
     "redis": "flows on Redis streams, and state shared between replicas",
     "postgres": "durable flows with their store in PostgreSQL",
     "django": "jobs in a Django project",
+    "agents": "durable agents of pydantic-ai",
     "viz": "`holon top`, `holon dashboard`, traces for OpenTelemetry",
     "yaml": "input in YAML",
     "testing": "strategies and stateful tests for Hypothesis",

@@ -10,7 +10,7 @@ from typing import Annotated, Any
 import pytest
 from pydantic import BeforeValidator
 
-from holon_actors import CodecError, flow
+from holon_actors import CodecError, ConfigError, flow
 from holon_actors.actors.remote.error_codec import describe
 from holon_actors.actors.remote.own_messages import mark_undelivered
 from holon_actors.flows import FlowInputError
@@ -244,5 +244,17 @@ def test_calls_of_an_unknown_name_wait_only_once_and_if_a_node_may_start(
                 with pytest.raises(ServiceNotFound, match="available: work"):
                     await router.call("wrok", 1)
             assert round(router.system.clock() - began) == waits_s
+
+    Simulation(1).run(main)
+
+
+def test_a_hedged_call_reaches_its_version_beside_one_that_is_not_idempotent() -> None:
+    async def main(sim: Simulation) -> None:
+        node = await start(sim, "a", nothing, number)
+        await node.register("work", flow(pair), version="newest")
+        async with Router(discovery=listing("a"), system=sim.node("client")) as router:
+            assert await router.hedge("work", {"a": 1, "b": 2}) == "pair"
+            with pytest.raises(ConfigError, match="not idempotent"):
+                await router.hedge("work", 1)
 
     Simulation(1).run(main)

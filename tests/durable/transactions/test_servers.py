@@ -233,3 +233,21 @@ def test_a_restart_just_before_a_step_connects_is_not_taken_for_a_copy(postgres,
     with blocking.DurableEngine(postgres_url, [credit]) as jobs:
         jobs.execute(credit, 1)
     assert postgres.sql("TABLE ledger", postgres_url) == [(1,)]
+
+
+def test_a_fork_repeats_the_sql_of_later_steps_only(postgres, postgres_url):
+    @resource(scope="call")
+    def database():
+        with psycopg.connect(postgres_url) as connection:
+            yield connection
+
+    @flow(transaction=database)
+    def credit(cents: int, *, db=needs(database)) -> int:
+        db.execute("INSERT INTO ledger VALUES (%s)", [cents])
+        return cents + 1
+
+    twice = flow(credit | credit, name="twice")
+    postgres.sql("CREATE TABLE ledger (cents int)", postgres_url)
+    with blocking.DurableEngine(postgres_url, [twice]) as jobs:
+        assert jobs.execute(twice, 1, id="first") == jobs.fork("first", before=1).result() == 3
+    assert postgres.sql("TABLE ledger", postgres_url) == [(1,), (2,), (2,)]
