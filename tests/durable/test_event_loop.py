@@ -220,3 +220,18 @@ async def test_other_jobs_run_while_one_schedules_callbacks_until_it_pauses(monk
         monkeypatch.setattr(job_loop, "_TURN_BATCHES", 10)
         with pytest.raises(JobPaused, match="endless series of callbacks"):
             await busy
+
+
+def test_a_timer_never_expires_before_its_time():
+    @durable
+    async def job():
+        loop = asyncio.get_running_loop()
+        for seconds in (10, 1 / 3, 1e-6, 4e-7):
+            deadline = loop.time() + seconds
+            await asyncio.sleep(seconds)
+            assert loop.time() >= deadline
+
+    with TestEngine([job]) as engine:
+        handle = engine.submit(job)
+        engine.advance(10)
+        handle.result()

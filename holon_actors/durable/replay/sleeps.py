@@ -18,6 +18,8 @@ from holon_actors.util.asyncio_private import callback_of, run_handle
 
 __all__ = ["AddedSleeps", "Timer", "past_removed_sleeps"]
 
+_ROUNDING_S = 1e-4  # by which a stored time may lie before its deadline
+
 
 class Timer(asyncio.TimerHandle):
     """A timer of a job's loop. Its digest is that of the step before it and its scope has its
@@ -48,8 +50,11 @@ class Timer(asyncio.TimerHandle):
             for tasks in call.place.task_sets:
                 tasks.discard(call)
 
-    def _expire(self, _: object) -> None:
+    def _expire(self, future: Any) -> None:
         if (call := self.call) is not None:
+            loop = future.get_loop()
+            if 0 < self.when() - loop.now < _ROUNDING_S:
+                loop.now = self.when()  # or anyio would set timers for the rest without end
             if call.name == "timer":
                 call.place.program.last_timer = call.record
             self.withdraw()
