@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterable, Awaitable, Callable, Mapping
+from contextvars import ContextVar
 from datetime import timedelta
 from typing import Any
 
@@ -18,6 +19,8 @@ except ImportError as error:
 __all__ = ["HolonDurability"]
 
 _Options = Mapping[str, Any]
+
+_model_of_run: ContextVar[object] = ContextVar("holon_model_of_run", default=None)
 
 
 class HolonDurability(durable_exec.BaseDurabilityCapability[Any]):
@@ -80,7 +83,16 @@ class HolonDurability(durable_exec.BaseDurabilityCapability[Any]):
         """True if the model's responses are streamed."""
         if not self._emits_text:
             return super().has_wrap_run_event_stream
-        return self.in_durable_context and _can_stream(getattr(self.agent, "model", None))
+        return self.in_durable_context and _can_stream(_model_of_run.get())
+
+    async def wrap_run(self, ctx: RunContext[Any], *, handler: Any) -> Any:
+        """Run the agent. In a job, its sync instruction functions and validators need no thread."""
+        token = _model_of_run.set(ctx.model)
+        try:
+            with flows.inline_executor():
+                return await super().wrap_run(ctx, handler=handler)
+        finally:
+            _model_of_run.reset(token)
 
     def get_durable_operation_backend(self) -> durable_exec.DurableOperationBackend[Any]:
         """Return what runs the agent's operations as steps."""
@@ -120,7 +132,7 @@ class _Steps(durable_exec.JournalCallableOperationBackend[_Options | None]):
             return await body()
         # Messages cannot identify a step, as they have timestamps and random ids.
         contexts = [each for each in cache_key if isinstance(each, RunContext)]
-        key = [c.tool_call_id or (isinstance(c.prompt, str) and c.prompt) for c in contexts]
+        key = [c.tool_call_id or _key_of(c.prompt) for c in contexts]
         return await flows.record(name, _with_options(body, config) if config else body, key=key)
 
     def execution_attempt(self) -> int:
@@ -142,6 +154,15 @@ class _Waiter(durable_exec.ExternalEventWaiter):
             raise durable_exec.ExternalEventError(f"the wait {name!r} has timed out") from error
 
 
+def _key_of(prompt: Any) -> object:
+    """Return the texts of a prompt, and the identifiers of its files."""
+    if isinstance(prompt, list | tuple):
+        return [_key_of(each) for each in prompt]
+    if isinstance(prompt, str):
+        return prompt
+    return getattr(prompt, "identifier", None) or getattr(prompt, "content", None)
+
+
 def _with_options(function: Callable[..., Any], options: _Options) -> Any:
     defaults: _Options = {"retry_on": _may_pass} if options.get("retries") else {}
     return flows.flow(function, **{**defaults, **options})
@@ -152,7 +173,7 @@ def _may_pass(error: Exception) -> bool:
 
 
 def _can_stream(model: Any) -> bool:
-    """A model of a test often cannot. One that is given by name is of a provider."""
+    """A model of a test often cannot."""
     if (inner := getattr(model, "wrapped", None)) is not None:
         return _can_stream(inner)
     has_method = getattr(type(model), "request_stream", None) is not Model.request_stream

@@ -1,5 +1,6 @@
 """Agents of three libraries under faults, and the options of `HolonDurability`."""
 
+import asyncio
 import json
 import uuid
 from collections import Counter
@@ -15,7 +16,7 @@ from langchain_core.messages import AIMessage
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.prebuilt import ToolNode, tools_condition
 from langgraph.types import interrupt
-from pydantic_ai import Agent, ModelHTTPError, ModelResponse, TextPart, Tool
+from pydantic_ai import Agent, BinaryContent, ModelHTTPError, ModelResponse, TextPart, Tool
 from pydantic_ai.capabilities import HandleDeferredToolCalls
 from pydantic_ai.mcp import MCPToolset
 from pydantic_ai.models.function import DeltaToolCall, FunctionModel
@@ -202,3 +203,32 @@ def test_a_resume_token_is_the_name_of_an_event():
         assert handle.result() == {"approved": True}
         with pytest.raises(Exception, match="'approval' has timed out"):
             engine.execute(job)
+
+
+def echo(messages, info):
+    return ModelResponse([TextPart(messages[0].instructions or str(messages[0].parts[0].content))])
+
+
+def test_sync_instructions_and_validators_run_with_a_model_that_overrides_the_default():
+    durability = HolonDurability()
+    agent = Agent("test", name="a", instructions=lambda: "be brief", capabilities=[durability])
+    agent.output_validator(lambda output: output.upper())
+    durability.register_model("echo", FunctionModel(echo))
+    with agent.override(model="echo"):
+        assert run(agent)[0] == "BE BRIEF"
+
+
+def test_concurrent_runs_with_prompts_of_several_parts_keep_their_answers_in_another_order():
+    agent = Agent(FunctionModel(echo), name="a", capabilities=[HolonDurability()])
+    images = [BinaryContent(data, media_type="image/png") for data in (b"1", b"2")]
+    prompts = [[text, image] for text in "ab" for image in images]
+
+    @flow(durable=True)
+    async def job():
+        prompts.reverse()
+        results = await asyncio.gather(*map(agent.run, prompts))
+        await flows.sleep("1d")
+        return [each.output for each in results]
+
+    with testing.TestEngine([job]) as engine:
+        assert engine.execute(job) == list(map(str, prompts))
