@@ -185,3 +185,18 @@ def test_a_claimed_job_counts_as_started_once_0_3_0_has_rewritten_it():
     known = unpack(job.head.packed())[: Head.__match_args__.index("small_input") + 1]
     assert life_cycle.state_of(job.head) == "claimed"
     assert life_cycle.state_of(Head.of(pack(*known))) == "started"
+
+
+@pytest.mark.parametrize("key", [None, "shop"])
+@simulated
+async def test_keeping_the_order_leaves_little_of_a_rate_unused(world, key):
+    starts = []
+
+    @flow(global_rate="100/s")
+    async def call(number: int) -> None:
+        starts.append(number)
+
+    await world.start(call)
+    await world.client.submit_many(call, range(250), key=key)
+    await asyncio.sleep(3)
+    assert len(starts) == 250

@@ -15,6 +15,8 @@ __all__ = ["StartOrder"]
 _REMEMBERED_MAX = 100_000  # queues
 _EARLIER = 16  # jobs in one read
 _LOADING_WAITS_S = (0.001,) * 20 + (0.01,) * 20  # for the jobs that were claimed before another
+_SAME_GRANT_S = 0.001  # for earlier jobs that have got their slots at the same time
+_QUICK_RATE_S = 0.02  # between starts; those that a job gives back at such a rate are lost
 
 _Entry = tuple[float, str]  # the position of a job in a lane, and its id
 
@@ -72,6 +74,9 @@ class StartOrder:
         """Acquire a limit for a job that has not started. Returns False if that would overtake an
         earlier job, behind which it has to wait in the store.
         """
+        if head.key is None and limit.rate is not None and limit.rate.distance_s < _QUICK_RATE_S:
+            await acquire()
+            return True
         self.rank(head, limit.name)
         if len(self._waiting) >= _REMEMBERED_MAX:
             self._waiting.clear()
@@ -84,9 +89,12 @@ class StartOrder:
         if head.held_at is None and before and waiting[before - 1][1] not in self._claimer.owned:
             return False
         await acquire()
-        if await self._is_behind(waiting, head, limit) and life_cycle.is_starting(head):
-            return False
         _discard(waiting, own)
+        if limit.size > 1 and (before if limit.rate else bisect_left(waiting, own)):
+            await asyncio.sleep(_SAME_GRANT_S + min(before, limit.size) * 1e-5)  # in their order
+        if await self._is_behind(waiting, head, limit) and life_cycle.is_starting(head):
+            insort(self._waiting.setdefault(queue, waiting), own)
+            return False
         if not waiting and self._waiting.get(queue) is waiting:
             del self._waiting[queue]
         if head.held_at is None:
