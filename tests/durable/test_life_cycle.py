@@ -133,6 +133,7 @@ async def test_jobs_pass_a_limit_in_their_order_and_keep_it_busy(world, limit, s
         jobs.append(await engine.submit(job, number, key=key))
         await asyncio.sleep(gap_s)
     await asyncio.gather(*jobs)
+    starts.sort(key=lambda start: start[::-1])  # those of one burst start at the same time
     assert inputs(starts) == [*range(25)]
     assert starts[-1][1] - starts[0][1] < 9
 
