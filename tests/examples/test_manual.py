@@ -136,7 +136,7 @@ def test_every_class_of_holon_that_the_manual_names_is_in_the_reference():
     named = set(re.findall(r"\b[A-Z][\w-]+", code))  # `Cache-Control` is one name
     headers = {"Connection", "Forwarded", "Host", "Origin"}
     # Of libraries and the examples.
-    of_others = {"Field", "Key", "PeriodicTask", "Pool", "Session", "Table", "Tally"}
+    of_others = {"Field", "Key", "PeriodicTask", "Pool", "Runner", "Session", "Table", "Tally"}
     assert named & classes - public - headers - of_others == set()
 
 

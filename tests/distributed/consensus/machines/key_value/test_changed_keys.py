@@ -39,6 +39,8 @@ def on_a_group(scenario, names="a", **limits):
             queries.append(request)
             return super().query(request)
 
+        wait_topic = KeyValue().wait_topic  # a subclass with its own `query` has no topics
+
     async def run(sim):
         group = SimGroup(sim, names, lambda: Counting(**limits), RaftSettings())
         async with asyncio.timeout(50.0), group.client() as client:
