@@ -22,6 +22,12 @@ from tests.durable.kit import durable, simulated
 CONFLICT = "two different flows have the name 'scale'"
 
 
+@pytest.fixture(autouse=True)
+def _as_in_production(monkeypatch):
+    """A simulation would allow stand-ins, on which the tests of examples/search rely."""
+    monkeypatch.setattr("holon_actors.durable.replay.registry.is_simulated", lambda loop: False)
+
+
 def scaling(factor, **options):
     async def scale(x: int) -> int:
         return x * factor

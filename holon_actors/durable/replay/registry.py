@@ -15,6 +15,8 @@ from holon_actors.flows.combinators.waiting import ChildBody
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.requirements import labels_of, stages_of
 from holon_actors.serving.catalog import Catalog, Flows
+from holon_actors.util.asyncio_private import running_loop
+from holon_actors.util.loop_clock import is_simulated
 
 __all__ = ["Registry", "flows_named_in"]
 
@@ -36,7 +38,8 @@ class Registry:
     ) -> None:
         self.labels = frozenset(labels)
         self._is_exclusive = is_exclusive  # it runs only flows that require one of its labels
-        self.allows_stand_ins = False  # True in the engine of a test
+        loop = running_loop()
+        self.allows_stand_ins = loop is not None and is_simulated(loop)  # or in a `TestEngine`
         self.catalog = Catalog(flows)
         # The flows that the engine may not run, each with the labels that it lacks, if any.
         self.missing_labels: dict[str, list[str]] = {}
