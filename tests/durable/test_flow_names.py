@@ -252,6 +252,59 @@ async def test_a_job_of_another_modules_flow_waits_for_that_or_for_force(world, 
     assert await world.client.job("job") == wanted
 
 
+WAITING = """
+from holon_actors import flow, flows
+
+@flow(durable=True, version={!r})
+async def export(x):
+    await flows.wait_for_event("first")
+    await flows.wait_for_event("second")
+    return __name__
+"""
+
+
+@pytest.fixture
+def waiting(tmp_path, monkeypatch):
+    monkeypatch.syspath_prepend(tmp_path)
+
+    def load(module, version):
+        (tmp_path / f"{module}.py").write_text(WAITING.format(version) + f"    {module!r}")
+        return runpy.run_path(str(tmp_path / f"{module}.py"), run_name=module)["export"]
+
+    modules = [("invoices", None), ("users", None), ("users", "2"), ("invoices_v2", "2")]
+    return {each: load(*each) for each in modules}
+
+
+@pytest.mark.parametrize("version", [None, "2"])
+@simulated
+async def test_a_started_job_needs_force_once_to_move_to_another_modules_flow(
+    world, waiting, version
+):
+    invoices, users = waiting["invoices", None], waiting["users", version]
+    node = await world.start(invoices)
+    job = await world.client.submit(invoices, 1)
+    await world.until(job, "waiting")
+    node = await world.replace(node, users)
+    await world.client.send_event(job.id, "first", None)
+    await world.until(job, "paused")
+    await world.client.resume(job.id, force=True)
+    await world.until(job, "waiting")
+    await world.replace(node, users)
+    await world.client.send_event(job.id, "second", None)
+    assert await world.client.job(job.id) == "users"
+
+
+@simulated
+async def test_a_job_moves_to_the_next_version_in_a_module_named_after_it(world, waiting):
+    node = await world.start(waiting["invoices", None])
+    job = await world.client.submit(waiting["invoices", None], 1)
+    for name in ("first", "second"):
+        await world.until(job, "waiting")
+        node = await world.replace(node, waiting["invoices_v2", "2"])
+        await world.client.send_event(job.id, name, None)
+    assert await job == "invoices_v2"
+
+
 @pytest.mark.parametrize("left", ["", "from users import export", EXPORT.format("users")])
 async def test_a_job_runs_a_flow_that_has_moved_to_another_module(exports, tmp_path, left):
     store = MemoryStore(time.time)

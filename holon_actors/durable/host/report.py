@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import re
 from collections import Counter
 from collections.abc import Mapping
 from typing import Any
@@ -19,6 +20,8 @@ from holon_actors.util.tracebacks import is_logged
 
 __all__ = ["Report"]
 
+_VERSION = re.compile(r"[._]?v?\d+|[._](old|new|legacy)\b")  # in the name of a module
+
 _log = logging.getLogger("holon_actors.durable")
 
 
@@ -27,6 +30,11 @@ def _may_be_one_module(one: str, other: str) -> bool:
     shorter, longer = sorted((one, other), key=len)
     is_script = not {one, other}.isdisjoint(("__main__", "__mp_main__"))
     return is_script or f".{longer}".endswith(f".{shorter}")
+
+
+def _are_versions(one: str, other: str) -> bool:
+    """Return whether two modules differ only by a version, as `orders` and `orders_v2` do."""
+    return _may_be_one_module(_VERSION.sub("", f".{one}")[1:], _VERSION.sub("", f".{other}")[1:])
 
 
 class Report:
@@ -107,7 +115,8 @@ class Report:
             return self._modules.get(key)
         self._modules[key] = None
         own = module_of(flow)
-        if own is not None and not _may_be_one_module(submitted, own):
+        are_related = _may_be_one_module if flow.meta.version is None else _are_versions
+        if own is not None and not are_related(submitted, own):
             origin = f"was submitted for the flow {head.flow!r} of the module {submitted!r}"
             advice = (
                 "unless the flow has moved, give one of them a different name with @flow(name=...)"

@@ -24,6 +24,7 @@ from holon_actors.durable.host.time_slice import TimeSlice
 from holon_actors.durable.replay import Pause, Registry
 from holon_actors.durable.rows import Head, JobInput, Outcome
 from holon_actors.flows import Flow
+from holon_actors.serving.catalog import module_of
 
 __all__ = ["JobServices", "Runner"]
 
@@ -52,10 +53,10 @@ class JobServices:
 
     def note_start(self, head: Head, given: JobInput, flow: Flow[Any, Any]) -> Pause | None:
         """Note that a job's code is about to run, or return a pause if it is another flow's."""
-        pause = self.report.check_module(head, given.module, flow)
-        if pause and not (head.started_at or head.is_forced or self.registry.allows_stand_ins):
-            is_new_version = flow.meta.version not in (None, head.version)
-            if not is_new_version:
+        if (pause := self.report.check_module(head, given.module, flow)) is not None:
+            if head.is_forced or self.registry.allows_stand_ins:
+                head.accepted_module = module_of(flow)
+            elif head.accepted_module != module_of(flow):
                 return pause
         head.started_at = head.started_at or self.connection.now()
         self.spans.open(head, given)
