@@ -29,6 +29,7 @@ __all__ = [
     "READ_FORMAT",
     "SIZES",
     "SWAP_FORMAT",
+    "TIMELINE",
     "TOTALS",
 ]
 
@@ -71,6 +72,7 @@ SELECT relnamespace::regnamespace || '.holon_rows', encode({_STATE}, 'hex')
 FROM pg_class WHERE oid = 'holon_rows'::regclass
 """  # noqa: S608 - constants
 
+TIMELINE = "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)"  # each promotion raises it
 READ_FORMAT = "SELECT format, since_version FROM holon_format"
 
 # For a copy of the store.

@@ -17,10 +17,10 @@ from holon_actors.errors import ConfigError
 from holon_actors.storage._store_threads import check_format
 from holon_actors.storage.copy_support import Format
 from holon_actors.storage.postgres_script import checked_schema, creation_script, literal
-from holon_actors.storage.shared_table import first_store_in
+from holon_actors.storage.shared_table import SharedTable, first_store_in
 from holon_actors.storage.store import StoreFailure
 
-__all__ = ["Setup"]
+__all__ = ["KnownServer", "Setup"]
 
 _log = logging.getLogger("holon_actors.durable")
 
@@ -58,6 +58,39 @@ LATERAL (SELECT coalesce({{schema}}, {first_store_in("setting")}) AS schema) cho
 class _Connection(Protocol):
     def first_row(self, statement: str, ignored: tuple[str, ...] = ()) -> list[bytes]: ...
     def read_format(self) -> Format: ...
+
+
+class KnownServer:
+    """The server that all connections of one client use."""
+
+    def __init__(self) -> None:
+        self.table: SharedTable | None = None
+        self.last_read_at: float | None = None  # by its clock
+        self.is_read_only = False
+        self._timeline: int | None = None
+
+    def move_to(self, found: SharedTable, timeline: int | None) -> None:
+        """Use the server of a new connection. Raises `StoreFailure` if that has a restored copy."""
+        if self.table is not None and self.table.database != found.database:
+            if self._is_copy(found, timeline):
+                raise StoreFailure(
+                    f"the server at {found.address} has a copy of the store, and is no promoted"
+                    f" replica of that at {self.table.address}: remove it from the address"
+                )
+            _log.warning("the server of the store %s has restarted or was replaced", found.store)
+        self.table = found
+        self._timeline = timeline
+
+    def _is_copy(self, found: SharedTable, timeline: int | None) -> bool:
+        """Return whether it took writes at another address while the known server did. A store that
+        an administrator moves keeps its address, or is made read-only first.
+        """
+        assert self.table is not None
+        if self.is_read_only or found.address == self.table.address:
+            return False
+        if timeline is None or self._timeline is None or timeline > self._timeline:
+            return False
+        return self.last_read_at is None or found.server_started_at < self.last_read_at
 
 
 class Setup:

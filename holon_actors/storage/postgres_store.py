@@ -6,7 +6,6 @@ Errors of psycopg refer to their connection and its password, so none becomes th
 
 from __future__ import annotations
 
-import logging
 import math
 import os
 import re
@@ -26,7 +25,7 @@ from psycopg.pq.abc import PGresult
 
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.storage import _postgres_schema as schema
-from holon_actors.storage._postgres_setup import Setup
+from holon_actors.storage._postgres_setup import KnownServer, Setup
 from holon_actors.storage._store_threads import TIMEOUT_S, ThreadedStore
 from holon_actors.storage.app_connections import Address, AppConnection, address_of
 from holon_actors.storage.copy_support import STAMP_MODULUS, Format, Totals
@@ -59,6 +58,7 @@ _NOT_PREPARED = "26000"
 _NOT_ALLOWED = "42501"
 _READ_ONLY = "25006"
 _CANNOT_NOTIFY = ("0A000", "54000")  # it is not supported, or the queue is full
+_NO_TIMELINE = ("0A000", "42501", "42883", "55000")  # a provider may withhold it
 _PERMANENT = ("28", "3D", "3F", "42501", "42703", "42809", "54", "XX001", "XX002")
 # libpq has no codes for failed connections, and PgBouncer has one code for all its errors.
 _REFUSED = re.compile(
@@ -68,8 +68,6 @@ _REFUSED = re.compile(
     r"|unrecognized configuration parameter|does not support SSL|certificate verify failed"
     r"|does not match host name|certificate file .* does not exist"
 )
-
-_log = logging.getLogger("holon_actors.durable")
 
 
 class PostgresStore(ThreadedStore):
@@ -81,7 +79,7 @@ class PostgresStore(ThreadedStore):
         name = _without_password(url)
         setup = Setup(name, create=create, is_copy_target=is_copy_target)
         options = _options_of(setup.take_options(url))
-        known: list[SharedTable | None] = [None]
+        known = KnownServer()
         self._known, self._setup, self._options = known, setup, options
 
         def connect(is_closing: Callable[[], bool], given: _Options = options) -> _Connection:
@@ -104,7 +102,7 @@ class PostgresStore(ThreadedStore):
     @property
     def known_table(self) -> SharedTable | None:
         """See `SharedStore`."""
-        return self._known[0]
+        return self._known.table
 
     async def shared_table(self) -> SharedTable:
         """See `SharedStore`."""
@@ -188,8 +186,8 @@ class _Failed(Exception):
 
 
 class _Connection:
-    """See `Connection` and `Channel`. The connections of a store share `known`, the table that the
-    newest has found. One to another database is no longer used.
+    """See `Connection` and `Channel`. The connections of a store share `known`, the server that
+    the newest has found. One to another server is no longer used.
     """
 
     def __init__(
@@ -197,7 +195,7 @@ class _Connection:
         name: str,
         options: _Options,
         setup: Setup,
-        known: list[SharedTable | None],
+        known: KnownServer,
         is_closing: Callable[[], bool],
     ) -> None:
         self._name = name
@@ -220,7 +218,7 @@ class _Connection:
             self._open()
             if self._is_direct():
                 self._has_prepared = self._execute(schema.PREPARE, ignored=_IS_PREPARED) is not None
-            self._identify()
+            self._identify(has_other_hosts="target_session_attrs" in options)
         except BaseException:
             self.close()
             raise
@@ -232,7 +230,7 @@ class _Connection:
             )
         self._has_commit_many = self._setup.open(self)
 
-    def _identify(self) -> None:
+    def _identify(self, *, has_other_hosts: bool) -> None:
         name, state = self.first_row(schema.LOCATE)
         self._state = bytes.fromhex(state.decode())
         is_read_only, is_strict, database = struct.unpack(f"??{len(self._state) - 2}s", self._state)
@@ -241,12 +239,12 @@ class _Connection:
         table = name.decode(self._owner.info.encoding.replace("ascii", "utf-8"))
         address = address_of(self._owner)
         self.table = SharedTable(self._name, table, database, address, self._has_prepared)
-        if not self._is_current():
-            _log.warning("the server of the store %s has restarted or was replaced", self._name)
-        self._known[0] = self.table
+        found = self.first_row(schema.TIMELINE, _NO_TIMELINE) if has_other_hosts else []
+        self._known.move_to(self.table, int(found[0], 16) if found else None)
+        self._known.is_read_only = is_read_only
 
     def _is_current(self) -> bool:
-        return (self._known[0] or self.table).database == self.table.database
+        return (self._known.table or self.table).database == self.table.database
 
     def first_row(self, statement: str, ignored: tuple[str, ...] = ()) -> list[bytes]:
         result = self._execute(statement, ignored=ignored)
@@ -274,14 +272,17 @@ class _Connection:
         )
         places: list[list[Row]] = [[] for _ in range(1 + len(wanted))]
         cell = result.get_value
-        if cell(0, 4) != self._state:
+        if (state := cell(0, 4)) != self._state:
+            if self._is_current() and state[2:] == self.table.database:
+                self._known.is_read_only = bool(state[0])
             raise StoreFailure("its server was replaced, or has other settings for transactions")
         for at in range(result.ntuples):
             row = Row(cell(at, 1), int.from_bytes(cell(at, 2)), cell(at, 3))
             places[int.from_bytes(cell(at, 0))].append(row)
         rows = [sorted(places[at], reverse=each.reverse) for at, each in enumerate(ranges, 1)]
         counts = [count.stamp for (count,) in places[1 + len(ranges) :]]
-        return Snapshot(places[0][0].stamp / 1e6, rows, counts)
+        now = self._known.last_read_at = places[0][0].stamp / 1e6
+        return Snapshot(now, rows, counts)
 
     def commit(self, writes: Sequence[Write]) -> Sequence[bool]:
         applied: dict[bytes, bool] = {}

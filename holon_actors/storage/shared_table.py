@@ -29,6 +29,7 @@ DATABASE_IDENTITY = (
     "timestamptz_send(pg_postmaster_start_time()) || convert_to(current_database(), 'UTF8')"
 )
 _SERVER_BYTES = 8
+_EPOCH_S = 946_684_800  # PostgreSQL counts from the year 2000
 
 
 def first_store_in(path: str) -> str:
@@ -93,6 +94,11 @@ class SharedTable(NamedTuple):
     database: bytes  # the result of `DATABASE_IDENTITY`
     address: Address | None  # of the store's own connections
     is_direct: bool = False  # those are known to have no pooler
+
+    @property
+    def server_started_at(self) -> float:
+        """When its server has started, by that server's clock."""
+        return _EPOCH_S + int.from_bytes(self.database[:_SERVER_BYTES]) / 1e6
 
     async def check(self, where: str, connection: AppConnection) -> None:
         """Raise `ConfigError` for a connection to another database. Only the first one to each

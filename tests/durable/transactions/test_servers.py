@@ -7,6 +7,7 @@ import pytest
 
 from holon_actors import ConfigError, blocking, flow, needs, resource
 from holon_actors.storage.postgres_store import PostgresStore
+from holon_actors.storage.store import ABSENT, StoreFailure, Write
 from tests.durable.transactions.drivers import ALL, SYNC, result_of, run_sql, transaction
 from tests.support.services.postgres import running_pgbouncer, running_postgres
 from tests.support.waiting import until
@@ -118,6 +119,28 @@ async def test_all_connections_follow_a_switchover_that_leaves_the_old_server_up
         finally:
             old.sql("ALTER SYSTEM RESET ALL")
             old.restart()
+
+
+async def test_a_listed_copy_is_not_used_while_the_original_is_down(servers):
+    original, copy = servers
+    url = original.url.replace(original.address, f"{original.address},{copy.address}")
+    with blocking.DurableEngine(original.url) as creator:
+        creator.count()
+    copy.become_copy_of(original, is_standby=False)
+    store = PostgresStore(url)
+    try:
+        await store.read([])
+        original.stop()
+        with pytest.raises(StoreFailure, match="has a copy of the store"):
+            await store.read([])
+        with pytest.raises(StoreFailure, match="has a copy of the store"):
+            await store.commit([Write(b"key", ABSENT, 1, b"value")])
+        original.ensure_running()
+        assert await store.commit([Write(b"key", ABSENT, 1, b"value")]) == [True]
+    finally:
+        store.close()
+        original.ensure_running()
+    assert copy.sql("SELECT FROM holon_rows WHERE key = 'key'") == []
 
 
 def test_the_primary_is_found_wherever_the_servers_are_listed(servers, monkeypatch, tmp_path):
