@@ -75,6 +75,7 @@ class JobRun:
         self._crash_guard: CrashGuard | None = None  # until it is past the place of a crash
         self._is_scheduled = False
         self._state: _State = "running"
+        self._possible = _TRANSITIONS[self._state]  # by event
         self._reason: _Reason = "released"  # why it is finishing or closing
         self.is_undisturbed = True  # it has not been woken or dropped
         self._inbox = Inbox(self, services, self.operations.waits)
@@ -84,21 +85,19 @@ class JobRun:
         self._held_by: str | None = None  # the limit for which it is released
         self._outcome: Outcome | None = None
 
-    def _can(self, event: _Event) -> bool:
-        return event in _TRANSITIONS[self._state]
-
     def _move(self, event: _Event, reason: _Reason | None = None) -> bool:
         """Change the state. Returns False if it ignores the event."""
-        if not self._can(event):
+        if event not in self._possible:
             return False
-        self._state = _TRANSITIONS[self._state][event]
+        self._state = self._possible[event]
+        self._possible = _TRANSITIONS[self._state]
         self._reason = reason or self._reason
         return True
 
     @property
     def is_closing(self) -> bool:
         """True once the job's code will not run again in this engine."""
-        return not self._can("close")
+        return "close" not in self._possible
 
     @property
     def is_advancing(self) -> bool:
@@ -232,7 +231,7 @@ class JobRun:
         """Pause the job when its steps in flight have finished."""
         if not self.head.may_skip_cleanup:
             self._move("close", pause)
-        elif self._can("finish"):
+        elif "finish" in self._possible:
             self._services.report.skipped_cleanup(self.head, pause)
             self._finish(Finished(None, None, was_cancelled=True))
         self.wake()
@@ -338,7 +337,7 @@ class JobRun:
                 guard = self._crash_guard
                 if guard is None or guard.may_advance(self.operations):
                     self._run_code(self._program)
-                elif not self._can("release"):
+                elif "release" not in self._possible:
                     self._move("close", "released")
             if self.is_closing:
                 self._close()
@@ -353,7 +352,7 @@ class JobRun:
         operations = self.operations
         is_over = self._services.time_slice.is_over
         for _ in range(_RESULTS_PER_TURN):
-            event = program.advance(is_over) if self._can("finish") else None
+            event = program.advance(is_over) if "finish" in self._possible else None
             operations.take_changes(program)
             if isinstance(event, str):
                 break
@@ -381,7 +380,7 @@ class JobRun:
         self.wake()
 
     def _has_finished(self) -> bool:
-        return not self._can("finish") and self.operations.has_finished
+        return "finish" not in self._possible and self.operations.has_finished
 
     def _read_results_soon(self, needed: ReadResult) -> None:
         self.head.status = "running"  # so that a shutdown queues it
@@ -417,7 +416,7 @@ class JobRun:
         inbox.catch_up()
         if inbox.reading is None and (waits.calls or waits.read_at) and self._take_next(program):
             return True
-        if inbox.is_unread or not self._can("release"):
+        if inbox.is_unread or "release" not in self._possible:
             return False
         return operations.launch() and bool(operations.results or self.is_closing)
 
@@ -437,7 +436,7 @@ class JobRun:
 
     def _may_take(self, program: Program, result: WaitResult) -> bool:
         """Return False for the outcome of a child that a replay has still to ask for."""
-        if result.call is not None or not self._can("finish") or program.replay.is_complete:
+        if result.call is not None or "finish" not in self._possible or program.replay.is_complete:
             return True
         waits = self.operations.waits
         return result.key is not None and waits.has_child(waits.nonce_in(result.key))
@@ -465,7 +464,7 @@ class JobRun:
         is_settled = is_waiting and not is_reading and not operations.steps
         if is_waiting:
             self._free_permits()
-        must_leave = not (self._can("release") or is_busy or (is_waiting and is_reading))
+        must_leave = not ("release" in self._possible or is_busy or (is_waiting and is_reading))
         if must_leave or (is_settled and self._has_waited_enough(due, now)):
             self._move("close", "released")
         else:
@@ -481,7 +480,7 @@ class JobRun:
 
     def _watch_limits(self, *, is_blocked: bool) -> None:
         """Give the job back if it has nothing to do but to wait for one limit."""
-        if not is_blocked or not self._can("release"):
+        if not is_blocked or "release" not in self._possible:
             if self._limit_wait is not None:
                 self._limit_wait.close()
             self._limit_wait = None
