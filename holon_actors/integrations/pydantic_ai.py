@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterable, Awaitable, Callable, Mapping
 from contextvars import ContextVar
+from copy import deepcopy
 from datetime import timedelta
 from typing import Any
+
+from pydantic import TypeAdapter
 
 from holon_actors import flows
 from holon_actors.errors import MissingExtra
 
 try:
-    from pydantic_ai import RunContext, durable_exec, messages
+    from pydantic_ai import RunContext, RunUsage, durable_exec, messages
     from pydantic_ai.models import Model
 except ImportError as error:
     raise MissingExtra("agents", "HolonDurability") from error
@@ -19,6 +22,9 @@ except ImportError as error:
 __all__ = ["HolonDurability"]
 
 _Options = Mapping[str, Any]
+
+_USAGE = "holon_usage_1"  # in the stored result of a tool
+_RUN_USAGE = TypeAdapter(RunUsage)
 
 _model_of_run: ContextVar[object] = ContextVar("holon_model_of_run", default=None)
 
@@ -133,7 +139,13 @@ class _Steps(durable_exec.JournalCallableOperationBackend[_Options | None]):
         # Messages cannot identify a step, as they have timestamps and random ids.
         contexts = [each for each in cache_key if isinstance(each, RunContext)]
         key = [c.tool_call_id or _key_of(c.prompt) for c in contexts]
-        return await flows.record(name, _with_options(body, config) if config else body, key=key)
+        tool_call = next((each for each in contexts if each.tool_call_id), None)
+        step = body if tool_call is None else _with_usage(body, tool_call)
+        result = await flows.record(name, _with_options(step, config) if config else step, key=key)
+        if tool_call is not None and isinstance(result, dict) and _USAGE in result:
+            tool_call.usage.incr(_RUN_USAGE.validate_python(result[_USAGE]))
+            return result["result"]
+        return result
 
     def execution_attempt(self) -> int:
         return flows.current_call().attempt
@@ -152,6 +164,26 @@ class _Waiter(durable_exec.ExternalEventWaiter):
             return await flows.wait_for_event(token, timeout=timeout) if reply is None else reply
         except flows.FlowTimeout as error:
             raise durable_exec.ExternalEventError(f"the wait {name!r} has timed out") from error
+
+
+def _with_usage(
+    body: Callable[[], Awaitable[object]], tool_call: RunContext[Any]
+) -> Callable[[], Awaitable[object]]:
+    """Put what a tool adds to `ctx.usage` into its result, so that a replay adds it too."""
+    of_run = tool_call.usage
+
+    async def call() -> object:
+        before = deepcopy(of_run)
+        own = tool_call.usage = deepcopy(before)
+        try:
+            result = await body()
+        finally:
+            tool_call.usage = of_run
+        if own == before:
+            return result
+        return {"result": result, _USAGE: _RUN_USAGE.dump_python(own - before, mode="json")}
+
+    return call
 
 
 def _key_of(prompt: Any) -> object:

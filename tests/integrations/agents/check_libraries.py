@@ -16,7 +16,15 @@ from langchain_core.messages import AIMessage
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.prebuilt import ToolNode, tools_condition
 from langgraph.types import interrupt
-from pydantic_ai import Agent, BinaryContent, ModelHTTPError, ModelResponse, TextPart, Tool
+from pydantic_ai import (
+    Agent,
+    BinaryContent,
+    ModelHTTPError,
+    ModelResponse,
+    RunContext,
+    TextPart,
+    Tool,
+)
 from pydantic_ai.capabilities import HandleDeferredToolCalls
 from pydantic_ai.mcp import MCPToolset
 from pydantic_ai.models.function import DeltaToolCall, FunctionModel
@@ -232,3 +240,30 @@ def test_concurrent_runs_with_prompts_of_several_parts_keep_their_answers_in_ano
 
     with testing.TestEngine([job]) as engine:
         assert engine.execute(job) == list(map(str, prompts))
+
+
+def test_the_usage_of_agents_that_tools_run_counts_once_also_after_a_replay():
+    inner = Agent("test", name="inner")
+
+    async def first(ctx: RunContext) -> str:
+        return (await inner.run("one", usage=ctx.usage)).output
+
+    async def second(ctx: RunContext) -> str:
+        return (await inner.run("two words", usage=ctx.usage)).output
+
+    durability = HolonDurability(stream=False)
+    agent = Agent("test", name="a", tools=[first, second], capabilities=[durability])
+    seen = []
+
+    @flow(durable=True)
+    async def job():
+        result = await agent.run("Hello")
+        seen.append(result.usage)
+        await flows.sleep("1d")
+
+    with testing.TestEngine([job]) as engine:
+        engine.execute(job)
+    expected = agent.run_sync("Hello").usage
+    assert expected.requests == 4
+    assert len(seen) > 1
+    assert seen == [expected] * len(seen)
