@@ -53,7 +53,7 @@ from holon_actors.util.libraries import has_django
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
     from holon_actors.durable.host import JobRunner
-    from holon_actors.durable.schedules import Scheduler
+    from holon_actors.durable.schedules import Scheduler, StoredScheduler
     from holon_actors.runtime import Engine
 
 __all__ = ["DurableEngine"]
@@ -140,6 +140,7 @@ class DurableEngine(ScheduleClient):
         self._prepares = False  # set by servers and workers: resources open before any job runs
         self._max_jobs: int | None = None  # that it claims, see `holon worker --max-tasks`
         self._runner: JobRunner | None = None
+        self._schedulers: tuple[Scheduler | StoredScheduler, ...] = ()
         self._state: Literal["new", "starting", "running", "draining", "closed"] = "new"
         self._closing: asyncio.Task[None] | None = None
         self._parts = AsyncExitStack()
@@ -285,13 +286,13 @@ class DurableEngine(ScheduleClient):
             max_concurrency=self.max_concurrency,
             lease_s=self._lease_s,
             retention_s=self._retention_s,
+            on_unloaded=partial(self._job_unloaded, jobs),
         )
         if self._max_jobs is not None:
             runner.capacity.jobs_left = self._max_jobs
         if self._jobs.connection.had_outage:  # so the other engines have missed renewals too
             runner.leases.note_outage()
-        runner.leases.on_expired = partial(_confirm_ownership, runner)
-        scheduler = self._make_scheduler(runner, jobs)
+        scheduler = self._make_scheduler(runner)
         runner.poller.watchers.append(StagedWatcher(jobs.staged, runner))
         metrics = EngineMetrics(runner, jobs, self._entities)
         self.system.add_metrics(metrics.read)
@@ -300,7 +301,7 @@ class DurableEngine(ScheduleClient):
         self._parts.callback(self._entities.abort)
         await self._entities.start(runner, jobs, self.system)
         async with jobs.connection.time_limit():
-            await runner.leases.renew(retry_config_errors=False)
+            await runner.leases.renew(has_caller=True)
             if runner.leases.can_have_keeper:
                 runner.tasks.spawn(runner.leases.run_keeper())
             await scheduler.start()
@@ -331,13 +332,12 @@ class DurableEngine(ScheduleClient):
         )
         self._parts.callback(self._supervisor.kill)
 
-    def _make_scheduler(self, runner: JobRunner, jobs: JobStore) -> Scheduler:
-        """Return the scheduler. It and waiting callers are notified of each job's last write."""
+    def _make_scheduler(self, runner: JobRunner) -> Scheduler:
         from holon_actors.durable.schedules import Scheduler, StoredScheduler
 
         scheduler = Scheduler(
             self._schedules,
-            connection=jobs.connection,
+            connection=runner.connection,
             context=runner.context,
             leases=runner.leases,
             capacity=runner.capacity,
@@ -345,7 +345,7 @@ class DurableEngine(ScheduleClient):
             on_created=runner.poll_soon,
         )
         stored = StoredScheduler(
-            connection=jobs.connection,
+            connection=runner.connection,
             registry=self._registry,
             leases=runner.leases,
             capacity=runner.capacity,
@@ -354,14 +354,14 @@ class DurableEngine(ScheduleClient):
         )
         runner.poller.watchers.append(stored)
         runner.periodic_tasks += [*scheduler.periodic_tasks, stored.periodic_task]
-
-        def on_unloaded(head: Head, outcome: Outcome | None) -> None:
-            jobs.outcomes.notify(head, outcome)
-            scheduler.job_unloaded(head)
-            stored.job_unloaded(head)
-
-        runner.on_unloaded = on_unloaded
+        self._schedulers = (scheduler, stored)
         return scheduler
+
+    def _job_unloaded(self, jobs: JobStore, head: Head, outcome: Outcome | None) -> None:
+        """Notify waiting callers and the schedulers of a job's last write."""
+        jobs.outcomes.notify(head, outcome)
+        for scheduler in self._schedulers:
+            scheduler.job_unloaded(head)
 
     async def _find_steps(self, engine: Engine) -> None:
         from holon_actors.durable.host import prepare_steps
@@ -443,14 +443,6 @@ async def _first_work(runner: JobRunner) -> None:
             if await runner.poller.poll():
                 break
         await runner.changed_jobs.retry()
-
-
-def _confirm_ownership(runner: JobRunner) -> None:
-    """Drop the jobs that other engines have taken over, which stops their steps. Entities need no
-    such check: each of their turns makes it.
-    """
-    for run in tuple(runner.runs.values()):
-        run.confirm_ownership()
 
 
 def _clean_context(engine: DurableEngine) -> Context:

@@ -222,7 +222,7 @@ class EngineMetrics:
         self._ages = ages
         if self._entities.host is not None:
             letters = keys.under(entity_layouts.DEAD_LETTERS, FINISHED_COUNTED)
-            snapshot = await self._connection.read([], [letters], retry_config_errors=True)
+            snapshot = await self._connection.read([], [letters])
             self._dead_letters = snapshot.counts[0]
         took_s = self._connection.local_time() - started
         return min(max(took_s / _SHARE, _REFRESH_S), 60.0)
@@ -237,7 +237,7 @@ class EngineMetrics:
         for prefix in await self._jobs.lists():
             status, flow = map(_text_of, prefix[len(keys.LISTS) :].split(b"\x00")[:2])
             counted = keys.under(prefix, FINISHED_COUNTED if status in FINISHED else None)
-            snapshot = await self._connection.read([], [counted], retry_config_errors=True)
+            snapshot = await self._connection.read([], [counted])
             counts[known.get(prefix, (flow, status))] = snapshot.counts[0]
         return counts
 
@@ -248,7 +248,7 @@ class EngineMetrics:
         start = keys.QUEUE
         for _ in range(_QUEUE_READS):
             wanted = Range(start, keys.after(keys.QUEUE), _QUEUE_PAGE)
-            snapshot = await self._connection.read([wanted], retry_config_errors=True)
+            snapshot = await self._connection.read([wanted])
             for row in snapshot.rows[0]:
                 prefix = keys.with_next_text(row.key, keys.QUEUE)
                 flow = known.get(prefix) or _text_of(prefix[len(keys.QUEUE) : -1])

@@ -60,7 +60,7 @@ def test_a_send_outside_of_the_transaction_is_found(monkeypatch):
             (to, data, _), stamp = messages.pop(0), connection.new_row_version()
             stored = Stored(data, connection.ordered(connection.now()), [*activation.name])
             (key, value), signal = delivery(to, stored, stamp.to_bytes(8))
-            connection.write(Write(key, ABSENT, stamp, value, [signal]), retry_config_errors=True)
+            connection.background.write(Write(key, ABSENT, stamp, value, [signal]))
         return apply(activation, handled)
 
     apply = Activation.apply

@@ -68,12 +68,12 @@ class Claimer:
 
     async def get(self, wanted: Sequence[bytes]) -> list[Row | None]:
         """Return the rows with these keys."""
-        return await self.connection.get(wanted, retry_config_errors=True)
+        return await self.connection.get(wanted)
 
     async def read(self, ranges: Sequence[Range]) -> Snapshot:
         """Return the rows of these ranges."""
-        return await self.connection.read(ranges, retry_config_errors=True)
+        return await self.connection.read(ranges)
 
     def write(self, write: Write) -> asyncio.Future[bool]:
         """Commit a write. The result is False if its guard does not hold."""
-        return self.connection.write(write, retry_config_errors=True)
+        return self.connection.write(write)

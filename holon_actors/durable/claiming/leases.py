@@ -63,6 +63,7 @@ class Leases:
         lease_s: float,
         *,
         on_acquired: Callable[[], None],
+        on_expired: Callable[[], None],
         running_steps: Callable[[], Iterable[str]],
     ) -> None:
         self.engine_id = engine_id
@@ -71,9 +72,9 @@ class Leases:
         self.peers = Peers()
         self.lease_s = lease_s
         self.finished_steps: set[str] = set()  # their names, since the last renewal
-        self.on_expired: Callable[[], None] = lambda: None
         self._registry = registry
         self._on_acquired = on_acquired
+        self._on_expired = on_expired
         self._running_steps = running_steps
         self._connection = connection
         self._process = None if is_simulated(connection.loop) else this_process()
@@ -131,12 +132,12 @@ class Leases:
         assert self._address is not None
         await self._keeper.run(self._address)
 
-    async def renew(self, *, retry_config_errors: bool = True) -> float | Idle:
+    async def renew(self, *, has_caller: bool = False) -> float | Idle:
         """Write the lease. Returns the seconds until the next renewal."""
-        connection = self._connection
+        connection = self._connection.foreground if has_caller else self._connection
         async with self._lock:
             connection.watch(_NO_RENEWAL)
-            started = await self._write(retry_config_errors)
+            started = await self._write(connection)
             connection.note_success(_NO_RENEWAL)
             self.finished_steps.clear()
             if not self.is_current:
@@ -150,18 +151,17 @@ class Leases:
         delay_s = max(self.lease_s / _RENEWALS - (connection.local_time() - started), 0.0)
         if self._checks_due:
             self._checks_due -= 1
-            self.on_expired()
+            self._on_expired()
         if self._checks_due or not delay_s:
             return delay_s
         return Idle(delay_s, renewal=Renewal(keys.lease(self.engine_id), self._note_renewal))
 
-    async def _write(self, retry_config_errors: bool) -> float:
+    async def _write(self, connection: StoreConnection) -> float:
         """Write the lease until that is applied. Returns the local time from which it counts."""
-        connection = self._connection
         key = keys.lease(self.engine_id)
         while True:
             if self._row_version == ABSENT:
-                (row,) = await connection.get([key], retry_config_errors=retry_config_errors)
+                (row,) = await connection.get([key])
                 self._row_version = ABSENT if row is None else row.stamp
                 if row is None and self._has_row:
                     self._note_expiry()
@@ -170,7 +170,7 @@ class Leases:
             lease = self._lease()
             write = Write(key, self._row_version, row_version, lease.packed())
             self._row_version = ABSENT  # unknown, until the write returns
-            is_applied = await connection.write_now(write, retry_config_errors=retry_config_errors)
+            is_applied = await connection.write_now(write)
             self._keeper.note_alive()
             if is_applied:
                 self._row_version = row_version
@@ -223,9 +223,9 @@ class Leases:
     async def release(self) -> None:
         """Delete the lease. Cancel `run_keeper` first."""
         key = keys.lease(self.engine_id)
-        while (row := (await self._connection.get([key]))[0]) is not None:
+        while (row := (await self._connection.foreground.get([key]))[0]) is not None:
             deletion = Write(key, row.stamp, self._connection.new_row_version(), None)
-            await self._connection.write(deletion)
+            await self._connection.foreground.write(deletion)
 
     # --- the others ---
 
@@ -274,7 +274,7 @@ class Leases:
             self.renew_soon()
         for row, lease in dead:
             write = Write(row.key, row.stamp, self._connection.new_row_version(), None)
-            if await self._connection.write(write, retry_config_errors=True):
+            if await self._connection.write(write):
                 self.holders.remove(lease.engine)
                 _log.warning("engine %s is gone: its work is taken over", lease.engine)
         if dead or self.holders != before:

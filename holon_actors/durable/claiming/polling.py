@@ -122,7 +122,7 @@ class Poller:
             self._outlook_ranges(),
             *(watcher.ranges() for watcher in self.watchers),
         ]
-        snapshot = await self._connection.read([*chain(*groups)], retry_config_errors=True)
+        snapshot = await self._connection.read([*chain(*groups)])
         found = iter(snapshot.rows)
         own, queued, orphans, outlook, *watched = ([*islice(found, len(each))] for each in groups)
         for watcher, rows in zip(self.watchers, watched, strict=True):

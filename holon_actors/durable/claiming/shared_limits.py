@@ -169,7 +169,7 @@ class SharedLimit(ABC):
         return Write(key, expected, self._connection.new_row_version(), pack(*values))
 
     def _commit(self, write: Write) -> asyncio.Future[bool]:
-        return self._connection.write(write, retry_config_errors=True)
+        return self._connection.write(write)
 
 
 def _demands_in(row: Row | None, now: float) -> list[Demand]:
@@ -201,7 +201,7 @@ class HeldSlots:
     def free(self, key: bytes, stamp: int) -> asyncio.Future[bool]:
         """Free a slot, unless its row has changed."""
         write = Write(key, stamp, self._connection.new_row_version(), pack(None))
-        return self._connection.write(write, retry_config_errors=True)
+        return self._connection.write(write)
 
     async def _keep_checking(self) -> None:
         connection = self._connection
@@ -214,7 +214,7 @@ class HeldSlots:
     async def _free_unused(self) -> None:
         # The row with the number 0 is no slot.
         ranges = [keys.under(each)._replace(start=each + keys.number(1)) for each in self._prefixes]
-        snapshot = await self._connection.read(ranges, retry_config_errors=True)
+        snapshot = await self._connection.read(ranges)
         unused = [row for rows in snapshot.rows for row in rows if row.key not in self.keys]
         await asyncio.gather(
             *(self.free(row.key, row.stamp) for row in unused if _holder(row) == self._engine)
@@ -240,7 +240,7 @@ class GlobalSlots(SharedLimit):
     async def _take(self) -> float:
         engine = self._engine
         ranges = [keys.under(self._prefix), keys.only(self._demands_key), keys.under(keys.LEASES)]
-        snapshot = await self._connection.read(ranges, retry_config_errors=True)
+        snapshot = await self._connection.read(ranges)
         now = snapshot.now
         rows = {row.key: row for found in snapshot.rows for row in found}
         stored = rows.get(self._demands_key)
@@ -322,7 +322,7 @@ class _Slot(Grant):
         if connection.in_seconds(0) < self._safe_until:
             return True
         wanted = [self._taken.key, keys.lease(self._slots._engine)]
-        row, lease = await connection.get(wanted, retry_config_errors=True)
+        row, lease = await connection.get(wanted)
         if row is None or lease is None or row.stamp != self._taken.stamp:
             return False
         self._safe_until = Lease.of(lease.value).until
@@ -367,7 +367,7 @@ class GlobalRate(SharedLimit):
         rate = self._rate
         fresh_until = connection.local_time() + self._fresh_s
         ranges = [keys.only(self._key), keys.only(self._demands_key)]
-        snapshot = await connection.read(ranges, retry_config_errors=True)
+        snapshot = await connection.read(ranges)
         now = snapshot.now
         read_at = connection.local_time()
         row, stored = (rows[0] if rows else None for rows in snapshot.rows)

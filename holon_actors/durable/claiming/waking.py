@@ -116,7 +116,7 @@ class Takeover:
     async def recover_own(self) -> Idle:
         """Queue the jobs that this engine owns without having them in memory."""
         own = keys.under(self._own_prefix)
-        async for rows in self._claimer.connection.scan(own, retry_config_errors=True):
+        async for rows in self._claimer.connection.scan(own):
             await self.recover(rows)
         return Idle(
             self._claimer.leases.lease_s, _IDLE_WITH_JOBS_S if self._claimer.owned else math.inf
@@ -226,15 +226,13 @@ class Timers:
             return []
         retention_s = self._claimer.leases.peers.retention_s(head.flow, self._retention_s)
         if head.status not in FINISHED and termination is not None:
-            stopped = await read_records(connection, head.id, retry_config_errors=True)
+            stopped = await read_records(connection, head.id)
             job.terminate(stopped, connection.now(), retention_s)
         elif head.status not in FINISHED:
             is_cancelled = cancellation is not None
             records = None
             if is_cancelled:
-                records = await records_to_stop(
-                    connection, head, self._claimer.leases.peers, retry_config_errors=True
-                )
+                records = await records_to_stop(connection, head, self._claimer.leases.peers)
             job.wake(
                 connection.now(),
                 retention_s,

@@ -32,13 +32,10 @@ class Deletion:
     and retries all errors. `changed` gets the nonce of each job that it has deleted or marked.
     """
 
-    def __init__(
-        self, connection: StoreConnection, unreadable: Unreadable, *, is_background: bool
-    ) -> None:
+    def __init__(self, connection: StoreConnection, unreadable: Unreadable) -> None:
         self.changed: set[bytes] = set()
         self._connection = connection
         self._unreadable = unreadable
-        self._is_background = is_background
 
     async def delete_trees(self, jobs: Sequence[JobRows]) -> list[bool]:
         """Delete jobs with their finished descendants. The result for a job is False if another
@@ -160,16 +157,15 @@ class Deletion:
     # --- the store ---
 
     def _time_limit(self) -> AbstractAsyncContextManager[None]:
-        return nullcontext() if self._is_background else self._connection.time_limit()
+        return nullcontext() if self._connection.is_background else self._connection.time_limit()
 
     async def _read(self, ranges: Sequence[Range], counted: Sequence[Range] = ()) -> Snapshot:
         async with self._time_limit():
-            retry = self._is_background
-            return await self._connection.read(ranges, counted, retry_config_errors=retry)
+            return await self._connection.read(ranges, counted)
 
     async def _get(self, wanted: Sequence[bytes]) -> list[Row | None]:
         async with self._time_limit():
-            return await self._connection.get(wanted, retry_config_errors=self._is_background)
+            return await self._connection.get(wanted)
 
     async def _scan(self, prefix: bytes) -> AsyncIterator[Sequence[Row]]:
         page = keys.under(prefix, _CHILDREN)
@@ -180,9 +176,8 @@ class Deletion:
             page = page._replace(start=rows[-1].key + b"\x00")
 
     async def _write(self, writes: Sequence[Write]) -> list[bool]:
-        retry = self._is_background
         async with self._time_limit():
-            applied = [self._connection.write(each, retry_config_errors=retry) for each in writes]
+            applied = [self._connection.write(each) for each in writes]
             return await asyncio.gather(*applied)
 
     async def _delete_rows(self, rows: Sequence[Row]) -> None:

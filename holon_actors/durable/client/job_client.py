@@ -211,9 +211,8 @@ class JobClient:
         jobs = self._jobs
         if (driver := self._driver) is not None:
             return await jobs.without_slot(driver.final_state(job_id, skips_time=skips_time))
-        is_local = jobs.runner is not None and job_id in jobs.runner.runs
         try:
-            return await jobs.without_slot(jobs.outcomes.wait(job_id, is_local=is_local))
+            return await jobs.without_slot(jobs.outcomes.wait(job_id))
         finally:
             if jobs.runner is None:  # a client is never shut down
                 jobs.outcomes.close_if_idle()

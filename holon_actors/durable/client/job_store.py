@@ -71,7 +71,7 @@ class LocalRunner(Protocol):
     def runs(self) -> Container[str]:
         """The ids of the jobs in its memory."""
 
-    async def create(self, job: NewJob) -> bool:
+    async def create(self, job: NewJob, *, has_caller: bool) -> bool:
         """Store a job, and start it if it need not wait. Returns False if its id is taken."""
 
     def poll_soon(self) -> None:
@@ -92,19 +92,22 @@ class JobStore:
     """
 
     def __init__(self, store: Store, retention_s: float, context: Context | None = None) -> None:
-        self.connection = connect(store, context)
-        self.outcomes = Outcomes(self.connection, context)
+        self.connection = connect(store, context, self._catch_up)
+        self.outcomes = Outcomes(self.connection, context, self._runs_here)
         self.streams = JobStreams(self.connection, context, self.without_slot)
         self._keyed = KeyedSubmits(self.connection)
-        self.staged = StagedCalls(self.connection, self._keyed, self.create_as)
-        self.connection.catch_up = self.staged.catch_up
+        self.staged: StagedCalls = StagedCalls(self.connection, self._keyed, self.create_as)
         self.runner: LocalRunner | None = None
+        self.router: Any = None  # of calls to entities, which `Entities` makes on first use
         self._retention_s = retention_s
         self.listed = JobLists(self.connection)
         self.selections = Selections(self.connection, self.listed, retention_s, self._poll_soon)
-        self.outcomes.is_local = lambda job_id: (
-            self.runner is not None and job_id in self.runner.runs
-        )
+
+    async def _catch_up(self) -> bool:
+        return await self.staged.catch_up()
+
+    def _runs_here(self, job_id: str) -> bool:
+        return self.runner is not None and job_id in self.runner.runs
 
     async def find(self, job_id: str) -> JobRows:
         """Return a job. Raises `JobNotFound`."""
@@ -183,7 +186,7 @@ class JobStore:
                 is_created = await job.commit(connection, attempt.head, write)
                 self._poll_soon()
             else:
-                is_created = await self.runner.create(attempt)
+                is_created = await self.runner.create(attempt, has_caller=True)
             if is_created:
                 return attempt.head
             row, *schedule = await connection.get(wanted)
@@ -195,7 +198,7 @@ class JobStore:
         """Return whether a job is being deleted, and if so continue that, to free its id."""
         job = JobRows.of(row)
         if job.head.is_being_deleted:
-            await Deletion(self.connection, Unreadable(), is_background=False).delete([job])
+            await Deletion(self.connection, Unreadable()).delete([job])
         return job.head.is_being_deleted
 
     async def _create_for_schedule(self, job: NewJob, attempt: NewJob, schedule: Row) -> bool:

@@ -40,7 +40,9 @@ def not_found(job_id: str) -> JobNotFound:
 class Outcomes:
     """Polls the rows of all jobs that a caller waits for, with one read."""
 
-    def __init__(self, connection: StoreConnection, context: Context | None = None) -> None:
+    def __init__(
+        self, connection: StoreConnection, context: Context | None, is_local: Callable[[str], bool]
+    ) -> None:
         self._connection = connection
         self._context = context
         self._waiting: dict[str, list[asyncio.Future[FinalState]]] = {}
@@ -48,15 +50,15 @@ class Outcomes:
         self._sleeper = Sleeper(connection, topics.RESULTS)
         self._first_seen: dict[str, float] = {}  # by flow: when a caller first waited for a claim
         self._checked: set[str] = set()  # the flows of jobs that were queued for long
-        self.is_local: Callable[[str], bool] = lambda job_id: False
+        self._is_local = is_local
 
-    async def wait(self, job_id: str, *, is_local: bool = False) -> FinalState:
-        """Return when a job has finished or paused. If it `is_local`, `notify` is expected.
+    async def wait(self, job_id: str) -> FinalState:
+        """Return when a job has finished or paused. For a job that runs here, `notify` is expected.
 
         Raises `JobNotFound` and `StoreUnavailable`.
         """
         sleeper = self._sleeper
-        if is_local:
+        if self._is_local(job_id):
             return await self._wait(job_id, POLL_S)
         with sleeper.listening():  # before the first read, so that no notification is missed
             wakeups = sleeper.wakeups
@@ -114,7 +116,7 @@ class Outcomes:
                 waiting = {
                     job_id: list(futures)
                     for job_id, futures in self._waiting.items()
-                    if polls % _POLLS_FOR_LOCAL == 0 or not self.is_local(job_id)
+                    if polls % _POLLS_FOR_LOCAL == 0 or not self._is_local(job_id)
                 }
                 delay_s = min(2 * delay_s, POLL_S)
                 at_least_s = len(waiting) / _JOBS_PER_S

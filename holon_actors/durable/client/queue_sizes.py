@@ -21,7 +21,7 @@ async def measure_queue(connection: StoreConnection, flow: str) -> tuple[int, fl
     start = lanes
     while True:
         wanted = Range(start, keys.after(lanes), 1)
-        (rows,) = (await connection.read([wanted], retry_config_errors=True)).rows
+        (rows,) = (await connection.read([wanted])).rows
         if not rows:
             break
         lane = keys.lane_of(rows[0].key)
@@ -30,11 +30,10 @@ async def measure_queue(connection: StoreConnection, flow: str) -> tuple[int, fl
     snapshot = await connection.read(
         [keys.under(keys.listed("queued", flow), _OLDEST), keys.under(keys.backlog(flow), _OLDEST)],
         [keys.under(keys.queue(flow)), *held],
-        retry_config_errors=True,
     )
     oldest = snapshot.rows[0] if any(snapshot.counts[1:]) else ()
     wanted_heads = [keys.head(unpack(row.value)[0]) for row in oldest]
-    found = await connection.get(wanted_heads, retry_config_errors=True)
+    found = await connection.get(wanted_heads)
     heads = [job.head for job in map(Unreadable().job_of, found) if job is not None]
     times = [head.held_at if head.held_by else head.ready_at for head in heads]
     times += [unpack(row.value)[2] for row in snapshot.rows[1]]  # also of jobs that are "waiting"

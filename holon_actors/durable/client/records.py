@@ -9,16 +9,11 @@ from holon_actors.storage.store import Range
 __all__ = ["read_job", "read_records", "records_to_stop"]
 
 
-async def read_records(
-    connection: StoreConnection,
-    job_id: str,
-    *,
-    retry_config_errors: bool = False,
-) -> list[Record]:
+async def read_records(connection: StoreConnection, job_id: str) -> list[Record]:
     """Return the records of a job. They lack the results that are large."""
     found = []
     wanted = keys.under(keys.records(job_id))
-    async for rows in connection.scan(wanted, retry_config_errors=retry_config_errors):
+    async for rows in connection.scan(wanted):
         for row in rows:
             record = Record.of(row.value)
             record.data = record.inline
@@ -35,21 +30,21 @@ async def read_job(
     state_key = output_rows.state_key(job_id)
     state_and_input = Range(state_key, keys.job_input(job_id) + b"\x00")
     rows, first = (await reads.read(state_and_input, keys.under(keys.records(job_id), 1))).rows
-    records = await read_records(connection, job_id, retry_config_errors=True) if first else []
+    records = await read_records(connection, job_id) if first else []
     given = JobInput.of(rows[-1].value) if rows and rows[-1].key != state_key else None
     state = OutputState.of(rows[0].value) if rows and rows[0].key == state_key else None
     return given, records, state
 
 
 async def records_to_stop(
-    connection: StoreConnection, head: Head, peers: Peers, *, retry_config_errors: bool = False
+    connection: StoreConnection, head: Head, peers: Peers
 ) -> list[Record] | None:
     """Return the records of a paused job that is cancelled, if no engine could run its cleanup."""
     if head.status != "paused" or head.stopping or peers.can_run(head.flow):
         return None
     if head.parent is not None and await _has_engine_above(connection, head, peers):
         return None
-    return await read_records(connection, head.id, retry_config_errors=retry_config_errors)
+    return await read_records(connection, head.id)
 
 
 async def _has_engine_above(connection: StoreConnection, head: Head, peers: Peers) -> bool:

@@ -193,7 +193,7 @@ class Selections:
         """Return the nonces of the jobs whose deletion this call has begun. It also completes those
         that others have begun.
         """
-        deletion = Deletion(self._connection, self._unreadable, is_background=False)
+        deletion = Deletion(self._connection, self._unreadable)
         while wanted:
             left = []
             async for found in self._batches(wanted, _BATCH, with_marked=True):

@@ -84,7 +84,7 @@ class SharedReads:
         try:
             while batch := self._queue[: self._reads_max]:
                 wanted = [each for ranges, _ in batch for each in ranges]
-                snapshot = await self._connection.read(wanted, retry_config_errors=True)
+                snapshot = await self._connection.background.read(wanted)
                 del self._queue[: len(batch)]
                 at = 0
                 for ranges, future in batch:

@@ -36,6 +36,7 @@ from holon_actors.util.loop_clock import is_simulated, precise_clock
 __all__ = ["POLL_S", "StoreConnection", "connect"]
 
 T = TypeVar("T")
+CatchUp = Callable[[], Awaitable[bool]]
 Results = Sequence[tuple[asyncio.Future[bool], bool]]
 
 POLL_S = 0.2  # between two polls for what other engines have done
@@ -52,13 +53,22 @@ _log = logging.getLogger("holon_actors.durable")
 class StoreConnection:
     """Reads and writes of one event loop. They are retried until they succeed or are cancelled.
 
-    An error that retries cannot help, such as a wrong password, is raised as `ConfigError`. With
-    `retry_config_errors=True` it is retried too, which is for background work that has no caller.
+    An error that retries cannot help, such as a wrong password, is raised as `ConfigError`.
+    Work that has no caller to report it to gets the view `background`, which retries it too.
+    `foreground` leads back. `catch_up` is `StagedCalls.catch_up`.
     """
+
+    __slots__ = ("__dict__", "__weakref__", "is_background")  # the views differ only in the last
 
     has_other_engines = True  # False in a test, where it is useless to wait for one
 
-    def __init__(self, store: Store, context: Context | None = None) -> None:
+    def __init__(
+        self, store: Store, context: Context | None = None, catch_up: CatchUp | None = None
+    ) -> None:
+        self.foreground: StoreConnection = self
+        self.background: StoreConnection = object.__new__(type(self))
+        self.background.__dict__ = self.__dict__
+        self.is_background, self.background.is_background = False, True
         self.store = store
         self.loop = loop = asyncio.get_running_loop()
         self.rng = _rng_of(loop)
@@ -67,7 +77,7 @@ class StoreConnection:
         self.had_outage = False
         self.failed_commits = 0  # each of them may still be applied
         self.on_commit: Callable[[float], None] = lambda seconds: None
-        self.catch_up: Callable[[], Awaitable[bool]] = _never  # see `StagedCalls.catch_up`
+        self.catch_up = catch_up or _never
         self._failures: dict[str, str] = {}  # by operation
         self._watched: dict[str, Cancellable] = {}  # see `watch`
         self._context = context or copy_context()
@@ -132,13 +142,7 @@ class StoreConnection:
 
     # --- reading ---
 
-    async def read(
-        self,
-        ranges: Sequence[Range],
-        counted: Sequence[Range] = (),
-        *,
-        retry_config_errors: bool = False,
-    ) -> Snapshot:
+    async def read(self, ranges: Sequence[Range], counted: Sequence[Range] = ()) -> Snapshot:
         """See `Store.read`."""
         failed = 0
         while True:
@@ -146,7 +150,7 @@ class StoreConnection:
             try:
                 snapshot = await self.store.read(ranges, counted)
             except (StoreFailure, ConfigError) as error:
-                if isinstance(error, ConfigError) and not retry_config_errors:
+                if isinstance(error, ConfigError) and not self.is_background:
                     raise
                 failed += 1
                 await self._back_off("read", error, failed)
@@ -155,14 +159,12 @@ class StoreConnection:
                 self.note_success("read")
                 return snapshot
 
-    async def get(
-        self, wanted: Sequence[bytes], *, retry_config_errors: bool = False
-    ) -> list[Row | None]:
+    async def get(self, wanted: Sequence[bytes]) -> list[Row | None]:
         """Return the rows with these keys."""
         found: list[Row | None] = []
         for at in range(0, len(wanted), _PAGE):
             ranges = [keys.only(key) for key in wanted[at : at + _PAGE]]
-            snapshot = await self.read(ranges, retry_config_errors=retry_config_errors)
+            snapshot = await self.read(ranges)
             found += [rows[0] if rows else None for rows in snapshot.rows]
         return found
 
@@ -174,21 +176,18 @@ class StoreConnection:
         rows = await self.get(wanted)
         return await self.get(wanted) if rows[0] is None and await self.catch_up() else rows
 
-    async def shared_table(self, *, retry_config_errors: bool = False) -> SharedTable:
+    async def shared_table(self) -> SharedTable:
         """Return the table of a store in PostgreSQL."""
         store = self.store
         assert is_shared(store)
         known = store.known_table
-        return known or await self._retried("table", store.shared_table, retry_config_errors)
+        return known or await self._retried("table", store.shared_table)
 
-    async def scan(
-        self, wanted: Range, page: int = _PAGE, *, retry_config_errors: bool = False
-    ) -> AsyncIterator[Sequence[Row]]:
+    async def scan(self, wanted: Range, page: int = _PAGE) -> AsyncIterator[Sequence[Row]]:
         """Yield the rows of a range in pages. Each page is a snapshot of its own."""
         start = wanted.start
         while True:
-            ranges = [Range(start, wanted.end, page)]
-            (rows,) = (await self.read(ranges, retry_config_errors=retry_config_errors)).rows
+            (rows,) = (await self.read([Range(start, wanted.end, page)])).rows
             if rows:
                 yield rows
             if len(rows) < page:
@@ -197,35 +196,33 @@ class StoreConnection:
 
     # --- writing ---
 
-    def write(self, write: Write, *, retry_config_errors: bool = False) -> asyncio.Future[bool]:
+    def write(self, write: Write) -> asyncio.Future[bool]:
         """Commit a write together with the others that wait. The result is False if the guarded row
         has another version than expected, also if another writer has changed it since this write
         was applied without a response.
         """
-        locked = not retry_config_errors and locked_stores.get()
+        locked = not self.is_background and locked_stores.get()
         if locked and (self.store in locked or self.store.name in locked):
             raise ConfigError(
                 "a signal handler cannot write to the store while it interrupts a submit: set a"
                 " flag in the handler, or write from a thread that it does not wait for"
             )
-        queued = QueuedWrite(write, self.loop.create_future(), retry_config_errors)
+        queued = QueuedWrite(write, self.loop.create_future(), self.is_background)
         self._queue.waiting.append(queued)
         self._start_committer()
         return queued.applied
 
-    async def write_now(self, write: Write, *, retry_config_errors: bool = False) -> bool:
+    async def write_now(self, write: Write) -> bool:
         """Commit a write alone, without waiting for those in the queue. The result is False if the
         guarded row has another version than expected, also if a failed attempt was applied.
         """
-        (is_applied,) = await self.commit_now([write], retry_config_errors=retry_config_errors)
+        (is_applied,) = await self.commit_now([write])
         return is_applied
 
-    async def commit_now(
-        self, writes: Sequence[Write], *, retry_config_errors: bool = False
-    ) -> Sequence[bool]:
+    async def commit_now(self, writes: Sequence[Write]) -> Sequence[bool]:
         """Like `write_now`, for writes that have to be in one commit. They share no key."""
         commit = partial(self.store.commit, writes)
-        applied = await self._retried("write_now", commit, retry_config_errors)
+        applied = await self._retried("write_now", commit)
         self._notify(compress(writes, applied))
         return applied
 
@@ -235,15 +232,13 @@ class StoreConnection:
         if signals and self._notifying is not None:
             self._notifying.notify(signals)
 
-    async def _retried(
-        self, operation: str, attempt: Callable[[], Awaitable[T]], retry_config_errors: bool
-    ) -> T:
+    async def _retried(self, operation: str, attempt: Callable[[], Awaitable[T]]) -> T:
         failed = 0
         while True:
             try:
                 result = await attempt()
             except (StoreFailure, ConfigError) as error:
-                if isinstance(error, ConfigError) and not retry_config_errors:
+                if isinstance(error, ConfigError) and not self.is_background:
                     raise
                 failed += 1
                 await self._back_off(operation, error, failed)
@@ -439,12 +434,14 @@ async def _never() -> bool:
     return False
 
 
-def connect(store: Store, context: Context | None = None) -> StoreConnection:
+def connect(
+    store: Store, context: Context | None = None, catch_up: CatchUp | None = None
+) -> StoreConnection:
     """Return a connection for the running event loop. The store of a test has its own kind."""
     own: Callable[[Context | None], StoreConnection] | None = getattr(
         store, "holon_connection", None
     )
-    return StoreConnection(store, context) if own is None else own(context)
+    return StoreConnection(store, context, catch_up) if own is None else own(context)
 
 
 def _rng_of(loop: asyncio.AbstractEventLoop) -> random.Random:

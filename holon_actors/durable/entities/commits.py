@@ -114,7 +114,7 @@ class Commits:
         self._is_writing = buffer.is_changed
         operation: asyncio.Future[Any]
         if self._is_writing:
-            operation = host.connection.write(buffer.write(), retry_config_errors=True)
+            operation = host.connection.write(buffer.write())
         else:
             operation = host.reads.read(keys.only(buffer.name.head))
         operation.add_done_callback(self._finished, context=host.context)

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
-from weakref import WeakKeyDictionary
 
 from holon_actors.durable.client import JobStore
 from holon_actors.durable.entities.entity import Entity
@@ -42,7 +41,6 @@ class Entities:
         check_integer("DurableEngine(max_active)", max_active, 1)
         self._max_active = max_active
         self._sends = RecentSends()
-        self._routers: WeakKeyDictionary[JobStore, Router] = WeakKeyDictionary()
 
     @property
     def router(self) -> Router:
@@ -50,13 +48,11 @@ class Entities:
         return self._router_of(self._engine._jobs)
 
     def _router_of(self, jobs: JobStore) -> Router:
-        found = self._routers.get(jobs)
+        found: Router | None = jobs.router
         if found is None:
             from holon_actors.durable.entities.router import Router  # noqa: PLC0415
 
-            found = self._routers[jobs] = Router(
-                self._engine, jobs.connection, self._sends, self.types
-            )
+            found = jobs.router = Router(self._engine, jobs.connection, self._sends, self.types)
         return found
 
     async def start(self, runner: JobRunner, jobs: JobStore, system: ActorSystem) -> None:
@@ -96,7 +92,7 @@ class Entities:
 
     async def close(self) -> None:
         """Close the router of the running event loop, if it has one."""
-        if (router := self._routers.get(self._engine._jobs)) is not None:
+        if (router := self._engine._jobs.router) is not None:
             await router.close()
 
     def abort(self) -> None:

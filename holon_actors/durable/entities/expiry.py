@@ -23,20 +23,20 @@ async def delete_expired(connection: StoreConnection, retention_s: float) -> flo
     timers = [entity_layouts.MARKS, entity_layouts.ID_EXPIRIES]
     ranges = [keys.until(each, now, _EXPIRED) for each in timers]
     ranges.append(keys.under(entity_layouts.DELETED_HISTORIES, 1))
-    marks, ids, histories = (await connection.read(ranges, retry_config_errors=True)).rows
+    marks, ids, histories = (await connection.read(ranges)).rows
     writes = await _expiry_of_ids(connection, ids, now + max(retention_s, 1))
     if marks:
         writes.append(await _expiry_of_marks(connection, marks[-1], ranges[0].end))
     for row in histories:
         writes.append(await deletion_of_events(connection, row))
-    await asyncio.gather(*(connection.write(write, retry_config_errors=True) for write in writes))
+    await asyncio.gather(*(connection.write(write) for write in writes))
     has_more = histories or _EXPIRED in (len(marks), len(ids))
     return 0.0 if has_more else Idle(1.0, timers=timers)
 
 
 async def _expiry_of_marks(connection: StoreConnection, first: Row, end: bytes) -> Write:
     further = Range(first.key, end, 10 * _EXPIRED)
-    (rows,) = (await connection.read([further], retry_config_errors=True)).rows
+    (rows,) = (await connection.read([further])).rows
     last = rows[-1] if rows else first
     clear = (entity_layouts.MARKS, last.key)
     return Write(last.key, last.stamp, connection.new_row_version(), None, clears=[clear])
@@ -48,7 +48,7 @@ async def _expiry_of_ids(
     """An id of a job stays as long as that job does."""
     jobs = [unpack(row.value)[0] for row in rows]
     wanted = [job for job in dict.fromkeys(jobs) if job is not None]
-    heads = await connection.get([keys.head(job) for job in wanted], retry_config_errors=True)
+    heads = await connection.get([keys.head(job) for job in wanted])
     retained = {job for job, head in zip(wanted, heads, strict=True) if head is not None}
     writes = []
     for row, job in zip(rows, jobs, strict=True):

@@ -33,7 +33,7 @@ async def deletion_of_events(connection: StoreConnection, row: Row) -> Write:
     entity_type, key, last = unpack(row.value)[:3]
     prefix = Name(entity_type, key).history
     wanted = Range(prefix, prefix + keys.number(last + 1), entity_layouts.CLEARED_EVENTS_MAX)
-    (events,) = (await connection.read([wanted], retry_config_errors=True)).rows
+    (events,) = (await connection.read([wanted])).rows
     value = row.value if len(events) == wanted.limit else None
     deletes = [each.key for each in events]
     return Write(row.key, row.stamp, connection.new_row_version(), value, deletes=deletes)

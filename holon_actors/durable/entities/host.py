@@ -387,7 +387,7 @@ class EntityHost:
         is_new = buffer.row_version == ABSENT
         while True:
             failed_commits = connection.failed_commits
-            is_owner = await connection.write(buffer.write(), retry_config_errors=True)
+            is_owner = await connection.write(buffer.write())
             if not (is_owner and is_new) or connection.failed_commits == failed_commits:
                 return is_owner
 

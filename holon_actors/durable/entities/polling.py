@@ -65,7 +65,7 @@ class EntityPoller:
             due = keys.until(entity_layouts.timers(each), connection.in_seconds(0), _ROWS)
             ranges.append(due._replace(start=self._from.get(each, due.start)))
         orphans = host.leases.orphan_ranges(entity_layouts.EMPTY_HEADS)
-        snapshot = await connection.read([*ranges, *orphans], retry_config_errors=True)
+        snapshot = await connection.read([*ranges, *orphans])
         outbox, *rest = snapshot.rows
         has_more = len(outbox) == _ROWS
         for each, rows in zip(types, rest, strict=False):
@@ -92,7 +92,7 @@ class EntityPoller:
             name = Name(entity_type, unpack(row.value)[0])
             by_name.setdefault(name, []).append(row.key if row.key.startswith(of_inboxes) else None)
         absent = [name for name in by_name if host.find(name) is None]
-        heads = await self._connection.get([name.head for name in absent], retry_config_errors=True)
+        heads = await self._connection.get([name.head for name in absent])
         own = [
             name
             for name, row in zip(absent, heads, strict=True)
@@ -118,7 +118,7 @@ class EntityPoller:
     async def empty_outbox(self) -> None:
         """Create all jobs that turns have submitted."""
         outbox = keys.under(entity_layouts.OUTBOX)
-        async for rows in self._connection.scan(outbox, _ROWS, retry_config_errors=True):
+        async for rows in self._connection.scan(outbox, _ROWS):
             await self._start_jobs(rows)
 
     async def start_jobs(self, outbox_keys: Sequence[bytes]) -> None:
@@ -146,10 +146,10 @@ class EntityPoller:
         job = NewJob(Head.of(submitted.head), JobInput.of(submitted.given))
         job.schedule(min(keys.time_of(row.key[1:]), connection.in_seconds(0)))
         job.put(row.key, None)
-        if await self._host.create_job(job, retry_config_errors=True):
+        if await self._host.create_job(job):
             return
         wanted = [keys.only(keys.head(job.head.id)), keys.only(keys.outcome(job.head.id))]
-        snapshot = await connection.read(wanted, retry_config_errors=True)
+        snapshot = await connection.read(wanted)
         heads, outcomes = snapshot.rows
         if not heads or (other := Head.of(heads[0].value)).nonce == job.head.nonce:
             return
@@ -164,7 +164,7 @@ class EntityPoller:
             update.trace = job.given.trace
             puts = entity_layouts.delivery(name, update, keys.number(connection.new_row_version()))
         removal = Write(row.key, row.stamp, connection.new_row_version(), None, puts)
-        if await connection.write(removal, retry_config_errors=True) and error is not None:
+        if await connection.write(removal) and error is not None:
             self._host.dead_letters[name.type] += 1
             _log.error("%s: a job that it has submitted is now a dead letter: %s", name, error)
 
@@ -172,7 +172,7 @@ class EntityPoller:
         """Delete what is left of entities that a dead entity host had only read."""
         connection = self._connection
         names = [Name(*unpack(row.value)) for row in rows]
-        heads = await connection.get([name.head for name in names], retry_config_errors=True)
+        heads = await connection.get([name.head for name in names])
         writes = []
         lease_keys = []
         for row, found in zip(rows, heads, strict=True):
@@ -184,11 +184,9 @@ class EntityPoller:
                     Write(found.key, found.stamp, connection.new_row_version(), None, (), [row.key])
                 )
                 lease_keys.append(keys.lease(head.owner))
-        leases = await connection.get(lease_keys, retry_config_errors=True)
+        leases = await connection.get(lease_keys)
         orphans = (write for write, lease in zip(writes, leases, strict=True) if lease is None)
-        await asyncio.gather(
-            *(connection.write(write, retry_config_errors=True) for write in orphans)
-        )
+        await asyncio.gather(*(connection.write(write) for write in orphans))
 
 
 def _key_behind(entity_type: str, last: Row) -> bytes:

@@ -149,7 +149,7 @@ class RemoteCalls:
 
     async def _check_leases(self) -> None:
         earlier = dict(self._calls)  # the entity host of a later call may be newer than the read
-        snapshot = await self._connection.read([keys.under(keys.LEASES)], retry_config_errors=True)
+        snapshot = await self._connection.read([keys.under(keys.LEASES)])
         (rows,) = snapshot.rows
         alive = Hosts(Lease.of(row.value) for row in rows).by_engine
         for limit, engine in earlier.items():

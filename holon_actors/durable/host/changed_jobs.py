@@ -70,7 +70,7 @@ class ChangedJobs:
         ranges = [Range(each + keys.time(since), keys.after(each)) for each in prefixes]
         firsts = await self._claimer.read([each._replace(limit=1) for each in ranges])
         for wanted in (each for each, rows in zip(ranges, firsts.rows, strict=True) if rows):
-            async for rows in connection.scan(wanted, 100, retry_config_errors=True):
+            async for rows in connection.scan(wanted, 100):
                 for job in await self._claimer.jobs(unpack(row.value)[0] for row in rows):
                     if job is not None:
                         is_complete &= await self._try(job)
@@ -90,14 +90,7 @@ class ChangedJobs:
             return True
         if not self._claimer.capacity.takes_jobs:
             return False
-        pause = await check_job(
-            self._claimer.connection,
-            self._engine,
-            flow,
-            head,
-            self._context,
-            retry_config_errors=True,
-        )
+        pause = await check_job(self._claimer.connection, self._engine, flow, head, self._context)
         if pause is not None:
             self.note_mismatch(head)
         elif (claimed := self._claimer.claim(job)) is None:

@@ -7,7 +7,6 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from contextvars import Context
-from functools import partial
 from typing import Any
 
 from holon_transports.errors import CodecError
@@ -30,29 +29,21 @@ _ONE_READ = 1_000  # fewer records are one snapshot
 
 
 async def check_job(
-    connection: StoreConnection,
-    engine: Engine,
-    flow: Flow[Any, Any],
-    head: Head,
-    context: Context,
-    *,
-    retry_config_errors: bool = False,
+    connection: StoreConnection, engine: Engine, flow: Flow[Any, Any], head: Head, context: Context
 ) -> Pause | None:
     """Return why a job would pause on this flow, or None. It writes nothing, and runs only the pure
     steps that the code needs to catch up with the records. A job that is running meanwhile is
     checked as it was at one moment.
     """
-    read = partial(connection.get, retry_config_errors=retry_config_errors)
+    read = connection.get
     while True:
         before, given = await read([keys.head(head.id), keys.job_input(head.id)])
         if given is None:
             return None
-        records = await read_records(connection, head.id, retry_config_errors=retry_config_errors)
+        records = await read_records(connection, head.id)
         if len(records) >= _ONE_READ and await read([keys.head(head.id)]) != [before]:
             continue
-        results = LargeResults(
-            connection, head.id, records, retry_config_errors=retry_config_errors
-        )
+        results = LargeResults(connection, head.id, records)
         program = Program(flow, head, JobInput.of(given.value), records, context)
         try:
             with suppress(_Outdated):

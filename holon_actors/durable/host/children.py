@@ -138,7 +138,7 @@ class Children:
             if not await self._journal.durable():
                 return
             is_wanted = not record.is_stopping and (is_new or await self._continue(record))
-            is_created = is_wanted and await self._create_job(job, retry_config_errors=True)
+            is_created = is_wanted and await self._create_job(job)
             with suppress(ConfigError):
                 await renew_places(self._services.connection, run.head, record)
             if is_created and not record.is_stopping:
@@ -159,7 +159,7 @@ class Children:
             with suppress(ConfigError, JobNotFound):  # then the check finds an error
                 await resume_tree(connection, record.child, force=force, parent=self._journal.head)
             record.resume_with_force = None
-        rows = await connection.get(self._keys_of(record), retry_config_errors=True)
+        rows = await connection.get(self._keys_of(record))
         return may_repeat and not (any(rows) or record.has_result or record.status == "cancelled")
 
     def _keys_of(self, record: Record) -> list[bytes]:
@@ -228,7 +228,7 @@ class Children:
                     return
                 records, self._unchecked = list(self._unchecked), {}
                 wanted = [key for record in records for key in self._keys_of(record)]
-                rows = await connection.get(wanted, retry_config_errors=True)
+                rows = await connection.get(wanted)
                 for at, record in enumerate(records):
                     await self._check(record, *rows[3 * at : 3 * at + 3])
         finally:
@@ -255,7 +255,7 @@ class Children:
                 journal.head, record, connection.now(), self._services.retention_s
             )
             write = job.write(connection.new_row_version())
-            if not await connection.write(write, retry_config_errors=True):
+            if not await connection.write(write):
                 self._unchecked[record] = None
         elif head is None or not is_own:
             kind = JobCancelled if record.is_stopping else JobNotFound

@@ -73,7 +73,7 @@ def pause_job(journal: Journal, pause: Pause, now: float) -> None:
 async def report_unread_events(services: JobServices, head: Head) -> None:
     """Warn if a job has finished without an event that was sent to it."""
     first = keys.under(keys.events(head.id, head.nonce), 1)
-    snapshot = await services.connection.read([first], retry_config_errors=True)
+    snapshot = await services.connection.read([first])
     for row in snapshot.rows[0]:
         services.report.unread_event(head, Event.of(row.value))
 

@@ -130,9 +130,7 @@ class JobRun:
             return
         try:
             given, records, output = await read_job(connection, self._services.reads, job_id)
-            self._large_results = LargeResults(
-                connection, job_id, records, retry_config_errors=True
-            )
+            self._large_results = LargeResults(connection, job_id, records)
             await self._large_results.read_failed_cleanup()
             await self._services.receipts.close_interrupted(self.head, records)
             assert given is not None or self._state == "gone"

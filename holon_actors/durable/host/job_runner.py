@@ -77,15 +77,16 @@ class JobRunner:
         max_concurrency: int,
         lease_s: float,
         retention_s: float,
+        on_unloaded: Callable[[Head, Outcome | None], None],
     ) -> None:
         self.id = f"{connection.rng.getrandbits(48):012x}"
-        self.connection = connection
+        self.connection = connection = connection.background
         self.registry = registry
         self.engine = engine
         self.context = context
         self.retention_s = retention_s
         self.runs: dict[str, JobRun | SingleStepRun] = {}
-        self.on_unloaded: Callable[[Head, Outcome | None], None] = lambda head, outcome: None
+        self._on_unloaded = on_unloaded
         self.report = Report()
         self._spans = JobSpans(connection, partial(tracer_of, engine))
         self.crashed_code = CrashedCode()
@@ -97,6 +98,7 @@ class JobRunner:
             registry,
             lease_s,
             on_acquired=self.poll_soon,
+            on_expired=self._confirm_ownership,
             running_steps=self._running_steps,
         )
         self.leases.capabilities[Peers.RETENTION] = retention_s
@@ -222,26 +224,24 @@ class JobRunner:
 
     # --- jobs ---
 
-    async def create(self, job: NewJob, *, retry_config_errors: bool = False) -> bool:
+    async def create(self, job: NewJob, *, has_caller: bool = False) -> bool:
         """Store a new job, and start it here if it need not wait. Returns False if its id is
         taken.
         """
         head = job.head
-        connection = self.connection
+        connection = self.connection.foreground if has_caller else self.connection
         flow = self.registry.flow_of(head, self.leases.peers)
         is_next = self.capacity.may_start_now(head.flow) and head.key is None
         if flow is None or not is_next or head.ready_at is None or head.id in self.runs:
             self._spans.open(head, job.given)  # it may be cancelled before it starts
-            is_created = await connection.write(
-                job.write(connection.new_row_version()), retry_config_errors=retry_config_errors
-            )
+            is_created = await connection.write(job.write(connection.new_row_version()))
             if is_created and flow is not None and head.wake_at is None:
                 self.capacity.has_backlog = True
                 if self.capacity.free_slots > 0:
                     self.poll_soon()
             return is_created
         job.claim(self.id)
-        created = self._start_after_claim(job, flow, job.given, retry_config_errors)
+        created = self._start_after_claim(job, flow, job.given, connection)
         try:
             return await quiet_shield(created)  # or a stored job would wait for its recovery
         except asyncio.CancelledError:
@@ -273,16 +273,16 @@ class JobRunner:
         is_safe = single is not None and not single.may_run_user_code(given)
         if is_safe and (quick := self._single_step_run(job, flow, given)) is not None:
             return self._add(quick).start()
-        return self._start_after_claim(job, flow, given, True)
+        return self._start_after_claim(job, flow, given, self.connection)
 
     def _start_after_claim(
-        self, job: JobRows, flow: Flow[Any, Any], given: JobInput, retry_config_errors: bool
+        self, job: JobRows, flow: Flow[Any, Any], given: JobInput, connection: StoreConnection
     ) -> asyncio.Future[bool]:
         """Write the claim of a job without records or messages, and then start it."""
         run = self._add(JobRun(self, self._services, job, flow))
         write = job.write(self.connection.new_row_version())
         run.journal.written_head = write.value
-        written = self.connection.write(write, retry_config_errors=retry_config_errors)
+        written = connection.write(write)
 
         def start(_: object) -> None:
             if written.cancelled() or written.exception() or not written.result():
@@ -335,6 +335,13 @@ class JobRunner:
         if not self.runs:
             self._is_empty.set()
 
+    def _confirm_ownership(self) -> None:
+        """Drop the jobs that other engines have taken over, which stops their steps. Entities need
+        no such check: each of their turns makes it.
+        """
+        for run in tuple(self.runs.values()):
+            run.confirm_ownership()
+
     def job_unloaded(self, head: Head, outcome: Outcome | None) -> None:
         """Note the last write of a job: it has finished or paused, or was released."""
         self.report.job_unloaded(head)
@@ -343,7 +350,7 @@ class JobRunner:
             self._spans.record(head)
         if head.pause_reason == "flow-changed":
             self.changed_jobs.note_mismatch(head)
-        self.on_unloaded(head, outcome)
+        self._on_unloaded(head, outcome)
         if head.ready_at is not None or head.held_by is not None:
             self.poll_soon()
 

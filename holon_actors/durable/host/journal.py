@@ -101,7 +101,7 @@ class Journal:
             self._waiting, self._waiting_next = self._waiting_next, []
             write = self.rows.write(row_version)
             self.written_head = write.value
-        self._in_flight = self._connection.write(write, retry_config_errors=True)
+        self._in_flight = self._connection.write(write)
         self._in_flight.add_done_callback(self._written)
 
     def _start(self) -> None:

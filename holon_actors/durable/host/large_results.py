@@ -21,17 +21,9 @@ _UNKNOWN_SIZE = 500_000  # of a result that 0.2.0 has recorded
 class LargeResults:
     """Fills in `Record.data`. Only the last page stays in memory."""
 
-    def __init__(
-        self,
-        connection: StoreConnection,
-        job_id: str,
-        records: Iterable[Record],
-        *,
-        retry_config_errors: bool = False,
-    ) -> None:
+    def __init__(self, connection: StoreConnection, job_id: str, records: Iterable[Record]) -> None:
         self._connection = connection
         self._prefix = keys.results(job_id)
-        self._retry_config_errors = retry_config_errors
         large = (record for record in records if record.is_large)
         self._ahead = deque(sorted(large, key=lambda each: (each.order or inf, each.seq)))
         self._requested: set[Record] = set()
@@ -70,7 +62,7 @@ class LargeResults:
 
     async def _read(self, records: Sequence[Record]) -> None:
         wanted = [self._prefix + keys.number(record.seq) for record in records]
-        rows = await self._connection.get(wanted, retry_config_errors=self._retry_config_errors)
+        rows = await self._connection.get(wanted)
         for record, row in zip(records, rows, strict=True):
             if row is not None:
                 record.data = row.value

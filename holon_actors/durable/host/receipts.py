@@ -118,10 +118,10 @@ class Receipts:
             _give_to_step(NO_RECEIPT)
             return await attempt()
         try:
-            table = await self._connection.shared_table()
+            table = await self._connection.foreground.shared_table()
         except ConfigError:  # it fails the step only if the store works otherwise
-            await self._connection.read([], retry_config_errors=True)
-            table = await self._connection.shared_table()
+            await self._connection.read([])
+            table = await self._connection.foreground.shared_table()
         row = await self._reset(head, record, lambda _: is_held_back())
         if row.value:
             return Committed(row.value)
@@ -142,7 +142,7 @@ class Receipts:
             notes = getattr(error, "__notes__", ())
             is_after_check = _AFTER_CHECK in notes
             if isinstance(error, ConfigError):  # a restart makes the server look like a copy
-                current = await self._connection.shared_table(retry_config_errors=True)
+                current = await self._connection.shared_table()
                 is_after_check = current.database != table.database or _READ_ONLY in notes
             may_repeat = record.attempts < _ATTEMPTS_MAX and not record.at_most_once
             may_succeed = is_late or is_after_check or is_transient(error)
@@ -178,7 +178,7 @@ class Receipts:
         key = keys.receipt(head.id, head.nonce, record.key)
         ownership = self._owned + keys.text(head.id)
         for failed in count(1):
-            row, owned = await connection.get([key, ownership], retry_config_errors=True)
+            row, owned = await connection.get([key, ownership])
             row = row or Row(key, ABSENT, b"")
             if row.value or is_kept(row.stamp):
                 return row
@@ -186,7 +186,7 @@ class Receipts:
                 break
             required = (ownership,) if row.stamp == ABSENT else (key, ownership)
             write = Write(key, row.stamp, connection.new_row_version(), b"", requires=required)
-            if await connection.write(write, retry_config_errors=True):
+            if await connection.write(write):
                 return Row(key, write.stamp, b"")
             await asyncio.sleep(backoff_s(failed, 0.005, POLL_S, "exponential"))
         raise ExecutionCancelled(record.name)

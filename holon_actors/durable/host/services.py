@@ -66,7 +66,7 @@ class JobServices:
 class Runner(Protocol):
     """What a job reports to the part that keeps it in memory."""
 
-    async def create(self, job: NewJob, *, retry_config_errors: bool = False) -> bool:
+    async def create(self, job: NewJob) -> bool:
         """Store a child job. Returns False if its id is taken."""
 
     def poll_soon(self) -> None:

@@ -83,7 +83,7 @@ class SingleStepRun:
     def _write(self) -> asyncio.Future[bool]:
         connection = self._services.connection
         write = self._rows.write(connection.new_row_version())
-        return connection.write(write, retry_config_errors=True)
+        return connection.write(write)
 
     def _call_step(self, written: asyncio.Future[bool]) -> None:
         services = self._services

@@ -76,7 +76,7 @@ class SubmitOnce:
         """Raise `_Submitted` if there is one, and `ExecutionCancelled` if the job is lost."""
         own = self._journal.head
         wanted = [self._receipt, keys.head(own.id)]
-        receipt, row = await self._connection.get(wanted, retry_config_errors=True)
+        receipt, row = await self._connection.get(wanted)
         if receipt is not None:
             raise _Submitted(unpack(receipt.value)[0])
         stored = None if row is None else Head.of(row.value)
@@ -108,7 +108,7 @@ class SubmitOnce:
         return self._has_receipt
 
     async def _commit(self, write: Write) -> bool:
-        return await self._connection.write(write, retry_config_errors=True)
+        return await self._connection.write(write)
 
 
 def _placeholder(head: Head, write: Write, row_version: int) -> Write:

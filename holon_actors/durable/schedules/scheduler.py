@@ -12,7 +12,6 @@ import math
 from collections.abc import Callable, Iterable, Sequence
 from contextvars import Context
 from dataclasses import astuple, replace
-from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holon_actors.durable.client import NewJob, new_job
@@ -128,8 +127,7 @@ class Scheduler:
         self._each: list[_Declared] = []
         for number, (schedule, flow) in enumerate(flows.items()):
             each = _Declared(schedule, flow, connection, context, capacity, report, on_created)
-            check = partial(each.check, retry_config_errors=True)
-            each.periodic_task = PeriodicTask(f"schedule-{number}", check)
+            each.periodic_task = PeriodicTask(f"schedule-{number}", each.check)
             leases.capabilities.setdefault(SCHEDULING, {})[each.name] = astuple(each.times)
             report.missed[each.name] = 0
             self._each.append(each)
@@ -138,7 +136,7 @@ class Scheduler:
 
     async def start(self) -> None:
         """Store the schedules that are new or have changed."""
-        checks = [each.check(retry_config_errors=False, fire=False) for each in self._each]
+        checks = [each.check(is_start=True) for each in self._each]
         for result in await asyncio.gather(*checks, return_exceptions=True):
             if isinstance(result, BaseException):
                 raise result
@@ -178,14 +176,17 @@ class _Declared:
         self._since: int | None = None
         self._logged = 0  # the last time that was logged as waiting
 
-    async def check(self, *, retry_config_errors: bool, fire: bool = True) -> float | Idle:
-        """Do what is due. Returns the seconds until the next check."""
+    async def check(self, *, is_start: bool = False) -> float | Idle:
+        """Do what is due. Returns the seconds until the next check. The engine's start only stores
+        the schedule, and gets the store's errors.
+        """
+        connection = self._connection.foreground if is_start else self._connection
         ranges = [
             keys.only(schedule_key(self.name)),
             keys.under(keys.LEASES),
             keys.only(schedule_rows.stored_key(self.name)),
         ]
-        snapshot = await self._connection.read(ranges, retry_config_errors=retry_config_errors)
+        snapshot = await connection.read(ranges)
         now = time_of(snapshot.now)
         found = next(iter(snapshot.rows[0]), None)
         self._since = now if self._since is None else self._since
@@ -195,15 +196,13 @@ class _Declared:
             return Idle(1.0)  # in a rolling deploy, the times of the newest engine apply
         row = None if found is None else ScheduleRow.of(found.value)
         if found is None or row is None or (row.times, row.flow) != (self.times, self._flow.name):
-            await self._connection.write(
-                self._definition(found, now), retry_config_errors=retry_config_errors
-            )
+            await connection.write(self._definition(found, now))
             return 0.0
         stored_row = next(iter(snapshot.rows[2]), None)
         if (last := schedule_rows.last_in(stored_row) or 0) > (row.last or 0):
             row = replace(row, decided=max(row.decided, last), last=last)
         due = self.times.next_after(row.decided)
-        if due is None or due > now or not fire:
+        if due is None or due > now or is_start:
             due_s = math.inf if due is None else max(due / SECOND - snapshot.now, 1e-3)
             return Idle(min(due_s, _POLL_INTERVAL_S), due_s)
         if len(declared) > 1 and now - SECOND < due <= self._since:
@@ -221,7 +220,7 @@ class _Declared:
             return True
         row_version = self._connection.new_row_version()
         write = schedule_rows.change(row, replace(stored, decided=now), row_version)
-        return await self._connection.write(write, retry_config_errors=True)
+        return await self._connection.write(write)
 
     def _definition(self, found: Row | None, now: int) -> Write:
         """Return the write for a new or changed schedule. Changed times apply from now on."""
@@ -271,7 +270,7 @@ class _Declared:
     async def _is_unfinished(self, job_id: str | None) -> bool:
         if not job_id:
             return False
-        (row,) = await self._connection.get([keys.head(job_id)], retry_config_errors=True)
+        (row,) = await self._connection.get([keys.head(job_id)])
         return row is not None and holds_up_schedule(Head.of(row.value))
 
     async def _write(self, row: ScheduleRow, expected: int, planned: Plan) -> bool:
@@ -286,7 +285,7 @@ class _Declared:
             missed=row.missed + planned.missed,
         )
         write = Write(schedule_key(self.name), expected, row_version, row.packed(), puts)
-        is_applied = await connection.write(write, retry_config_errors=True)
+        is_applied = await connection.write(write)
         if puts:
             self._on_created()
         return is_applied
@@ -301,7 +300,7 @@ class _Declared:
         size = 0
         jobs = []
         heads = [keys.head(job_id_of(self.name, time)) for time in times]
-        taken = await connection.get(heads, retry_config_errors=True)
+        taken = await connection.get(heads)
         for at, time in enumerate(times):
             if size > BATCH_BYTES:
                 times = times[:at]

@@ -153,7 +153,7 @@ class StoredScheduler:
     async def _fire_due(self) -> float | None:
         """Fire a page of each flow. Returns the seconds until more is due, if that is soon."""
         ranges = self._due_ranges(_PAGE)
-        snapshot = await self._connection.read(list(ranges.values()), retry_config_errors=True)
+        snapshot = await self._connection.read(list(ranges.values()))
         delays = []
         for prefix, rows in zip(ranges, snapshot.rows, strict=True):
             times = [keys.time_of(row.key[len(prefix) :]) for row in rows]
@@ -194,7 +194,7 @@ class StoredScheduler:
     async def _fire_batch(self, names: Sequence[str]) -> list[str]:
         ranges = [keys.only(schedule_rows.stored_key(name)) for name in names]
         ranges.append(keys.under(keys.LEASES))
-        snapshot = await self._connection.read(ranges, retry_config_errors=True)
+        snapshot = await self._connection.read(ranges)
         now = time_of(snapshot.now)
         if now - self._last_batch_at > _STALL:
             self._working_since = now
@@ -232,7 +232,7 @@ class StoredScheduler:
         """Note the schedules that have to wait for their last job."""
         asking = [each for each in firings if each.schedule.last and not each.schedule.overlap]
         heads = [keys.head(each.schedule.last_job or "") for each in asking]
-        rows = await self._connection.get(heads, retry_config_errors=True)
+        rows = await self._connection.get(heads)
         for each, row in zip(asking, rows, strict=True):
             try:
                 head = None if row is None else Head.of(row.value)
@@ -267,12 +267,10 @@ class StoredScheduler:
         """Store the plans. Returns the schedules that another writer has changed."""
         connection = self._connection
         wanted = [key for each in firings for key in _keys_to_read(each)]
-        found = await connection.get(wanted, retry_config_errors=True)
+        found = await connection.get(wanted)
         rows = {row.key: row for row in found if row is not None}
         writes = [self._write_of(each, rows, now) for each in firings]
-        applied = await asyncio.gather(
-            *(connection.write(each, retry_config_errors=True) for each in writes)
-        )
+        applied = await asyncio.gather(*(connection.write(each) for each in writes))
         done = [each for each, is_applied in zip(firings, applied, strict=True) if is_applied]
         if any(each.plan.jobs for each in done):
             self._on_created()
