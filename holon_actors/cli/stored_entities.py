@@ -14,12 +14,11 @@ from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.output import entity_views
 from holon_actors.cli.output.logs import only_errors
 from holon_actors.cli.output.reporting import note
-from holon_actors.cli.output.writing import data_only_stdout, render, terminal_width
+from holon_actors.cli.output.writing import data_only_stdout, json_line, render, terminal_width
 from holon_actors.cli.store_client import responding
 from holon_actors.durable import DurableEngine, Entity
 from holon_actors.durable.admin import MessageNotFound, drop_messages, entity_queries
 from holon_actors.durable.client import check_id
-from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["StoredEntities"]
 
@@ -37,7 +36,7 @@ class StoredEntities:
         self._access, self._as_json = access, as_json
 
     def _print(self, data: Any, text: Callable[[], str]) -> None:
-        click.echo(dump_json(data) if self._as_json else text())
+        click.echo(json_line(data) if self._as_json else text())
 
     async def _check_type(self, entity_type: str) -> None:
         known = [each.type for each in await entity_queries.entity_types(self._connection, limit=1)]
@@ -87,7 +86,7 @@ class StoredEntities:
                 connection, entity_type, key, after, size
             ):
                 if self._as_json:
-                    click.echo(f"{', ' if printed else '['}{dump_json(event)}", nl=False)
+                    click.echo(f"{', ' if printed else '['}{json_line(event)}", nl=False)
                 else:
                     click.echo(entity_views.event_line(event))
                 printed += 1

@@ -38,7 +38,6 @@ from holon_actors.durable.client import (
     position_of,
 )
 from holon_actors.jobs import FINISHED
-from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["RESUMABLE", "StoredJobs"]
 
@@ -244,7 +243,7 @@ class StoredJobs:
         """List the jobs that would not continue on the code of a file."""
         with data_only_stdout():
             report = await check_jobs(self.engine._store, file.flows, file.schedules)
-        click.echo(dump_json(report) if self.as_json else check_text(report))
+        click.echo(json_line(report) if self.as_json else check_text(report))
         self.exit_code = ExitCode.FAILED if report.problems else ExitCode.OK
 
     async def export(self, job_id: str, path: str) -> None:

@@ -9,10 +9,9 @@ import click
 from holon_actors.cli.output.job_views import time_text
 from holon_actors.cli.output.reporting import note, visible
 from holon_actors.cli.output.table import table_text
-from holon_actors.cli.output.writing import terminal_width
+from holon_actors.cli.output.writing import json_line, terminal_width
 from holon_actors.cli.store_client import responding
 from holon_actors.durable import DurableEngine, Schedule, ScheduleInfo
-from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["delete_schedule", "list_schedules", "put_schedule"]
 
@@ -37,7 +36,7 @@ async def list_schedules(
         if len(page) < size:
             break
     if as_json:
-        click.echo(dump_json(found))
+        click.echo(json_line(found))
     else:
         click.echo(table_text([*map(_row_of, found)], of="schedules", width=terminal_width()))
 
@@ -67,7 +66,7 @@ async def put_schedule(
     info = next((each for each in found if each.name == schedule.name), None)
     next_at = None if info is None else info.next_at
     if as_json:
-        click.echo(dump_json({"name": schedule.name, "next_at": next_at}))
+        click.echo(json_line({"name": schedule.name, "next_at": next_at}))
         return
     due = "" if next_at is None else f", next due at {time_text(next_at)}"
     click.echo(visible(f"stored {schedule.name}{due}"))
@@ -82,7 +81,7 @@ async def delete_schedule(
     async with responding(engine, timeout_s):
         was_there = await engine.delete_schedule(name)
     if as_json:
-        click.echo(dump_json({"name": name, "deleted": was_there}))
+        click.echo(json_line({"name": name, "deleted": was_there}))
     elif was_there:
         click.echo(visible(f"deleted {name}"))
     else:

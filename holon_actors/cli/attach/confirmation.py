@@ -11,7 +11,7 @@ import click
 
 from holon_actors.cli.attach.targets import Words, find_target
 from holon_actors.cli.output.reporting import note, printable
-from holon_actors.typed_values.to_json import dump_json
+from holon_actors.cli.output.writing import json_line
 
 __all__ = ["confirmed", "yes_option"]
 
@@ -38,7 +38,7 @@ def confirmed(words: Words, order: str, *, yes: bool, as_json: bool) -> Words:
     found = find_target(None)
     assert found.local is not None
     if as_json:
-        click.echo(dump_json({"system": found.local.name, "pid": found.local.pid}), err=True)
+        click.echo(json_line({"system": found.local.name, "pid": found.local.pid}), err=True)
     elif yes or not (sys.stdin.isatty() and sys.stderr.isatty()):
         note(f"{order} in {found.label}")
     if not yes and sys.stdin.isatty() and sys.stderr.isatty():

@@ -20,7 +20,7 @@ from holon_actors.cli.attach.targets import Words, no_more, split_words
 from holon_actors.cli.attach.views import as_data
 from holon_actors.cli.options.params import DURATION
 from holon_actors.cli.output.reporting import printable
-from holon_actors.typed_values.to_json import dump_json
+from holon_actors.cli.output.writing import json_line
 
 __all__ = ["PAUSE_VERBS"]
 
@@ -37,7 +37,7 @@ def _actor_in(words: tuple[str, ...]) -> tuple[Words, str]:
 
 def _show_mailbox(page: MailboxPage, as_json: bool) -> None:
     if as_json:
-        click.echo(dump_json(as_data(page)))
+        click.echo(json_line(as_data(page)))
         return
     state = "paused" if page.paused else "running"
     at = "" if page.current is None else f", handling {page.current}"
@@ -103,7 +103,7 @@ def _step(words: tuple[str, ...], access: Access, as_json: bool) -> None:
         limit_s = access.timeout_s
         done: Stepped = await system.ask(StepActor(path, limit_s), limit_s + _TRANSIT_S)
         if as_json:
-            click.echo(dump_json(as_data(done)))
+            click.echo(json_line(as_data(done)))
         elif done.message is None:
             click.echo("no unread messages")
         else:
@@ -124,7 +124,7 @@ def _resume(words: tuple[str, ...], access: Access, as_json: bool) -> None:
 
     run_attached(given, access, resume)
     if as_json:
-        click.echo(dump_json({"resumed": path}))
+        click.echo(json_line({"resumed": path}))
 
 
 PAUSE_VERBS = {"pause": _pause, "mailbox": _mailbox, "step": _step, "resume": _resume}

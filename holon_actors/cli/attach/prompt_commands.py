@@ -19,7 +19,7 @@ from holon_actors.cli.attach.views import as_data, event_text
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.rows import rows_of
 from holon_actors.cli.output.table import table_text
-from holon_actors.typed_values.to_json import dump_json
+from holon_actors.cli.output.writing import json_line
 
 __all__ = ["PROMPT_VERBS"]
 
@@ -41,7 +41,7 @@ def _facts_command(name: str, help_text: str) -> click.Command:
         async def look(system: Attached) -> None:
             facts: dict[str, Any] = await system.ask(GetFacts())
             part = facts[name]
-            click.echo(dump_json(part) if as_json else table_text(rows_of(part), of=name))
+            click.echo(json_line(part) if as_json else table_text(rows_of(part), of=name))
 
         run_attached(given, access, look)
 
@@ -63,7 +63,7 @@ def _events(
     async def look(system: Attached) -> None:
         page: SystemEventPage = await system.ask(GetSystemEvents())
         if as_json:
-            click.echo(dump_json([as_data(event) for event in page.events]))
+            click.echo(json_line([as_data(event) for event in page.events]))
             return
         now = datetime.now(UTC).astimezone()
         for event in page.events:

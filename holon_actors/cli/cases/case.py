@@ -14,9 +14,9 @@ from holon_actors.cli.cases.difference import EXACT, MISSING, Difference, Tolera
 from holon_actors.cli.errors import CaseFileError
 from holon_actors.cli.formats import Document
 from holon_actors.cli.input.arguments import inline_document
+from holon_actors.cli.output.writing import json_line
 from holon_actors.errors import ConfigError
 from holon_actors.typed_values.json_values import without_marks
-from holon_actors.typed_values.to_json import dump_json
 from holon_actors.typed_values.units import parse_duration
 
 __all__ = [
@@ -105,7 +105,7 @@ def judge_result(case: Case, result: Any) -> tuple[str, list[Difference]]:
     the differences; both are empty if the case passes.
     """
     if case.error is not None:
-        return f"expected {_wanted(case.error)}, got the result {dump_json(result)}", []
+        return f"expected {_wanted(case.error)}, got the result {json_line(result)}", []
     found = differences(_expected(case, result), result, case.tolerance)
     return ("the result differs" if found else ""), found
 

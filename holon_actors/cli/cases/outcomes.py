@@ -13,8 +13,8 @@ from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
 from holon_actors.cli.cases.difference import MISSING, Difference
 from holon_actors.cli.output.reporting import printable
+from holon_actors.cli.output.writing import json_line
 from holon_actors.flows.json_input import UnknownKey
-from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["Outcome", "Status", "as_data", "as_junit", "as_lines", "counts"]
 
@@ -100,7 +100,7 @@ def _details(outcome: Outcome) -> Iterator[str]:
 
 
 def _value(value: Any) -> str:
-    return _cut("(missing)" if value is MISSING else dump_json(value))
+    return _cut("(missing)" if value is MISSING else json_line(value))
 
 
 def _cut(text: str) -> str:

@@ -16,9 +16,9 @@ from holon_actors.cli.attach.targets import AttachTarget, Words, find_target, sp
 from holon_actors.cli.attach.views import actors_text, age_text
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.reporting import note, printable
+from holon_actors.cli.output.writing import json_line
 from holon_actors.cli.settings import Settings
 from holon_actors.errors import HolonError
-from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 
@@ -147,7 +147,7 @@ def _show_identity(who: Identity, as_json: bool) -> None:
     text = f"attached to {who.system}{at}: pid {who.pid}, {actors_text(who.actors)}"
     if as_json:
         found = {"system": who.system, "endpoint": who.endpoint, "pid": who.pid}
-        click.echo(dump_json(found | {"version": who.version}))
+        click.echo(json_line(found | {"version": who.version}))
     else:
         note(printable(f"{text}, up {age_text(who.uptime_s)}, holon {who.version}"))
 

@@ -15,7 +15,7 @@ from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.output.progress import progress_bar
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.table import table_text
-from holon_actors.typed_values.to_json import dump_json
+from holon_actors.cli.output.writing import json_line
 
 __all__ = ["command"]
 
@@ -43,7 +43,7 @@ def command(quick: bool, timeout: float | None, as_json: bool) -> None:
     with readable_logs():
         found = run_interruptible(_run(quick, timeout))
     if as_json:
-        click.echo(dump_json([asdict(each) | {"ratio": each.ratio} for each in found]))
+        click.echo(json_line([asdict(each) | {"ratio": each.ratio} for each in found]))
         return
     click.echo(table_text([_row(each) for each in found]))
     note("results of one run; `make bench` in the repository also measures other libraries")

@@ -16,8 +16,8 @@ from holon_actors.cli.options.params import DURATION, debug_option, json_option
 from holon_actors.cli.options.workers import wait_for_workers_option, worker_options
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.table import table_text
+from holon_actors.cli.output.writing import json_line
 from holon_actors.cli.servers.local_cluster import LocalCluster, Member
-from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 
@@ -111,7 +111,7 @@ def up(
     cluster.start(of_coordinator, [target, *of_workers], count, timeout, dashboard)
     if as_json:
         found = {"name": name, "address": cluster.address, "workers": count}
-        click.echo(dump_json(found | _dashboard_field(cluster)))
+        click.echo(json_line(found | _dashboard_field(cluster)))
     else:
         click.echo(cluster.address)
         note(f"{count} workers started; their logs are in {cluster.folder}")
@@ -142,7 +142,7 @@ def restart(timeout: float, name: str, as_json: bool) -> None:
     draining = [each.name for each in cluster.members if each.is_draining]
     if as_json:
         found = {"name": name, "address": cluster.address, "workers": len(started)}
-        click.echo(dump_json(found | {"started": started, "draining": draining}))
+        click.echo(json_line(found | {"started": started, "draining": draining}))
         return
     note(f"started with the new code: {', '.join(started)}")
     if draining:
@@ -163,7 +163,7 @@ def status(name: str, as_json: bool) -> None:
     ]
     if as_json:
         found = {"name": name, "address": cluster.address, "processes": rows}
-        click.echo(dump_json(found | _dashboard_field(cluster)))
+        click.echo(json_line(found | _dashboard_field(cluster)))
     else:
         click.echo(f"{name} at {cluster.address}")
         if cluster.dashboard:
@@ -187,7 +187,7 @@ def down(timeout: float, name: str, as_json: bool) -> None:
     """
     killed = [each.name for each in LocalCluster.find(name).stop(timeout)]
     if as_json:
-        click.echo(dump_json({"ended": name, "killed": killed}))
+        click.echo(json_line({"ended": name, "killed": killed}))
     elif killed:
         note(f"killed after the timeout: {', '.join(killed)}")
     if killed:

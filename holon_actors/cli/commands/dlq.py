@@ -19,8 +19,7 @@ from holon_actors.cli.options.durable import store_option
 from holon_actors.cli.options.params import DURATION, debug_option, json_option
 from holon_actors.cli.output.reporting import shortened, visible
 from holon_actors.cli.output.table import table_text
-from holon_actors.cli.output.writing import terminal_width
-from holon_actors.typed_values.to_json import dump_json
+from holon_actors.cli.output.writing import json_line, terminal_width
 
 if TYPE_CHECKING:
     from holon_actors.integrations.consuming.letters import DeadLetter, DeadLetters
@@ -152,10 +151,10 @@ def _report(verb: str, found: Sequence[Letter], *, as_json: bool, dry_run: bool)
     if verb in _DONE:
         ids = [letter["id"] for letter in found]
         if as_json:
-            return dump_json({_DONE[verb]: ids, "dry_run": dry_run})
+            return json_line({_DONE[verb]: ids, "dry_run": dry_run})
         return f"{'would be ' if dry_run else ''}{_DONE[verb]}: {_counted(len(ids))}"
     if as_json:
-        return dump_json(found)
+        return json_line(found)
     if verb == "show":
         return "\n\n".join(map(_shown, found)) or "(no dead letters)"
     return table_text([_row(letter) for letter in found], of="dead letters", width=terminal_width())
@@ -201,7 +200,7 @@ def _shown(letter: Letter) -> str:
 
 
 def _text(value: object) -> str:
-    return dump_json(value) if isinstance(value, dict | list) else str(value)
+    return json_line(value) if isinstance(value, dict | list) else str(value)
 
 
 def _time(seconds: float) -> str:

@@ -11,8 +11,7 @@ from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import debug_option, json_option
 from holon_actors.cli.output.reporting import printable
-from holon_actors.cli.output.writing import data_only_stdout
-from holon_actors.typed_values.to_json import dump_json
+from holon_actors.cli.output.writing import data_only_stdout, json_line
 
 __all__ = ["command"]
 
@@ -38,7 +37,7 @@ def command(ctx: click.Context, /, as_json: bool) -> None:
 
     healthy = not any(check.fatal for check in checks)
     if as_json:
-        click.echo(dump_json({"ok": healthy, "checks": [asdict(check) for check in checks]}))
+        click.echo(json_line({"ok": healthy, "checks": [asdict(check) for check in checks]}))
     else:
         _print(checks)
     ctx.exit(ExitCode.OK if healthy else ExitCode.FAILED)

@@ -18,8 +18,7 @@ from holon_actors.cli.attach.targets import split_words
 from holon_actors.cli.errors import OutputRejected
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.reporting import note
-from holon_actors.cli.output.writing import check_writable, write_file
-from holon_actors.typed_values.to_json import dump_json
+from holon_actors.cli.output.writing import check_writable, json_line, write_file
 
 __all__ = ["command"]
 
@@ -60,7 +59,7 @@ def command(
         )
     _write(dump, file)
     if as_json and file != "-":
-        click.echo(dump_json({"file": file, "nodes": len(dump.nodes), "missing": dump.missing}))
+        click.echo(json_line({"file": file, "nodes": len(dump.nodes), "missing": dump.missing}))
     elif file != "-":
         note(f"wrote {file}: {len(dump.nodes)} nodes, {len(dump.missing)} responses missing")
     if dump.missing:

@@ -12,9 +12,9 @@ from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import debug_option, flow_argument, json_option
 from holon_actors.cli.output.inspection import Inspection, inspect_flow
 from holon_actors.cli.output.reporting import printable
+from holon_actors.cli.output.writing import json_line
 from holon_actors.cli.servers.served_flows import loaded_entities, loaded_schedules
 from holon_actors.flows.loading_errors import NoFlows
-from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 
@@ -63,7 +63,7 @@ def command(target: str, as_json: bool) -> None:
     if as_json:
         others = {"schedules": schedules, "entities": entities}
         present = {name: value for name, value in others.items() if value}
-        click.echo(dump_json({"target": target, "flows": found} | present))
+        click.echo(json_line({"target": target, "flows": found} | present))
         return
     for number, inspection in enumerate(found):
         if number:
@@ -126,7 +126,7 @@ def _runs(found: Inspection) -> str:
 def _schema(schema: dict[str, Any] | None) -> str:
     if schema is None:
         return "no JSON Schema"
-    return dump_json(schema) if schema else "anything"
+    return json_line(schema) if schema else "anything"
 
 
 def _graph(found: Inspection) -> str:

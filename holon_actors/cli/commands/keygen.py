@@ -11,7 +11,7 @@ from holon_transports.keys import KeyPairFiles, write_key_pair
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import debug_option, json_option
 from holon_actors.cli.output.reporting import note
-from holon_actors.typed_values.to_json import dump_json
+from holon_actors.cli.output.writing import json_line
 
 __all__ = ["command"]
 
@@ -34,7 +34,7 @@ def command(folder: str, name: str | None, as_json: bool) -> None:
     """
     files = write_key_pair(folder, name or socket.gethostname().partition(".")[0])
     if as_json:
-        click.echo(dump_json(_facts(files)))
+        click.echo(json_line(_facts(files)))
         return
     click.echo(f"{files.public_path}")
     click.echo(f"{files.secret_path}")

@@ -26,8 +26,8 @@ from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.reporting import visible
 from holon_actors.cli.output.table import table_text
+from holon_actors.cli.output.writing import json_line
 from holon_actors.errors import HolonError
-from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 
@@ -86,7 +86,7 @@ def command(
 def _show(page: ActorPage, path: str, as_json: bool) -> None:
     rows = [row for row in page.rows if row.path != path.rstrip("/")]
     if as_json:
-        click.echo(dump_json([as_data(row) for row in rows]))
+        click.echo(json_line([as_data(row) for row in rows]))
         return
     for row in rows:
         click.echo(visible(f"{row.path}/" if row.children else row.path))
@@ -114,4 +114,4 @@ async def _version_of(local: LocalSystem, access: Access) -> str | None:
 
 def _show_systems(access: Access, as_json: bool) -> None:
     found = run_interruptible(_systems(access))
-    click.echo(dump_json(found) if as_json else table_text(found, of="systems"))
+    click.echo(json_line(found) if as_json else table_text(found, of="systems"))

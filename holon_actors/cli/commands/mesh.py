@@ -18,9 +18,8 @@ from holon_actors.cli.mesh_client import describe
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import interval_option
 from holon_actors.cli.output.table import table_text
-from holon_actors.cli.output.writing import terminal_width
+from holon_actors.cli.output.writing import json_line, terminal_width
 from holon_actors.errors import HolonError
-from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 
@@ -80,7 +79,7 @@ async def _print_looks(
         if look:
             await asyncio.sleep(interval)
         found = await describe(endpoint, access, schemas=as_json)
-        click.echo(dump_json(found) if as_json else _table(found))
+        click.echo(json_line(found) if as_json else _table(found))
 
 
 def _table(found: dict[str, Any], width: int | None = None) -> str:

@@ -21,8 +21,7 @@ from holon_actors.cli.attach.views import (
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.reporting import visible
 from holon_actors.cli.output.table import table_text
-from holon_actors.cli.output.writing import terminal_width
-from holon_actors.typed_values.to_json import dump_json
+from holon_actors.cli.output.writing import json_line, terminal_width
 
 __all__ = ["command"]
 
@@ -114,7 +113,7 @@ def _show(
     as_json: bool,
 ) -> None:
     if as_json:
-        click.echo(dump_json(_data(page, details, blocked)))
+        click.echo(json_line(_data(page, details, blocked)))
         return
     if blocked is not None:
         click.echo(blocked_text(label, blocked))

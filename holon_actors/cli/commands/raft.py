@@ -22,7 +22,7 @@ from holon_actors.cli.options.command_group import CommandGroup
 from holon_actors.cli.options.params import debug_option, json_option
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.table import table_text
-from holon_actors.cli.output.writing import terminal_width
+from holon_actors.cli.output.writing import json_line, terminal_width
 from holon_actors.distributed.consensus.disaster_recovery import force_new_group
 from holon_actors.distributed.consensus.wire.requests import (
     ChangeMembers,
@@ -31,7 +31,6 @@ from holon_actors.distributed.consensus.wire.requests import (
     ReadLog,
     TakeSnapshot,
 )
-from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 
@@ -95,7 +94,7 @@ def _status(words: Words, access: Access, as_json: bool) -> None:
     async def look(member: MemberAddress) -> None:
         status = await member.ask(Describe())
         if as_json:
-            click.echo(dump_json(without_type(status)))
+            click.echo(json_line(without_type(status)))
             return
         click.echo(status_text(status))
         click.echo(table_text(member_rows(status), of="members", width=terminal_width()))
@@ -120,7 +119,7 @@ def _members(words: Words, access: Access, as_json: bool) -> None:
             members = [
                 without_type(each) | {"leads": each["name"] == leader} for each in status["members"]
             ]
-            click.echo(dump_json(members))
+            click.echo(json_line(members))
         else:
             click.echo(table_text(member_rows(status), of="members", width=terminal_width()))
 
@@ -144,7 +143,7 @@ def _log(words: Words, last: int, access: Access, as_json: bool) -> None:
     async def look(member: MemberAddress) -> None:
         lines = await member.ask(ReadLog(last))
         if as_json:
-            click.echo(dump_json([without_type(line) for line in lines]))
+            click.echo(json_line([without_type(line) for line in lines]))
         else:
             click.echo(table_text(log_rows(lines), of="entries", width=terminal_width()))
 
@@ -226,7 +225,7 @@ def _snapshot(words: Words, access: Access, as_json: bool) -> None:
     The member saves its state and discards the log entries that the snapshot covers.
     """
     _, index = run_at_leader(words, access, TakeSnapshot)
-    click.echo(dump_json({"index": index}) if as_json else f"snapshot at index {index}")
+    click.echo(json_line({"index": index}) if as_json else f"snapshot at index {index}")
 
 
 @command.command(name="force-new-group")
@@ -250,7 +249,7 @@ def _force_new_group(words: Words, address: str | None, as_json: bool) -> None:
     wanted = group[0] if group else None
     forced = run_interruptible(force_new_group(name, folder, group=wanted, address=address))
     if as_json:
-        click.echo(dump_json([asdict(each) for each in forced]))
+        click.echo(json_line([asdict(each) for each in forced]))
         return
     for each in forced:
         click.echo(f"{name} is the only member of {each.group}, at log index {each.last_index}")
@@ -271,6 +270,6 @@ def _change(
 
 def _report_done(group: str, as_json: bool) -> None:
     if as_json:
-        click.echo(dump_json({"group": group, "done": True}))
+        click.echo(json_line({"group": group, "done": True}))
     else:
         note("done")

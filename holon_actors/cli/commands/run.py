@@ -37,6 +37,7 @@ from holon_actors.cli.output.writing import (
     check_writable,
     data_only_stdout,
     emit,
+    json_line,
     render,
     terminal_width,
 )
@@ -44,7 +45,6 @@ from holon_actors.cli.servers.served_flows import flow_to_call
 from holon_actors.flows import Flow, as_caller
 from holon_actors.flows.shape import is_generator
 from holon_actors.runtime import Span
-from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 
@@ -230,7 +230,7 @@ class _ItemPrinter:
     async def show(self, item: Any, attempt: int) -> None:
         if self._attempt not in (None, attempt):
             text = f"the flow starts again, with attempt {attempt}"
-            note(dump_json({"attempt": attempt}) if self._compact else text)
+            note(json_line({"attempt": attempt}) if self._compact else text)
         self._attempt = attempt
         await write_stdout(f"{self._render(item)}\n", self.stdout)
 
@@ -286,5 +286,5 @@ def _show_times(spans: tuple[Span, ...], as_json: bool) -> None:
     from holon_actors.cli.timing import timing_data, timing_table  # noqa: PLC0415 - rich is slow
 
     click.echo(
-        dump_json({"trace": timing_data(spans)}) if as_json else timing_table(spans), err=True
+        json_line({"trace": timing_data(spans)}) if as_json else timing_table(spans), err=True
     )

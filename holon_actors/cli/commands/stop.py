@@ -11,7 +11,7 @@ from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
 from holon_actors.cli.options.command_group import DetailedCommand
-from holon_actors.typed_values.to_json import dump_json
+from holon_actors.cli.output.writing import json_line
 
 __all__ = ["command"]
 
@@ -50,4 +50,4 @@ def command(
 
     run_attached(given, access, end)
     if as_json:
-        click.echo(dump_json({"stopped": path}))
+        click.echo(json_line({"stopped": path}))

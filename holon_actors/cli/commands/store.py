@@ -12,8 +12,8 @@ from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import DURATION, debug_option, json_option
 from holon_actors.cli.output.progress import progress_bar
 from holon_actors.cli.output.reporting import visible
+from holon_actors.cli.output.writing import json_line
 from holon_actors.errors import ConfigError, HolonError
-from holon_actors.typed_values.to_json import dump_json
 
 if TYPE_CHECKING:
     from holon_actors.durable.admin import CopyReport
@@ -61,7 +61,7 @@ def command(
         from holon_actors.storage.postgres_script import creation_script  # noqa: PLC0415  # slow
 
         sql = creation_script(schema)
-        click.echo(dump_json({"sql": sql}) if as_json else sql.rstrip())
+        click.echo(json_line({"sql": sql}) if as_json else sql.rstrip())
         return
     if len(words) != 3 or words[0] != "copy":  # they are not repeated, as one may have a password
         raise click.UsageError("expected `holon store copy SOURCE TARGET` or `holon store schema`")
@@ -75,7 +75,7 @@ def command(
         f"copied and verified {report.rows:,} rows ({report.bytes / 1e6:,.1f} MB)"
         f" from {report.source} to {report.target}"
     )
-    click.echo(dump_json(report) if as_json else visible(text))
+    click.echo(json_line(report) if as_json else visible(text))
 
 
 def _store_at(address: str, role: str) -> CopyableStore:

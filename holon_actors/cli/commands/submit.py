@@ -37,13 +37,13 @@ from holon_actors.cli.options.params import (
 )
 from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.output.reporting import note, visible
+from holon_actors.cli.output.writing import json_line
 from holon_actors.cli.servers.served_flows import flow_to_call
 from holon_actors.errors import HolonError
 from holon_actors.flows import Flow, as_caller
 from holon_actors.flows.inputs import NamedInput
 from holon_actors.flows.keep_going import keep_going as with_failures
 from holon_actors.flows.schema import ExternalInput
-from holon_actors.typed_values.to_json import dump_json
 
 if TYPE_CHECKING:
     from holon_actors.durable.client import SubmitOptions
@@ -243,7 +243,7 @@ def _submit_options(options: dict[str, Any]) -> SubmitOptions:
 
 
 def _print_id(job_id: str, options: dict[str, Any]) -> None:
-    click.echo(dump_json({"id": job_id}) if options["as_json"] else visible(job_id))
+    click.echo(json_line({"id": job_id}) if options["as_json"] else visible(job_id))
 
 
 def _note_waiting(job_id: str, options: dict[str, Any]) -> None:

@@ -12,7 +12,7 @@ from holon_actors.cli.attach.delivery import deliver, message_options, read_mess
 from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.formats import Format
 from holon_actors.cli.options.command_group import DetailedCommand
-from holon_actors.typed_values.to_json import dump_json
+from holon_actors.cli.output.writing import json_line
 
 __all__ = ["command"]
 
@@ -43,4 +43,4 @@ def command(
     given = confirmed(message.words, f"tell {message.path}", yes=yes, as_json=as_json)
     deliver(replace(message, words=given), access, ask=False)
     if as_json:
-        click.echo(dump_json({"told": message.path}))
+        click.echo(json_line({"told": message.path}))

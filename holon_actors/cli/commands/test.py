@@ -31,8 +31,7 @@ from holon_actors.cli.options.params import (
 from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.output.progress import progress_bar
 from holon_actors.cli.output.reporting import note
-from holon_actors.cli.output.writing import check_writable, data_only_stdout, write_file
-from holon_actors.typed_values.to_json import dump_json
+from holon_actors.cli.output.writing import check_writable, data_only_stdout, json_line, write_file
 
 __all__ = ["command"]
 
@@ -128,7 +127,7 @@ def command(
     if junit is not None:
         write_file(junit, as_junit(outcomes, cases_file) + "\n", "--junit")
     if as_json:
-        click.echo(dump_json(as_data(outcomes)))
+        click.echo(json_line(as_data(outcomes)))
     else:
         click.echo("\n".join(as_lines(outcomes)))
         for outcome in outcomes:

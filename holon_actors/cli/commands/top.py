@@ -16,8 +16,8 @@ from holon_actors.cli.attach.views import as_data, table_cells
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import interval_option
 from holon_actors.cli.output.table import table_text
+from holon_actors.cli.output.writing import json_line
 from holon_actors.errors import MissingExtra
-from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 
@@ -87,7 +87,7 @@ async def _print_looks(
     for left in range(count, 0, -1):
         page: ActorPage = await system.ask(ListActors(path, sort, 0, ROWS))
         if as_json:
-            click.echo(dump_json([as_data(row) for row in page.rows]))
+            click.echo(json_line([as_data(row) for row in page.rows]))
         else:
             click.echo(table_text(table_cells(page.rows), of="actors"))
         sys.stdout.flush()

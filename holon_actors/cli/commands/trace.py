@@ -26,8 +26,8 @@ from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import DURATION
 from holon_actors.cli.output.reporting import note
+from holon_actors.cli.output.writing import json_line
 from holon_actors.errors import HolonError
-from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["command"]
 
@@ -141,4 +141,4 @@ def _line(record: TraceRecord, at: datetime, as_json: bool) -> str:
         return record_text(record, at.strftime("%H:%M:%S.%f")[:-3])
     data = as_data(record)
     del data["age_s"]
-    return dump_json({"time": at.isoformat(timespec="milliseconds"), **data})
+    return json_line({"time": at.isoformat(timespec="milliseconds"), **data})

@@ -11,7 +11,7 @@ from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
 from holon_actors.cli.attach.views import as_data, tree_text
 from holon_actors.cli.options.command_group import DetailedCommand
-from holon_actors.typed_values.to_json import dump_json
+from holon_actors.cli.output.writing import json_line
 
 __all__ = ["command"]
 
@@ -47,7 +47,7 @@ def command(
     async def look(system: Attached) -> None:
         page: ActorPage = await system.ask(ListActors(given.path or "/", "path", 0, limit, levels))
         rows = page.rows
-        click.echo(dump_json([as_data(row) for row in rows]) if as_json else tree_text(rows))
+        click.echo(json_line([as_data(row) for row in rows]) if as_json else tree_text(rows))
         check_complete(page, "--limit shows more", is_limit_chosen=is_limit_chosen)
 
     run_attached(given, access, look)

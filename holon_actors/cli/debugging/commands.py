@@ -14,9 +14,8 @@ from holon_actors.cli.debugging.live import LiveRun
 from holon_actors.cli.debugging.recorded import RecordedFlow
 from holon_actors.cli.debugging.stops import Stop, run_line
 from holon_actors.cli.errors import CaseFileError
-from holon_actors.cli.output.writing import check_writable, write_file
+from holon_actors.cli.output.writing import check_writable, json_line, write_file
 from holon_actors.typed_values.json_values import exact_json, exact_value, with_marks
-from holon_actors.typed_values.to_json import dump_json
 from holon_actors.viz import Recording
 
 __all__ = ["HELP", "LEAVE", "Answer", "Commands", "verb_of"]
@@ -137,7 +136,7 @@ class Commands:
     def _value(self, _rest: str) -> Answer:
         stop = self._flow.look()
         value = stop.result if stop.current is None else stop.current.value
-        return Answer(dump_json(value), value)
+        return Answer(json_line(value), value)
 
     def _stack(self, _rest: str) -> Answer:
         runs = self._flow.look().stack
@@ -202,7 +201,7 @@ class Commands:
 def stop_answer(stop: Stop) -> Answer:
     """Return the answer to a command that moves the flow."""
     if stop.status == "done":
-        return Answer(dump_json(stop.result), stop.data())
+        return Answer(json_line(stop.result), stop.data())
     return Answer(stop.text(), stop.data())
 
 

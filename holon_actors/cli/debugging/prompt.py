@@ -21,10 +21,9 @@ from holon_actors.cli.execution import RunOptions, error_from
 from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.input.prompt_lines import typed_lines
 from holon_actors.cli.output.reporting import printable, report
-from holon_actors.cli.output.writing import data_only_stdout
+from holon_actors.cli.output.writing import data_only_stdout, json_line
 from holon_actors.cli.settings import Settings
 from holon_actors.runtime.outcomes import error_of_run
-from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["DebugPrompt"]
 
@@ -93,7 +92,7 @@ class DebugPrompt:
         return report(error_from(flow, error_of_run(error, flow), RunOptions(), ()), self._settings)
 
     def _print(self, answer: Answer, out: TextIO) -> None:
-        click.echo(dump_json(answer.data) if self._settings.json else answer.text, file=out)
+        click.echo(json_line(answer.data) if self._settings.json else answer.text, file=out)
         out.flush()
 
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from holon_actors.cli.output.reporting import shortened, visible
-from holon_actors.typed_values.to_json import dump_json
+from holon_actors.cli.output.writing import json_line
 from holon_actors.viz import DebugState, RecordedRun
 
 __all__ = ["Stop", "run_line"]
@@ -63,15 +63,15 @@ class Stop:
         if self.current is None:
             return self.status if self.error is None else f"{self.status}: {visible(self.error)}"
         reason = f" ({visible(self.reason)})" if self.reason else ""
-        shown = self.error if self.error is not None else dump_json(self.current.value)
+        shown = self.error if self.error is not None else json_line(self.current.value)
         return f"{visible(self.current.node)}{reason}: {shortened(visible(shown), _WIDTH)}"
 
 
 def run_line(run: RecordedRun, depth: int) -> str:
     """Return a line of a history or a stack."""
-    outcome = {"succeeded": dump_json(run.result), "failed": run.error or ""}.get(run.status)
+    outcome = {"succeeded": json_line(run.result), "failed": run.error or ""}.get(run.status)
     arrow = run.status if outcome is None else f"-> {outcome}"
-    value = shortened(dump_json(run.value), _WIDTH // 2)
+    value = shortened(json_line(run.value), _WIDTH // 2)
     edited = " (edited)" if run.edited else ""
     return visible(
         f"{run.number:>4} {'  ' * depth}{run.node} {value}{edited} {shortened(arrow, _WIDTH // 2)}"

@@ -13,9 +13,9 @@ from holon_actors.cli.input.items import read_items
 from holon_actors.cli.input.loading import input_when_none_given
 from holon_actors.cli.input.named_values import UntypedInput, read_untyped, read_values
 from holon_actors.cli.output.reporting import note
+from holon_actors.cli.output.writing import json_line
 from holon_actors.flows import Flow
 from holon_actors.flows.json_input import UnknownKey
-from holon_actors.typed_values.to_json import dump_json
 
 __all__ = ["input_of", "untyped_input_of"]
 
@@ -57,7 +57,7 @@ def untyped_input_of(
 def _show_notes(notes: tuple[str, ...], as_json: bool) -> None:
     """Tell on stderr how unclear parts of the input were read."""
     if notes and as_json:
-        click.echo(dump_json({"notes": notes}), err=True)
+        click.echo(json_line({"notes": notes}), err=True)
     elif notes:
         for each in notes:
             note(f"note: {each}")
@@ -67,7 +67,7 @@ def _warn(unknown: tuple[UnknownKey, ...], as_json: bool) -> None:
     """Name the keys of the input that no field takes, on stderr."""
     if unknown and as_json:
         keys = [{"path": key.path, "meant": key.meant} for key in unknown]
-        click.echo(dump_json({"unknown_keys": keys}), err=True)
+        click.echo(json_line({"unknown_keys": keys}), err=True)
     elif unknown:
         for key in unknown:
             note(f"warning: {key}")

@@ -8,9 +8,9 @@ from typing import Any
 from holon_actors.cli.output.job_views import field_lines, time_text, took_s
 from holon_actors.cli.output.reporting import printable, shortened, visible
 from holon_actors.cli.output.table import table_text
+from holon_actors.cli.output.writing import json_line
 from holon_actors.durable import DurableJobDetails, JobInfo, StepInfo
 from holon_actors.durable.admin import CheckReport
-from holon_actors.typed_values.to_json import dump_json
 from holon_actors.util.progress_values import shown_progress
 
 __all__ = ["check_text", "details_text", "jobs_text"]
@@ -83,8 +83,8 @@ def details_text(
         ("fork of", details.forked_from),
         ("caller", details.caller),
         ("error", job.error if job.error and job.error != details.reason else None),
-        ("input", shortened(dump_json(details.input), _VALUE_SHOWN)),
-        ("result", shortened(dump_json(result), _VALUE_SHOWN) if job.status == "done" else None),
+        ("input", shortened(json_line(details.input), _VALUE_SHOWN)),
+        ("result", shortened(json_line(result), _VALUE_SHOWN) if job.status == "done" else None),
     ]
     lines = list(field_lines(values))
     if (hidden := len(details.steps) - _STEPS_SHOWN) > 0:
@@ -92,11 +92,11 @@ def details_text(
     steps = [_step_row(step) for step in details.steps[-_STEPS_SHOWN:]]
     lines.append(table_text(steps, of="steps", width=width))
     for event in details.invalid_events:
-        value = shortened(dump_json(event.value), 200)
+        value = shortened(json_line(event.value), 200)
         at = time_text(event.sent_at)
         lines.append(printable(f"invalid event {event.name!r} at {at}: {value}: {event.error}"))
     for unread in details.unread_events:
-        value = shortened(dump_json(unread.value), 200)
+        value = shortened(json_line(unread.value), 200)
         at = time_text(unread.sent_at)
         lines.append(printable(f"unread event {unread.name!r} at {at}: {value}"))
     return "\n".join([*lines, *map(visible, details.traceback.splitlines())])

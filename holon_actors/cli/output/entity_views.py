@@ -9,6 +9,7 @@ from typing import Any
 from holon_actors.cli.output.job_views import time_text
 from holon_actors.cli.output.reporting import shortened, visible
 from holon_actors.cli.output.table import table_text
+from holon_actors.cli.output.writing import json_line
 from holon_actors.durable.admin import (
     Dropped,
     EntityDetails,
@@ -19,7 +20,6 @@ from holon_actors.durable.admin import (
     StateReport,
     TypeInfo,
 )
-from holon_actors.typed_values.to_json import dump_json
 
 __all__ = [
     "check_text",
@@ -94,7 +94,7 @@ def details_text(entity: EntityDetails, width: int | None) -> str:
         "type": entity.type,
         "key": entity.key,
         "version": entity.version or None,
-        "state": dump_json(entity.state) if entity.version else "(none is stored)",
+        "state": json_line(entity.state) if entity.version else "(none is stored)",
         "owner": "(not active)" if entity.owner is None else _host_text(entity.owner),
         "events": entity.events,
         "waiting": entity.waiting or None,
@@ -108,14 +108,14 @@ def details_text(entity: EntityDetails, width: int | None) -> str:
             "reminder": each.name,
             "due": time_text(each.due),
             "every s": each.every,
-            "message": shortened(dump_json(each.message.json), _MESSAGE_SHOWN),
+            "message": shortened(json_line(each.message.json), _MESSAGE_SHOWN),
         }
         for each in entity.reminders
     ]
     messages = [
         {
             "id": each.id,
-            "waiting message": shortened(dump_json(each.message.json), _MESSAGE_SHOWN),
+            "waiting message": shortened(json_line(each.message.json), _MESSAGE_SHOWN),
             "sent": time_text(each.sent_at),
             "sender": each.sender and f"{each.sender.type} {each.sender.key!r}",
         }
@@ -137,7 +137,7 @@ def dropped_text(dropped: Sequence[Dropped]) -> str:
     lines = []
     for each in dropped:
         name = each.id if each.kind == "message" else repr(each.id)
-        message = shortened(dump_json(each.message.json), _MESSAGE_SHOWN)
+        message = shortened(json_line(each.message.json), _MESSAGE_SHOWN)
         lines += [f"dropped {each.kind} {name}: {message}", f"  dead letter: {each.dead_letter}"]
         if each.next_due is not None:
             lines.append(f"  next due: {time_text(each.next_due)}")
@@ -147,7 +147,7 @@ def dropped_text(dropped: Sequence[Dropped]) -> str:
 def event_line(event: Event) -> str:
     """Return the number, the class and the value of an event."""
     kind = "" if event.type is None else f"{event.type} "
-    return visible(f"{event.number}  {kind}{dump_json(event.value)}")
+    return visible(f"{event.number}  {kind}{json_line(event.value)}")
 
 
 def check_text(report: StateReport) -> str:

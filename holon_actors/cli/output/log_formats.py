@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-import json
 import logging
 import time
 
-__all__ = ["JsonLines", "TextLines", "json_line"]
+from holon_actors.cli.output.writing import json_line
+
+__all__ = ["JsonLines", "TextLines", "log_line"]
 
 
 class TextLines(logging.Formatter):
@@ -36,13 +37,10 @@ class JsonLines(logging.Formatter):
             line["traceback"] = record.exc_text
         if record.stack_info:
             line["stack"] = record.stack_info
-        return json.dumps(line, ensure_ascii=False).translate(_LINE_BREAKS)
+        return json_line(line)
 
 
-_LINE_BREAKS = {code: f"\\u{code:04x}" for code in (0x85, 0x2028, 0x2029)}  # JSON allows them
-
-
-def json_line(level: int, text: str, traceback: str | None = None) -> str:
+def log_line(level: int, text: str, traceback: str | None = None) -> str:
     """Return a line for a JSON log that no logger has made."""
     record = logging.LogRecord("holon_actors", level, "", 0, text, (), None)
     record.exc_text = traceback

@@ -7,7 +7,6 @@ terminal.
 
 from __future__ import annotations
 
-import json
 import logging
 import sys
 import traceback
@@ -16,7 +15,8 @@ import click
 
 from holon_actors.cli.errors import CommandMissing, FlowFailed, ItemsFailed
 from holon_actors.cli.exits import ExitCode, exit_code_of
-from holon_actors.cli.output.log_formats import json_line
+from holon_actors.cli.output.log_formats import log_line
+from holon_actors.cli.output.writing import json_line
 from holon_actors.cli.settings import Settings
 from holon_actors.errors import HolonError
 from holon_actors.util.failed_task import failed_task_of
@@ -33,7 +33,7 @@ def report(error: BaseException, settings: Settings) -> int:
     error = without_secrets(error)
     if settings.json_log and not settings.json:
         trace = "".join(traceback.format_exception(error)) if settings.debug else None
-        _write(json_line(logging.ERROR, _wording(error)[0], trace))
+        _write(log_line(logging.ERROR, _wording(error)[0], trace))
         return code
     if settings.debug:
         traceback.print_exception(error, file=sys.stderr)
@@ -134,7 +134,7 @@ def _as_json(error: BaseException, message: str, code: int) -> str:
         content |= {"total": error.total, "failed": error.failed}
     if trace := _remote_traceback(error):
         content["traceback"] = trace
-    return json.dumps({"error": content}, ensure_ascii=False)
+    return json_line({"error": content})
 
 
 def _remote_traceback(error: BaseException) -> str:

@@ -13,7 +13,7 @@ from rich.text import Text
 
 from holon_actors.cli.output.reporting import visible
 from holon_actors.cli.output.rows import Row
-from holon_actors.typed_values.to_json import dump_json
+from holon_actors.cli.output.writing import json_line
 
 __all__ = ["table_text"]
 
@@ -77,4 +77,4 @@ def _cell(value: Any) -> str:
         case int():
             return str(value)
         case _:
-            return visible(dump_json(value))
+            return visible(json_line(value))

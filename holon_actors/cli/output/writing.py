@@ -74,7 +74,7 @@ def json_line(value: Any) -> str:
 def _json(content: Any, indent: int | None) -> str:
     text = escape_bytes(json.dumps(content, ensure_ascii=False, indent=indent))
     try:
-        text.encode(sys.stdout.encoding or "utf-8")
+        text.encode(getattr(sys.stdout, "encoding", None) or "utf-8")
     except UnicodeEncodeError:  # half a surrogate pair, or a stdout that is not UTF-8
         return escape_bytes(json.dumps(content, indent=indent))
     return _CONTROLS.sub(lambda found: f"\\u{ord(found[0]):04x}", text)

@@ -14,7 +14,7 @@ from contextlib import suppress
 
 from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.interrupts import kill_and_exit
-from holon_actors.cli.output.log_formats import json_line
+from holon_actors.cli.output.log_formats import log_line
 from holon_actors.cli.settings import Settings
 from holon_actors.interprocess.processes import flush_output
 
@@ -61,7 +61,7 @@ class ExitLimit:
     def _write(self, level: int, text: str) -> None:
         """Write to stderr directly, as the log of the command may be closed."""
         with suppress(OSError, ValueError):
-            sys.stderr.write(f"{json_line(level, text) if self._settings.json_log else text}\n")
+            sys.stderr.write(f"{log_line(level, text) if self._settings.json_log else text}\n")
             sys.stderr.flush()
 
 

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from holon_actors.cli.options.configuration import option
-from holon_actors.cli.output.log_formats import JsonLines, TextLines, json_line
+from holon_actors.cli.output.log_formats import JsonLines, TextLines, log_line
 from holon_actors.cli.settings import Settings
 from holon_actors.interprocess.log_setup import (
     FallbackHandler,
@@ -73,7 +73,7 @@ def notice(text: str) -> None:
     """Write a line for the operator to stderr, whatever the log level. Never raises."""
     handler = _installed()
     if handler is not None and isinstance(handler.formatter, JsonLines):
-        text = json_line(logging.INFO, text)
+        text = log_line(logging.INFO, text)
     with suppress(OSError, ValueError, RuntimeError, AttributeError):
         try:
             sys.stderr.write(f"{text}\n")

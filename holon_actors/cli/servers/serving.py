@@ -7,7 +7,6 @@ be cancelled. The second signal ends the process at once.
 from __future__ import annotations
 
 import asyncio
-import json
 import logging
 import resource
 import time
@@ -29,6 +28,7 @@ from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.interrupts import kill_and_exit, run_interruptible
 from holon_actors.cli.options.configuration import config_option, option
 from holon_actors.cli.options.params import DURATION, HOST_PORT, debug_option, json_option
+from holon_actors.cli.output.writing import json_line
 from holon_actors.cli.servers.exit_limit import ExitLimit
 from holon_actors.cli.servers.hangup import surviving_hangups
 from holon_actors.cli.servers.heartbeat import connect_to_watchdog, heartbeats
@@ -282,7 +282,7 @@ async def _serve(
 def announce(started: Announcement, health: str | None, *, as_json: bool) -> None:
     """Print that a server has started. `health` is the URL of its health endpoints, or None."""
     if as_json:
-        click.echo(json.dumps(started.fields | ({} if health is None else {"health": health})))
+        click.echo(json_line(started.fields | ({} if health is None else {"health": health})))
         return
 
     click.echo(started.text)
