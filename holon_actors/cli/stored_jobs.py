@@ -28,6 +28,7 @@ from holon_actors.durable.admin import (
     plain_progress,
     plain_result,
     plain_value,
+    shown_result,
 )
 from holon_actors.durable.client import (
     CANCEL_WAIT_S,
@@ -103,7 +104,7 @@ class StoredJobs:
             details = replace(details, input=given, progress=await self._progress(job_id))
             is_suspended = flow in await self.engine.suspended()
             is_done = details.info.status == "done"
-            result = await plain_result(self.engine, job_id) if is_done else None
+            result = await shown_result(self.engine, job_id) if is_done else None
         if self.as_json:
             data = _fields_of(details) | {"suspended": is_suspended}
             click.echo(json_line(data | ({"result": result} if is_done else {})))

@@ -12,8 +12,9 @@ from typing import Any
 from uuid import UUID
 
 from holon_actors.flows.results import Err, Ok
-from holon_actors.typed_values.json_walker import fields_of, json_walker
+from holon_actors.typed_values.json_walker import json_walker
 from holon_actors.typed_values.responses import Response, with_value
+from holon_actors.util.hidden_fields import shown_fields
 from holon_actors.util.lazy_items import dump_model
 
 __all__ = ["without_classes"]
@@ -46,7 +47,7 @@ def _convert_other(value: Any) -> Any:
     if isinstance(value, (list, tuple, deque)):
         return list(value)
     if is_dataclass(value):
-        return fields_of(value)
+        return shown_fields(value)
     if callable(getattr(value, "model_dump", None)):
         return _walk(dump_model(value))
     if isinstance(value, (set, frozenset)):

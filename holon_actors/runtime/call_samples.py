@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 import reprlib
 from collections.abc import Iterable
-from dataclasses import asdict, dataclass, fields, is_dataclass
+from dataclasses import asdict, dataclass, is_dataclass
 from enum import Enum
 from functools import cached_property
 from itertools import islice
@@ -18,6 +18,7 @@ from typing import Any
 from holon_actors.flows.inputs import NO_INPUT, CallArguments
 from holon_actors.flows.schema import ExternalInput
 from holon_actors.runtime.trace import Span
+from holon_actors.util.hidden_fields import shown_fields
 
 __all__ = ["HIDDEN", "CallSample", "input_text"]
 
@@ -136,17 +137,15 @@ class _InputRepr(reprlib.Repr):
         for base in (dict, list, tuple):
             if isinstance(x, base):
                 return str(getattr(self, f"repr_{base.__name__}")(x, level))
-        named = {each.name: each for each in fields(x)} if is_dataclass(x) else None
-        named = named or getattr(kind, "model_fields", None)
-        if not named or level <= 0:
+        if level <= 0 or not (is_dataclass(kind) or hasattr(kind, "model_fields")):
             return f"<{kind.__name__}>"
-        shown = (name for name, each in named.items() if each.repr)
-        inside = ", ".join(f"{name}={self.repr1(getattr(x, name), level - 1)}" for name in shown)
+        shown = shown_fields(x, "operator").items()
+        inside = ", ".join(f"{name}={self.repr1(item, level - 1)}" for name, item in shown)
         return f"{kind.__name__}({inside})"
 
 
 def input_text(value: Any) -> str:
-    """Return the beginning of an input, without the fields that have `repr=False`."""
+    """Return the beginning of an input, without its hidden fields."""
     try:
         return _InputRepr().repr(value)[:_INPUT_MAX]
     except Exception:  # noqa: BLE001  # such as a value that another thread is changing

@@ -19,7 +19,7 @@ from typing import Any, Optional, Union, get_args, get_origin
 
 from holon_actors.typed_values.adapters import adapter_of
 from holon_actors.typed_values.files import FileResponse
-from holon_actors.typed_values.json_walker import fields_of, json_walker
+from holon_actors.typed_values.json_walker import json_walker
 from holon_actors.typed_values.responses import Response, without_responses
 from holon_actors.typed_values.result_checks import direct_check
 from holon_actors.typed_values.result_fitting import MISFIT, ResultFitting
@@ -33,6 +33,7 @@ from holon_actors.typed_values.served_values import (
     without_marked,
 )
 from holon_actors.typed_values.to_json import in_order, plain
+from holon_actors.util.hidden_fields import shown_fields
 from holon_actors.util.lazy_items import makes_iterators, with_lists
 
 __all__ = ["ResultEncoder"]
@@ -228,7 +229,7 @@ def _simpler(value: Any) -> Any:
     if hasattr(cls, "__pydantic_serializer__") and _encoder_of(cls)._rules is not None:
         return _encoder_of(cls).values(value)
     if is_dataclass(cls):
-        return fields_of(value)
+        return shown_fields(value)
     if isinstance(value, Mapping):
         return dict(value)
     if isinstance(value, (set, frozenset, deque)):

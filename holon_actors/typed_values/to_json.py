@@ -23,8 +23,9 @@ from holon_actors.errors import ResultNotJson
 from holon_actors.typed_values.arrays import labelled
 from holon_actors.typed_values.files import FileResponse
 from holon_actors.typed_values.json_values import bytes_text
-from holon_actors.typed_values.json_walker import NoJsonForm, fields_of, json_walker
+from holon_actors.typed_values.json_walker import NoJsonForm, json_walker
 from holon_actors.typed_values.responses import Response
+from holon_actors.util.hidden_fields import shown_fields
 from holon_actors.util.lazy_items import dump_model, is_lazy, with_lists
 
 __all__ = ["ResultNotJson", "dump_json", "in_order", "plain"]
@@ -72,7 +73,7 @@ def _rich(value: Any) -> Any:
     if isinstance(value, Enum):
         return _instead(value.value)
     if is_dataclass(value) and not isinstance(value, type):
-        return fields_of(value)
+        return shown_fields(value)
     if isinstance(value, Mapping):
         return dict(value.items())
     if isinstance(value, (str, bool, int, float)):

@@ -14,22 +14,27 @@ Schema = Mapping[str, Any]
 Change = Callable[[dict[str, Any]], Any]
 
 
-def schemas_in(part: Any, *, serializers: bool = False, without: str = "") -> Iterator[Schema]:
+def schemas_in(
+    part: Any, *, serializers: bool = False, without: str = "", leaves: tuple[str, ...] = ()
+) -> Iterator[Schema]:
     """Yield each schema in a part of a core schema, at any depth, outer ones first. With
-    `serializers`, also those that only write values. Those under the key `without` are left out.
+    `serializers`, also those that only write values. Those under the key `without` are left out,
+    and so are those within a schema whose type is among `leaves`.
     """
     if isinstance(part, Mapping):
         # Else it has schemas by the names of fields, which may be "type" or "metadata".
         is_schema = type(part.get("type")) is str
         if is_schema:
             yield part
+            if part["type"] in leaves:
+                return
         for key, each in part.items():
             is_skipped = key in _NO_SCHEMAS and not (serializers and key == "serialization")
             if not (is_schema and (is_skipped or key == without)):
-                yield from schemas_in(each, serializers=serializers, without=without)
+                yield from schemas_in(each, serializers=serializers, without=without, leaves=leaves)
     elif isinstance(part, list | tuple):
         for each in part:
-            yield from schemas_in(each, serializers=serializers, without=without)
+            yield from schemas_in(each, serializers=serializers, without=without, leaves=leaves)
 
 
 def choices_of(union: Schema) -> list[Schema]:

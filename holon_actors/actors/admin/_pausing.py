@@ -164,6 +164,6 @@ def _unread(item: Any, with_content: bool) -> UnreadMessage:
 
 def _content(message: Any) -> Any:
     try:
-        return plain(message)
+        return plain(message, "operator")
     except TooLarge as error:  # the other messages can still be shown
         return f"<{error}>"

@@ -1,7 +1,7 @@
 """Converts values to plain data, and messages to short texts, for attached clients.
 
-The functions do not take long, and run no user code except for reading attributes. A value of an
-unknown kind becomes a label in angle brackets. No part of a value is left out in silence.
+The functions do not take long, and run no user code except for attributes and serializers. A value
+of an unknown kind becomes a label in angle brackets. Only hidden fields are left out.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import json
 import math
 from collections import deque
 from collections.abc import Iterator, KeysView, Mapping, ValuesView
-from dataclasses import fields, is_dataclass
+from dataclasses import is_dataclass
 from datetime import date, time, timedelta
 from decimal import Decimal
 from enum import Enum
@@ -21,6 +21,7 @@ from uuid import UUID
 
 from holon_actors.actors.kernel.message import wire_name
 from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.util.hidden_fields import Audience, shown_fields
 
 __all__ = ["TooLarge", "in_words", "plain"]
 
@@ -38,17 +39,17 @@ class TooLarge(ValueError):
     """A value cannot be shown whole."""
 
 
-def plain(value: Any) -> Any:
+def plain(value: Any, audience: Audience = "caller") -> Any:
     """Return `value` as the types of JSON: dicts, lists, strings, numbers, booleans and None.
 
     A message becomes a dict with its "type", and bytes become base64 text. Raises `TooLarge`.
     """
     # One limit for the whole value, as a few nested lists can hold each other a vast number of
     # times.
-    return _plain(value, (), iter(range(_ITEMS_MAX)))
+    return _plain(value, (), iter(range(_ITEMS_MAX)), audience)
 
 
-def _plain(value: Any, above: _Above, room: Iterator[int]) -> Any:
+def _plain(value: Any, above: _Above, room: Iterator[int], to: Audience) -> Any:
     if next(room, None) is None:
         raise _too_large(f"has more than {_ITEMS_MAX:,} parts")
     if value is None or isinstance(value, (str, bool, int)):
@@ -61,29 +62,29 @@ def _plain(value: Any, above: _Above, room: Iterator[int]) -> Any:
         raise _too_large(f"has more than {_DEPTH_MAX} levels")
     above = (*above, id(value))
     if isinstance(value, Mapping):
-        return _object(value, above, room)
+        return _object(value, above, room, to)
     if isinstance(value, (list, tuple, set, frozenset, deque, range, KeysView, ValuesView)):
-        return [_plain(item, above, room) for item in value]
-    return _rich(value, above, room)
+        return [_plain(item, above, room, to) for item in value]
+    return _rich(value, above, room, to)
 
 
 def _too_large(reason: str) -> TooLarge:
     return TooLarge(f"the value cannot be shown whole, as it {reason}")
 
 
-def _object(value: Mapping[Any, Any], above: _Above, room: Iterator[int]) -> Any:
+def _object(value: Mapping[Any, Any], above: _Above, room: Iterator[int], to: Audience) -> Any:
     """Return a dict with strings as keys, or pairs if two keys would be the same."""
     pairs = [
-        [key if type(key) is str else _plain(key, above, room), _plain(item, above, room)]
+        [key if type(key) is str else _plain(key, above, room, to), _plain(item, above, room, to)]
         for key, item in value.items()
     ]
     named = {json.dumps(k) if type(k) in (list, dict) else str(k): item for k, item in pairs}
     return named if len(named) == len(pairs) else pairs
 
 
-def _rich(value: Any, above: _Above, room: Iterator[int]) -> Any:
+def _rich(value: Any, above: _Above, room: Iterator[int], to: Audience) -> Any:
     if isinstance(value, Enum):
-        return _plain(value.value, above, room)
+        return _plain(value.value, above, room, to)
     if isinstance(value, (date, time)):
         return value.isoformat()
     if isinstance(value, timedelta):
@@ -101,25 +102,20 @@ def _rich(value: Any, above: _Above, room: Iterator[int]) -> Any:
     if hasattr(value, "tolist"):  # numpy's
         if getattr(value, "size", 1) > _ITEMS_MAX:
             raise _too_large(f"has more than {_ITEMS_MAX:,} parts")
-        return _plain(value.tolist(), above, room)
-    named = _fields(value)
+        return _plain(value.tolist(), above, room, to)
+    named = _fields(value, to)
     if named is None:
         return _label(value)
-    form = {name: _plain(item, above, room) for name, item in named.items()}
+    form = {name: _plain(item, above, room, to) for name, item in named.items()}
     kind = wire_name(type(value))
     return form if kind is None else {"type": kind, **form}
 
 
-def _fields(value: Any) -> dict[str, Any] | None:
+def _fields(value: Any, audience: Audience) -> dict[str, Any] | None:
     """Return the fields of a dataclass or pydantic model, or None for any other value."""
     kind = type(value)
-    if is_dataclass(value):
-        return {f.name: getattr(value, f.name, None) for f in fields(value)}
-    names = getattr(kind, "model_fields", None)
-    if isinstance(names, dict):
-        extra = getattr(value, "__pydantic_extra__", None) or {}
-        return {name: getattr(value, name, None) for name in names} | extra
-    return None
+    is_record = is_dataclass(kind) or isinstance(getattr(kind, "model_fields", None), dict)
+    return shown_fields(value, audience) if is_record else None
 
 
 def _label(value: Any) -> str:
@@ -152,7 +148,7 @@ def _word(value: Any, depth: int) -> str:
 def _compound(value: Any, depth: int) -> str:
     if isinstance(value, BaseException):
         return f"{type(value).__name__}({_word(str(value), depth)})"
-    named = _fields(value)
+    named = _fields(value, "operator")
     if named is not None:
         inside = _joined([f"{name}={_inner(item, depth)}" for name, item in _first(named.items())])
         return f"{type(value).__name__}({inside}{_more(named)})"

@@ -29,7 +29,7 @@ from holon_actors.durable.admin.job_views import (
     plain_value,
 )
 from holon_actors.durable.admin.message_drops import Dropped, MessageNotFound, drop_messages
-from holon_actors.durable.admin.plain_values import Plain, plain_result
+from holon_actors.durable.admin.plain_values import Plain, plain_result, shown_result
 from holon_actors.durable.admin.secret_flows import record_secret_flows
 from holon_actors.durable.admin.store_copy import CopyReport, StoreCopy
 from holon_actors.durable.entities import JsonMessage, allow_classes_of
@@ -77,4 +77,5 @@ __all__ = [
     "replay_dead_letters",
     "resume_selected",
     "selected_by",
+    "shown_result",
 ]

@@ -12,7 +12,7 @@ from holon_actors.durable.codec import load_error, values
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.rows import Stored
 
-__all__ = ["Plain", "plain_message", "plain_of", "plain_result"]
+__all__ = ["Plain", "plain_message", "plain_of", "plain_result", "shown_result"]
 
 
 class Plain(NamedTuple):
@@ -33,7 +33,7 @@ class Plain(NamedTuple):
 def plain_of(data: bytes) -> Plain:
     """Return a stored value. If it cannot be decoded, the value is a string with the reason."""
     try:
-        value = values.load_plain(data, allow_nan=True)
+        value = values.load_for_operator(data)
         name = record_name(data[2:])
     except CodecError as error:
         return Plain(None, f"<{error}>")
@@ -51,9 +51,18 @@ def plain_message(stored: Stored) -> Plain:
 
 async def plain_result(client: JobClient, job_id: str) -> Any:
     """Wait for a job, and return its result as JSON data. Raises as `await job` does."""
+    return values.load_plain(await _result_of(client, job_id), audience="caller")
+
+
+async def shown_result(client: JobClient, job_id: str) -> Any:
+    """Return the result of a job as `plain_result` does, but for an operator."""
+    return plain_of(await _result_of(client, job_id)).value
+
+
+async def _result_of(client: JobClient, job_id: str) -> bytes:
     head, outcome = await client._final_state_of(job_id)
     if outcome is None:
         raise JobPaused(head.id, head.pause_reason or "", head.step, head.error)
     if outcome.is_error:
         raise load_error(outcome.data)
-    return values.load_plain(outcome.data)
+    return outcome.data

@@ -126,7 +126,7 @@ def _shown(data: bytes) -> Any:
     """Return a value as JSON data, or as a string if it is long or has NaN."""
     if len(data) <= _DECODED_MAX:
         try:
-            value = values.load_plain(data, allow_nan=True)
+            value = values.load_for_operator(data)
             text = json.dumps(value, ensure_ascii=False)
         except ValueError:  # a `CodecError`, or an integer with thousands of digits
             pass

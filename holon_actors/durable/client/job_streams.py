@@ -159,7 +159,7 @@ def _loaded(data: bytes, load: Load) -> Any:
     try:
         return load(data)
     except CodecError:  # such as for lack of a library; the reader could never get past it
-        return values.load_plain(data)
+        return values.load_plain(data, audience="caller")
 
 
 def _advance(position: StreamPosition, page: Page, load: Load) -> StreamUpdate:

@@ -47,6 +47,7 @@ from holon_actors.typed_values.json_values import (
 )
 from holon_actors.typed_values.json_walker import json_walker
 from holon_actors.typed_values.to_json import dump_json, in_order, plain
+from holon_actors.util.hidden_fields import Audience
 from holon_actors.util.wire_names import wire_named
 
 __all__ = [
@@ -62,6 +63,8 @@ __all__ = [
     "load",
     "load_as",
     "load_exact",
+    "load_for_caller",
+    "load_for_operator",
     "load_input",
     "load_plain",
     "load_untyped",
@@ -197,11 +200,13 @@ def _as_exact_json(value: object) -> str | None:
     return None
 
 
-def _load(data: bytes, classes: Classes, *, exact: bool = False) -> Any:
+def _load(
+    data: bytes, classes: Classes, *, exact: bool = False, audience: Audience | None = None
+) -> Any:
     check_format(data)
     if data[1] & _NO_INPUT:
         return None
-    value = decode(data[_HEADER_SIZE:], _PLAIN if classes == "text" else _TYPED, classes)
+    value = decode(data[_HEADER_SIZE:], _PLAIN if classes == "text" else _TYPED, classes, audience)
     if not data[1] & _EXACT_JSON:
         return value
     return exact_value(value) if exact else without_marks(exact_value(value))
@@ -238,12 +243,25 @@ def load_untyped(data: bytes) -> Any:
     return _load(data, "none")
 
 
-def load_plain(data: bytes, *, allow_nan: bool = False) -> Any:
+def load_plain(data: bytes, *, allow_nan: bool = False, audience: Audience | None = None) -> Any:
     """Return a stored value as JSON data. A part that has no JSON form becomes a short string. NaN
-    and the infinities become None, unless `allow_nan` is true.
+    and the infinities become None, unless `allow_nan` is true. A value that leaves the process
+    needs an `audience`.
     """
     walk = _walk_keeping_nan if allow_nan else _walk
-    return walk(_load(data, "text"))
+    return walk(_load(data, "text", audience=audience))
+
+
+def load_for_caller(data: bytes) -> Any:
+    """Return a stored value for a server to encode. An object whose class is unknown here is a dict
+    without what that class hides. Raises `CodecError`.
+    """
+    return _load(data, "known", audience="caller")
+
+
+def load_for_operator(data: bytes) -> Any:
+    """Return a stored value as JSON data for the dashboard and commands. Raises `CodecError`."""
+    return load_plain(data, allow_nan=True, audience="operator")
 
 
 def plain_of_dumped(value: object, data: bytes) -> Any:

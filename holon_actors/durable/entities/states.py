@@ -2,7 +2,8 @@
 
 A stored state is a row (see `layouts.pack`) with three items for each field: its name, a checksum
 of its type hint, and its value. A number, a string, a bool and None stand for themselves, and any
-other value is the bytes of `values.dump`. The name of the state's class is not stored.
+other value is the bytes of `values.dump`. The name of the state's class is not stored. The checksum
+of a field that the class hides is negative.
 
 A field is validated only if its hint has changed, or after an upgrade, so the code that wrote a
 state can read it. A stored field is never dropped: an unknown one at the top is written back as it
@@ -17,7 +18,7 @@ from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Callable
 from contextlib import suppress
 from enum import Enum
-from functools import cache, partial
+from functools import cache
 from types import FunctionType, ModuleType, UnionType
 from typing import Annotated, Any, NamedTuple, Optional, TypeVar, Union, cast, get_args, get_origin
 from zlib import crc32
@@ -36,7 +37,9 @@ from holon_actors.flows import Flow
 from holon_actors.flows.resources import Resource, needs_of
 from holon_actors.typed_values.adapters import check_of
 from holon_actors.typed_values.hints import hints_of, resolved_hints, signature_of
+from holon_actors.util.hidden_fields import hidden_fields
 from holon_actors.util.lazy_items import is_lazy
+from holon_actors.util.secret_types import MASK
 
 __all__ = ["STATE_BYTES_MAX", "EntityType", "Loaded", "allow_classes_of", "plain_state"]
 
@@ -63,8 +66,10 @@ def plain_state(data: bytes) -> Any:
     """Return a stored state as JSON data, without any of the user's classes. NaN and the
     infinities stay. Raises `CodecError`.
     """
-    load = partial(values.load_plain, allow_nan=True)
-    return {name: _value(stored, load) for name, (_, stored) in _fields_in(data).items()}
+    return {
+        name: MASK if checksum < 0 else _value(stored, values.load_for_operator)
+        for name, (checksum, stored) in _fields_in(data).items()
+    }
 
 
 class EntityType:
@@ -87,6 +92,13 @@ class EntityType:
         generic = getattr(self._state_class, "__pydantic_generic_metadata__", {})
         self._accepted = (self._state_class, generic.get("origin"))
         self._checksums = {name: _checksum(hint) for name, hint in self._hints.items()}
+        if hidden := hidden_fields(self._state_class):
+            for name in {
+                *hidden.excluded,
+                *hidden.not_in_repr,
+                *hidden.serialized,
+            } & self._hints.keys():
+                self._checksums[name] *= -1
         self._classes = {name: hinted_classes([hint]) for name, hint in self._hints.items()}
         self._checks: dict[str, Callable[[Any], Any]] = {}
         # The fields, and the attributes that a constructor has derived from them.
@@ -203,7 +215,7 @@ class EntityType:
         self, entity: Name, name: str, checksum: int, stored: Any, *, is_upgraded: bool
     ) -> Any:
         """Return the value of a field, with the stored classes or else with those of its hint."""
-        is_same = checksum == self._checksums[name]
+        is_same = abs(checksum) == abs(self._checksums[name])
         failure = None
         try:
             typed = _value(stored, values.load_exact)

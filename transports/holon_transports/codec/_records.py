@@ -23,6 +23,7 @@ from typing import Any
 
 from holon_actors.errors import builtin_base
 from holon_actors.util.annotations import signature_of
+from holon_actors.util.hidden_fields import Audience, Hidden, hidden_fields
 from holon_transports.codec._checks import LEAVES, check_of
 from holon_transports.codec._hints import resolved_hints
 from holon_transports.codec._lowering import LOWERERS
@@ -53,6 +54,7 @@ _HIDDEN = "h"  # private attributes, and fields that count for neither `__init__
 # The other attributes of a dataclass, only if its constructor would not restore the value. Another
 # form needs another key.
 _DERIVED = "d1"
+_NOT_SHOWN = "s1"  # the items of a `Hidden`
 
 _CONTAINERS = (list, dict, set)
 _DATA_DEPTH_MAX = 8
@@ -78,11 +80,14 @@ class Record:
         self._required = frozenset(required)
         self._checks = {name: check_of(hints[name]) for name in fields if name in hints}
         self._fitting: set[tuple[type, ...]] = set()  # types of the fields that need no check
+        self._not_shown = hidden_fields(cls) if self.kind in ("dataclass", "pydantic") else None
 
     def read(self, value: Any) -> list[Any]:
         """Return the values of the fields, and the notes."""
         items = [getattr(value, name) for name in self.fields]
         types, notes = tuple(map(type, items)), self._notes(value)
+        if self._not_shown is not None:
+            notes[_NOT_SHOWN] = list(self._not_shown.to_store(value))
         if types not in self._fitting:
             values = dict(zip(self.fields, items, strict=True))
             if misfits := self.misfits(values):
@@ -475,17 +480,27 @@ def record_of(cls: type) -> Record:
 
 
 def without_class(
-    kind: str, values: dict[str, Any], notes: dict[str, Any], *, for_display: bool
+    kind: str,
+    values: dict[str, Any],
+    notes: dict[str, Any],
+    *,
+    for_display: bool,
+    audience: Audience | None,
 ) -> Any:
     """Return a stored value as pydantic takes it for its class: mostly as a dict of its fields."""
     if kind == _Enum.kind:
         return values["value"]
     if kind == _NamedTuple.kind:
         return tuple(values.values())
-    if kind == _Model.kind and list(values) == ["root"]:
-        return values["root"]
-    excluded = notes.get(_EXCLUDED, ()) if for_display else ()
-    return {n: item for n, item in values.items() if n not in excluded} | notes.get(_EXTRA, {})
+    hidden = Hidden(notes.get(_EXCLUDED, ()) if for_display or audience else ())
+    if audience and _NOT_SHOWN in notes:
+        hidden = Hidden(*notes[_NOT_SHOWN])
+    shown = hidden.shown(values | notes.get(_EXTRA, {}), audience or "caller")
+    return (
+        shown["root"]
+        if kind == _Model.kind and list(shown) == ["root"] and len(values) == 1
+        else shown
+    )
 
 
 def _only_data(values: dict[str, Any]) -> dict[str, Any]:

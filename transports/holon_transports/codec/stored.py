@@ -18,6 +18,7 @@ from typing import Any, Literal
 
 import msgpack
 
+from holon_actors.util.hidden_fields import Audience
 from holon_actors.util.lazy_names import load_own_classes
 from holon_actors.util.wire_names import stable_name
 from holon_transports.codec._definitions import Definition, Maker
@@ -156,8 +157,12 @@ def _keep(idle: dict[object, Any], key: object, coder: object) -> None:
     idle[key] = coder
 
 
-def decode(data: Buffer, extensions: Extensions, classes: Classes = "all") -> Any:
-    """Return the value that `encode` was given. Raises `CodecError`."""
+def decode(
+    data: Buffer, extensions: Extensions, classes: Classes = "all", audience: Audience | None = None
+) -> Any:
+    """Return the value that `encode` was given. With an `audience`, a dict that stands for an
+    object has only what its class shows to that. Raises `CodecError`.
+    """
     if 2 < len(data) < 12 and data[:2] == _CLASSLESS and data[2] in _SCALAR_CODES:
         try:
             return msgpack.unpackb(data)[1]
@@ -172,11 +177,12 @@ def decode(data: Buffer, extensions: Extensions, classes: Classes = "all") -> An
                 return value
             flat_key = None
     *definitions, item = _objects_of(data)
-    key = repr(definitions), extensions, classes
+    key = repr(definitions), extensions, classes, audience
     decoder = _idle_decoders.pop(key, None)
     if decoder is None:
         kind = _Decoder if classes in ("all", "exact") else _LenientDecoder
         decoder = kind(extensions, classes, definitions)
+        decoder.audience = audience
     value = decoder.value(*item)
     if len(key[0]) <= _SMALL_BYTES:
         _keep(_idle_decoders, key, decoder)
@@ -418,6 +424,8 @@ def _is_named(cls: type, name: str) -> bool:
 
 
 class _Decoder(Decoder):
+    audience: Audience | None = None
+
     def __init__(self, extensions: Extensions, classes: Classes, definitions: list[Any]) -> None:
         super().__init__(_LIMITS)
         self._extensions = extensions
@@ -484,7 +492,10 @@ class _LenientDecoder(_Decoder):
                 return record.restore(kept, notes, checked=self._checks(record, kept))
             if self._classes in _CHECKING:
                 values = record.for_validation(values)
-        return without_class(definition.kind, values, notes, for_display=self._classes == "text")
+        is_text = self._classes == "text"
+        return without_class(
+            definition.kind, values, notes, for_display=is_text, audience=self.audience
+        )
 
     def _checks(self, record: Record, values: dict[str, Any]) -> bool:
         """A model has validated its fields, also one that does not look like its hint."""

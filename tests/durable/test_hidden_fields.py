@@ -1,0 +1,152 @@
+"""What callers and operators get of the fields that a class hides."""
+
+import json
+from dataclasses import dataclass, field
+from typing import Annotated, Any
+
+import pydantic
+import pytest
+from pydantic import BaseModel, Field, PlainSerializer, field_serializer, model_serializer
+from typing_extensions import TypedDict
+
+from holon_actors.actors.admin._plain import in_words
+from holon_actors.actors.admin._plain import plain as attached
+from holon_actors.durable import Entity
+from holon_actors.durable.admin import plain_value
+from holon_actors.durable.codec import OutputCodec, values
+from holon_actors.durable.entities.states import EntityType, plain_state
+from holon_actors.durable.rows import Name
+from holon_actors.mesh.plain_results import without_classes
+from holon_actors.runtime.call_samples import input_text
+from holon_actors.typed_values.results import ResultEncoder
+from holon_actors.typed_values.to_json import dump_json
+
+Masked = Annotated[str, PlainSerializer(lambda _: "***")]
+
+
+class Excluding(BaseModel):
+    name: str
+    key: str = Field(exclude=True)
+
+
+class Masking(BaseModel):
+    name: str
+    key: str
+
+    @field_serializer("key")
+    def _mask(self, key: str) -> str:
+        return "***"
+
+
+class Whole(BaseModel):
+    name: str
+    key: str
+
+    @model_serializer
+    def _write(self) -> dict[str, str]:
+        return {"name": self.name}
+
+
+class Keys(TypedDict):
+    key: Masked
+
+
+class InContainers(BaseModel):
+    name: str
+    key: list[Keys] | None
+
+
+@dataclass
+class Standard:
+    name: str
+    key: Annotated[str, Field(exclude=True)]
+
+
+@pydantic.dataclasses.dataclass
+class Validated:
+    name: str
+    key: Masked
+
+
+@dataclass
+class Quiet:
+    name: str
+    key: str = field(repr=False)
+
+
+class QuietModel(BaseModel):
+    name: str
+    key: str = Field(repr=False)
+
+
+@dataclass
+class Box:
+    content: Any
+
+
+HIDING = [
+    *(cls(name="ada", key="k3y") for cls in (Excluding, Masking, Whole, Standard, Validated)),
+    InContainers(name="ada", key=[{"key": "k3y"}]),
+]
+QUIET = [Quiet("ada", "k3y"), QuietModel(name="ada", key="k3y")]
+
+
+def for_callers(value: Any) -> list[str]:
+    stored = OutputCodec.dump(value, "emit")
+    return [
+        ResultEncoder(Any).json(value).decode(),
+        ResultEncoder(Any).json(values.load_for_caller(stored)).decode(),
+        json.dumps(values.load_plain(stored, audience="caller")),
+        dump_json(value),
+        repr(without_classes(value)),
+        repr(attached(value)),
+    ]
+
+
+def for_operators(value: Any) -> list[str]:
+    stored = plain_value(OutputCodec.dump(value, "emit"))
+    return [repr(stored), input_text(value), repr(attached(value, "operator"))]
+
+
+@pytest.mark.parametrize("value", HIDING, ids=lambda value: type(value).__name__)
+def test_nobody_gets_an_excluded_or_masked_field(value) -> None:
+    nested = Box({"all": [value]})
+    texts = [*for_callers(value), *for_callers(nested), *for_operators(nested), in_words(value)]
+    assert [text for text in texts if "k3y" in text or "ada" not in text] == []
+
+
+@pytest.mark.parametrize("value", QUIET, ids=lambda value: type(value).__name__)
+def test_only_a_caller_gets_a_field_that_repr_leaves_out(value) -> None:
+    texts = [*for_operators(Box([value])), in_words(value)]
+    assert [text for text in texts if "k3y" in text or "ada" not in text] == []
+    assert all("k3y" in text for text in for_callers(Box([value])))
+
+
+@pytest.mark.parametrize("value", HIDING + QUIET, ids=lambda value: type(value).__name__)
+def test_code_reads_all_fields_back(value) -> None:
+    assert "k3y" in repr(values.load_untyped(values.dump(value, any_class=True)))
+
+
+def test_a_serializer_that_fails_masks_its_field_and_the_value_is_stored() -> None:
+    class Failing(BaseModel):
+        key: Annotated[str, PlainSerializer(lambda _: 1 / 0)]
+
+    assert plain_value(values.dump(Failing(key="k3y"), any_class=True)) == {"key": "*" * 10}
+
+
+@dataclass
+class Login:
+    name: str = "ada"
+    key: str = field(default="", repr=False)
+
+
+class Session(Entity[Login]):
+    def receive(self, message: str, sender: Any) -> None:
+        self.state.key = message
+
+
+def test_the_state_of_an_entity_is_shown_with_masks_and_loaded_whole() -> None:
+    kind = EntityType(Session)
+    data = kind.dump(Login(key="k3y"), {})
+    assert plain_state(data) == {"name": "ada", "key": "*" * 10}
+    assert kind.load(Name(kind.name, "1"), data, kind.version).state == Login(key="k3y")
