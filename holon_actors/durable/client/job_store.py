@@ -301,7 +301,10 @@ class JobStore:
             step=head.step,
             traceback="".join(error_traceback(each.data) for each in failures if each.is_error),
             invalid_events=[
-                InvalidEvent(e.name, values.load_plain(e.value), e.error, e.sent_at) for e in events
+                InvalidEvent(
+                    e.name, values.load_plain(e.value, audience="operator"), e.error, e.sent_at
+                )
+                for e in events
             ],
             version=head.version,
             engine=head.owner,
