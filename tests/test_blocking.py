@@ -8,6 +8,8 @@ import os
 import signal
 import threading
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -32,7 +34,7 @@ from holon_actors import (
     remotable,
 )
 from holon_actors.actors.kernel import _thread_asks
-from holon_actors.blocking import ActorSystem, BlockedLoop, Debugger, Engine
+from holon_actors.blocking import ActorSystem, BlockedLoop, Debugger, Engine, _loop
 from tests.actors.kit import PATIENT
 from tests.support.forks import in_fork
 
@@ -414,3 +416,45 @@ def test_an_actor_drains_and_is_waited_for() -> None:
         assert account.wait_stopped(timeout=30) == "stopped"
         assert balance.result(0) == 100
     assert account.wait_stopped() == "stopped"
+
+
+def test_closing_a_loop_ends_a_call_that_ignores_its_cancellation(monkeypatch):
+    monkeypatch.setattr(_loop, "_LAST_GRACE_S", 0.0)
+    loop, has_begun, waits = _loop.Loop("shop"), threading.Event(), []
+
+    async def stubborn():
+        waits.append(asyncio.current_task())
+        waits[0]._log_destroy_pending = False
+        has_begun.set()
+        with suppress(asyncio.CancelledError):
+            await asyncio.Event().wait()
+        await asyncio.Event().wait()
+
+    with ThreadPoolExecutor(1) as threads:
+        call = threads.submit(loop.run, stubborn())
+        has_begun.wait(30)
+        loop.close()
+        assert isinstance(call.exception(30), SystemNotRunning)
+
+
+def test_a_call_that_reaches_a_loop_after_its_last_turn_raises(monkeypatch):
+    loop = _loop.Loop("shop")
+    monkeypatch.setattr(_loop.Loop, "while_waiting", lambda start: loop.close() or start())
+    with pytest.raises(SystemNotRunning, match="shop has been shut down"):
+        loop.call(int)
+
+
+@pytest.mark.parametrize("kind", [Engine, ActorSystem])
+def test_threads_that_shut_down_together_all_get_the_report(kind):
+    running = kind()
+    with ThreadPoolExecutor(4) as threads:
+        calls = [threads.submit(running.shutdown) for _ in range(4)]
+        assert all(call.result(30) is not None for call in calls)
+
+
+def test_a_stream_of_events_keeps_the_unread_ones_after_the_shutdown():
+    with ActorSystem() as system:
+        events = system.events.stream(DeadLetter)
+        for text in "ab":
+            system.dead_letter(text, None, system.ref("/user/nobody"), "stopped")
+    assert [event.message for event in events] == ["a", "b"]

@@ -31,7 +31,7 @@ def exchanged(loop: Loop, begin: Mapped, items: Iterable[Any]) -> Iterator[Any]:
     source, failure = iter(items), None
     loop.call(exchange.start)
     try:
-        while (event := exchange.events.get()) is not exchange.ended:
+        while (event := exchange.next_event(loop)) is not exchange.ended:
             if event is exchange.input_wanted:
                 taken: list[Any] = []
                 try:
@@ -46,8 +46,7 @@ def exchanged(loop: Loop, begin: Mapped, items: Iterable[Any]) -> Iterator[Any]:
         if failure is not None:
             raise failure
     finally:
-        if not loop.closed:
-            loop.run(exchange.stop())
+        loop.run_unless_closed(exchange.stop())
 
 
 def _read_into(items: list[Any], source: Iterator[Any]) -> None:
@@ -71,6 +70,11 @@ class _Exchange:
         self._room = asyncio.Event()
         self._input: asyncio.Future[list[Any]] | None = None
         self._pumping: asyncio.Task[None] | None = None
+
+    def next_event(self, loop: Loop) -> object:
+        """Wait for an event, in the caller's thread."""
+        with loop.waking(lambda: self.events.put(self.ended)):
+            return self.events.get()
 
     def start(self) -> None:
         self._pumping = asyncio.get_running_loop().create_task(self._pump())

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import os
 import threading
-from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
-from concurrent.futures import Future
-from contextlib import suppress
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterator
+from concurrent.futures import CancelledError, Future, InvalidStateError
+from contextlib import contextmanager, suppress
 from functools import partial
 from types import TracebackType
 from typing import Any, ClassVar, Self, TypeVar
@@ -51,17 +52,23 @@ class Loop:
         self._thread = threading.Thread(
             target=self._serve, name=f"holon-blocking {name}", daemon=True
         )
-        self._closing = False
+        self._is_closed = False
+        self._last_task: asyncio.Task[None] | None = None
+        self._at_end: set[Callable[[], object]] = set()  # without a lock, for signal handlers
         self._made_in = os.getpid()
         self._thread.start()
         self._thread_id = self._thread.ident
 
     def _serve(self) -> None:
-        while not self._closing:
+        while self._last_task is None or not self._last_task.done():
             # An actor that raises SystemExit has already failed: its supervisor and the caller
             # know. In this thread SystemExit would only end the loop, and all callers would hang.
             with suppress(SystemExit, KeyboardInterrupt):
                 self._loop.run_forever()
+        self._thread_id = None  # a later thread may get it
+        self._loop.close()
+        for callback in self._at_end.copy():
+            callback()
 
     def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine on the loop and return its result. Raises `BlockedLoop` and
@@ -69,13 +76,13 @@ class Loop:
         """
         try:
             self.check_may_block()
-            if self._loop.is_closed():
-                raise SystemNotRunning(f"{self._name} has been shut down")
+            if self._is_closed:
+                raise self._shut_down()
         except HolonError:
             coroutine.close()
             raise
         release_loop()
-        start = partial(asyncio.run_coroutine_threadsafe, coroutine, self._loop)
+        start = partial(self._start, coroutine)
         future = start() if Loop.while_waiting is None else Loop.while_waiting(start)
         try:
             result: T = future.result()
@@ -84,10 +91,49 @@ class Loop:
             future.cancel()  # after a Ctrl-C no caller waits for the result
             raise
 
+    def _start(self, coroutine: Coroutine[Any, Any, T]) -> Future[T]:
+        try:
+            future = asyncio.run_coroutine_threadsafe(coroutine, self._loop)
+        except RuntimeError:  # the loop has just closed
+            future = Future()
+        return self.failing_at_end(future, coroutine)
+
+    def failing_at_end(
+        self, future: Future[T], coroutine: Coroutine[Any, Any, T] | None = None
+    ) -> Future[T]:
+        """Return a future, which raises `SystemNotRunning` if the loop ends before it is done."""
+
+        def fail() -> None:
+            if coroutine and inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED:
+                coroutine.close()
+            with suppress(InvalidStateError):
+                future.set_exception(self._shut_down())
+
+        self._call_at_end(fail)
+        future.add_done_callback(lambda _: self._at_end.discard(fail))
+        return future
+
+    @contextmanager
+    def waking(self, wake: Callable[[], object]) -> Iterator[None]:
+        """Call `wake` if the loop ends during the block, in which a thread waits for it."""
+        self._call_at_end(wake)
+        try:
+            yield
+        finally:
+            self._at_end.discard(wake)
+
+    def _call_at_end(self, callback: Callable[[], object]) -> None:
+        self._at_end.add(callback)
+        if self._loop.is_closed():
+            callback()
+
+    def _shut_down(self) -> SystemNotRunning:
+        return SystemNotRunning(f"{self._name} has been shut down")
+
     @property
     def closed(self) -> bool:
-        """True after `close`."""
-        return self._loop.is_closed()
+        """True once `close` was called."""
+        return self._is_closed
 
     @property
     def forked(self) -> bool:
@@ -126,19 +172,30 @@ class Loop:
             while (item := self.run(next_item())) is not _END:
                 yield item
         finally:
-            if not self.closed:
-                self.run(items.aclose())
+            self.run_unless_closed(items.aclose())
+
+    def run_unless_closed(self, coroutine: Coroutine[Any, Any, object]) -> None:
+        """Run a coroutine that is needless once the loop is closed, also by another thread."""
+        try:
+            self.run(coroutine)
+        except (CancelledError, SystemNotRunning):
+            if not self._is_closed:
+                raise
 
     def close(self) -> None:
-        """End the loop and its thread."""
-        if self._loop.is_closed():
-            return
-        self.run(_cancel_tasks())
-        self.run(self._loop.shutdown_asyncgens())
-        self._closing = True
-        self._loop.call_soon_threadsafe(self._loop.stop)
-        self._thread.join()
-        self._loop.close()
+        """End the loop, its thread and all calls that wait for it. Any thread may do so again."""
+        if not self._loop.is_closed():
+            self.check_may_block()
+            release_loop()
+            self._is_closed = True
+            with suppress(RuntimeError):  # another thread has just closed it
+                self._loop.call_soon_threadsafe(self._begin_to_end)
+            self._thread.join()
+
+    def _begin_to_end(self) -> None:
+        if self._last_task is None:
+            self._last_task = self._loop.create_task(_end_tasks())
+            self._last_task.add_done_callback(lambda _: self._loop.stop())
 
 
 # By process id, as a fork inherits neither the thread of a loop nor the owner of a lock.
@@ -155,13 +212,14 @@ def client_loop() -> Loop:
         return _client_loops[pid]
 
 
-async def _cancel_tasks() -> None:
+async def _end_tasks() -> None:
     """Cancel the remaining tasks of user code, as `asyncio.run` does."""
     others = asyncio.all_tasks() - {asyncio.current_task()}
     for task in others:
         task.cancel()
     if others:
         await asyncio.wait(others, timeout=_LAST_GRACE_S)
+    await asyncio.get_running_loop().shutdown_asyncgens()
 
 
 class EndedByBlock:

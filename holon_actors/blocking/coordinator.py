@@ -106,9 +106,8 @@ class Coordinator(EndedByBlock):
 
     def stop(self) -> None:
         """Stop the coordinator and its thread. Does nothing if it is called again."""
-        if not self._loop.closed:
-            self._loop.run(self._coordinator.stop())
-            self._loop.close()
+        self._loop.run_unless_closed(self._coordinator.stop())
+        self._loop.close()
 
     def _end(self, *, failed: bool) -> None:
         self.stop()

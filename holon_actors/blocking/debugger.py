@@ -138,9 +138,8 @@ class Debugger(EndedByBlock):
 
     def stop(self) -> None:
         """Cancel the flow, and stop the thread. Does nothing if it is called again."""
-        if not self._loop.closed:
-            self._loop.run(self._debugger.stop())
-            self._loop.close()
+        self._loop.run_unless_closed(self._debugger.stop())
+        self._loop.close()
 
     def _end(self, *, failed: bool) -> None:
         self.stop()

@@ -346,7 +346,7 @@ class DurableEngine:
             return
         loop.check_may_block()
         try:
-            loop.run(self._engine.shutdown(timeout))
+            loop.run_unless_closed(self._engine.shutdown(timeout))
         finally:
             self._own_loop = None
             self._close(loop)

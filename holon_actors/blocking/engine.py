@@ -167,7 +167,7 @@ class Engine(EndedByBlock):
         of several kinds.
         """
         self._loop.check_process()
-        return self._engine.submit_threadsafe(flow, value, **options)
+        return self._loop.failing_at_end(self._engine.submit_threadsafe(flow, value, **options))
 
     def submit_threadsafe(
         self, flow: Flow[Any, T], value: Any = NO_INPUT, **options: Any
@@ -196,14 +196,20 @@ class Engine(EndedByBlock):
         """Wait up to `timeout` seconds for accepted flows (None: without limit), cancel the rest,
         and stop the thread. Returns the final statistics; so does a second call.
         """
-        if self._stats is None:
+
+        async def shut_down() -> None:
             try:
-                self._stats = self._loop.run(self._engine.shutdown(timeout))
+                self._stats = await self._engine.shutdown(timeout)
             except ResourceError:  # raised after all has stopped
-                self._stats = self.stats()
-                self._loop.close()
+                self._stats = self._engine.stats()
                 raise
-            self._loop.close()
+
+        try:
+            self._loop.run_unless_closed(shut_down())
+        finally:
+            if self._stats is not None:
+                self._loop.close()
+        assert self._stats is not None
         return self._stats
 
     def _end(self, *, failed: bool) -> None:

@@ -64,7 +64,7 @@ class ActorRef(Generic[M]):
         """Send a message and return a future for the reply at once. The message keeps its place
         among those that the thread sends. Cancelling the future cancels the ask.
         """
-        return self.ref.ask_future(message, timeout)
+        return self._loop.failing_at_end(self.ref.ask_future(message, timeout))
 
     def send(self, message: M) -> None:
         """Put a message in the mailbox, and wait while a bounded mailbox is full. Raises

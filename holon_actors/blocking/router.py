@@ -49,9 +49,8 @@ class Router(EndedByBlock):
 
     def stop(self) -> None:
         """Close the links to the nodes, and stop the thread. Does nothing if it is called again."""
-        if not self._loop.closed:
-            self._loop.run(self._router.stop())
-            self._loop.close()
+        self._loop.run_unless_closed(self._router.stop())
+        self._loop.close()
 
     def _end(self, *, failed: bool) -> None:
         self.stop()

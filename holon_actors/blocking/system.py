@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import CancelledError
 from typing import TYPE_CHECKING, Any
 
 from holon_actors import actors
@@ -14,6 +15,7 @@ from holon_actors.actors import (
     Member,
     ShutdownReport,
     Strategy,
+    SystemNotRunning,
     SystemStatistics,
 )
 from holon_actors.blocking._loop import EndedByBlock, Loop
@@ -164,9 +166,13 @@ class ActorSystem(EndedByBlock):
         """Stop all actors and the thread. See `holon_actors.ActorSystem.shutdown`. Returns the
         final report; so does a second call.
         """
-        if self._report is None:
-            self._report = self._loop.run(self._system.shutdown(timeout))
-            self._loop.close()
+
+        async def shut_down() -> None:
+            self._report = await self._system.shutdown(timeout)
+
+        self._loop.run_unless_closed(shut_down())
+        self._loop.close()
+        assert self._report is not None
         return self._report
 
     def _end(self, *, failed: bool) -> None:
@@ -243,10 +249,14 @@ class Events:
         stream = self._loop.call(self._system.events.stream, *types, capacity=capacity)
 
         def events() -> Iterator[Any]:
-            while True:
-                try:
+            try:
+                while True:
                     yield self._loop.run(stream.__anext__())
-                except StopAsyncIteration:
-                    return
+            except StopAsyncIteration:
+                return
+            except (CancelledError, SystemNotRunning):
+                if not self._loop.closed:
+                    raise
+            yield from stream._unread.copy()
 
         return events()

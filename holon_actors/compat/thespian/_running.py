@@ -200,7 +200,8 @@ class Endpoint:
             if self._inbox.empty():
                 left_s = running.patience(left_s)
             try:
-                return self._inbox.get(timeout=None if left_s == math.inf else left_s)
+                with running.holon._loop.waking(lambda: self._inbox.put(None)):
+                    return self._inbox.get(timeout=None if left_s == math.inf else left_s)
             except queue.Empty:
                 if left_s == 0.0 or running.system.clock() >= end:
                     return None
