@@ -1,6 +1,6 @@
 """Durable flows and entities: jobs and actors whose progress and state are in a store.
 
-The names in `__all__` are public. Those imported with `as` are for `holon_actors.blocking`.
+The names in `__all__` are public. Those imported with `as` are for `blocking` and the servers.
 """
 
 from typing import TYPE_CHECKING
@@ -42,6 +42,7 @@ if TYPE_CHECKING:
         StoreUnavailable,
     )
     from holon_actors.durable.schedules import Schedule
+    from holon_actors.durable.served import ServedJobs as ServedJobs
     from holon_actors.errors import ConfigError, OutcomeUnknown
     from holon_actors.flows.errors import FlowTimeout
     from holon_actors.jobs import JobCancelled, JobInfo, JobNotFound, JobTimeout

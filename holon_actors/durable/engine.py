@@ -8,9 +8,10 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import AsyncExitStack, suppress
 from contextvars import Context, copy_context
+from dataclasses import dataclass, field
 from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self
@@ -56,7 +57,7 @@ if TYPE_CHECKING:
     from holon_actors.durable.schedules import Scheduler, StoredScheduler
     from holon_actors.runtime import Engine
 
-__all__ = ["DurableEngine"]
+__all__ = ["DurableEngine", "EngineShare"]
 
 DRAIN_S = 10.0
 _STEPS = 200
@@ -137,6 +138,7 @@ class DurableEngine(ScheduleClient):
         self._isolation = isolation
         self._given_system = system
         self._given_engine: Engine | None = None  # a server's, so that they share resources
+        self._servers: _Servers | None = None  # if one of them has started it
         self._prepares = False  # set by servers and workers: resources open before any job runs
         self._max_jobs: int | None = None  # that it claims, see `holon worker --max-tasks`
         self._runner: JobRunner | None = None
@@ -244,6 +246,20 @@ class DurableEngine(ScheduleClient):
             self._state = "new"
             raise
         self._state = "running"
+
+    async def _start_on(self, engine: Engine, *, is_alone: bool) -> None:
+        """Start with the steps on a server's engine, unless that would override settings. They
+        leave half of its slots to calls, if there are any.
+        """
+        slots = engine.max_concurrency if is_alone else max(1, engine.max_concurrency // 2)
+        has_enough_slots = self._max_concurrency is None or self._max_concurrency <= slots
+        self._resources = tuple(dict.fromkeys((*engine._resources, *self._resources)))
+        has_resources = self._resources == engine._resources
+        if has_enough_slots and has_resources and self._isolation in ("auto", engine._isolation):
+            self._given_engine = engine
+            self._max_concurrency = min(self.max_concurrency, slots)
+        self._prepares = True
+        await self.start()
 
     async def _open(self) -> None:
         connection = self._jobs.connection
@@ -434,6 +450,102 @@ class DurableEngine(ScheduleClient):
         except (TimeoutError, ConfigError):
             _log.warning("the store is unavailable: others take over when this lease has expired")
         jobs.connection.close()
+
+
+@dataclass(eq=False)
+class _Servers:
+    """The servers of a `DurableEngine` that one of them has started."""
+
+    serving: set[EngineShare] = field(default_factory=set)  # those that do not drain
+    running: set[EngineShare] = field(default_factory=set)  # those that have not stopped
+    starting: asyncio.Lock = field(default_factory=asyncio.Lock)
+    left_engine: Engine | None = None  # runs the steps, and its server has stopped
+
+
+class EngineShare:
+    """One server's access to a `DurableEngine`. If that is new, the first server starts it and the
+    last one shuts it down. Otherwise they leave its life cycle alone.
+    """
+
+    def __init__(self, durable: DurableEngine) -> None:
+        self._durable = durable
+        self._servers: _Servers | None = None
+        self.registry = durable._registry
+        self.final_state_of = durable._final_state_of
+
+    @property
+    def jobs(self) -> JobStore:
+        """The jobs of the store, for the running event loop."""
+        return self._durable._jobs
+
+    @property
+    def runner(self) -> JobRunner | None:
+        """The runner, once the engine has started with flows or entities."""
+        return self._durable._runner
+
+    @property
+    def only_submits(self) -> bool:
+        """True if the engine was started elsewhere, as a client."""
+        return self._servers is None and self.runner is None
+
+    async def start(
+        self, engine: Engine, register: Callable[[], object], *, is_alone: bool
+    ) -> None:
+        """Start the `DurableEngine` if it is new, after `register` has added the server's flows.
+        `is_alone` means that `engine` has no calls to run.
+        """
+        durable = self._durable
+        if durable.state in ("draining", "closed"):
+            raise EngineClosed("durable", durable.state)
+        if durable.state == "new" and durable._servers is None:
+            durable._servers = _Servers()
+        servers = self._servers = durable._servers
+        if servers is not None:
+            servers.serving.add(self)
+            servers.running.add(self)
+            async with servers.starting:
+                if durable.state == "new":
+                    register()
+                    await durable._start_on(engine, is_alone=is_alone)
+
+    async def run_jobs(self) -> None:
+        """Start the runner of an engine that a server has started without flows."""
+        if self._servers is not None:
+            async with self._servers.starting:
+                if self.runner is None:
+                    await self._durable._start_runner()
+
+    async def drain(self, timeout: float) -> None:
+        """Release the jobs, unless another server uses the engine."""
+        if (servers := self._servers) is not None:
+            servers.serving.discard(self)
+            if not servers.serving and self.runner and self._durable.state == "running":
+                await self.runner.drain(timeout)
+
+    async def stop(self, timeout: float) -> None:
+        """Shut down the `DurableEngine` if a server has started it, and this is the last one."""
+        servers = self._servers
+        if servers is None or self not in servers.running:
+            return
+        servers.serving.discard(self)
+        servers.running.discard(self)
+        if servers.running:
+            return
+        self._durable._servers = None
+        try:
+            if self._durable.state != "new":
+                await self._durable.shutdown(timeout)
+        finally:
+            if servers.left_engine is not None:
+                await servers.left_engine.shutdown(0.0)
+
+    def takes_over(self, engine: Engine) -> bool:
+        """Return whether steps still need an engine. The last server then shuts it down."""
+        servers = self._servers
+        if servers is None or not servers.running or self._durable._given_engine is not engine:
+            return False
+        servers.left_engine = engine
+        return True
 
 
 async def _first_work(runner: JobRunner) -> None:

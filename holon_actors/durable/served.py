@@ -8,11 +8,10 @@ import re
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress
 from contextvars import ContextVar
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Any
-from weakref import WeakKeyDictionary
 
 from holon_transports.errors import CodecError
 
@@ -27,7 +26,7 @@ from holon_actors.durable.client import (
 )
 from holon_actors.durable.codec import load_error, values
 from holon_actors.durable.connection import POLL_S, UNAVAILABLE_S, current_engine
-from holon_actors.durable.engine import DurableEngine
+from holon_actors.durable.engine import DurableEngine, EngineShare
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.host import prepare_steps
 from holon_actors.durable.replay import compiled
@@ -37,7 +36,7 @@ from holon_actors.flows import Flow, FlowInputError
 from holon_actors.flows.flow import goes_by_kind
 from holon_actors.flows.stages import is_durable
 from holon_actors.jobs import FINISHED, JobNotFound, JobTimeout
-from holon_actors.runtime import Engine, EngineClosed
+from holon_actors.runtime import Engine
 from holon_actors.runtime.flow_spans import tracer_of
 from holon_actors.runtime.options import level_of
 from holon_actors.runtime.outcomes import error_of_run, is_in_flow
@@ -62,24 +61,10 @@ AnyFlow = Flow[Any, Any]
 
 _RETRY_S = 1.0
 _STORING_MIN_S = 2.0  # that a call with a shorter timeout gets to store its job
-_DEFAULT_STEPS = 200  # `DurableEngine(max_concurrency)`
-_SCHEDULED = re.compile(r"@\d{4}-\d\d-\d\dT[\d:.]+Z")  # follows the name of a schedule
+_SCHEDULED = re.compile(r"@\d{4}-\d\d-\d\dT\d\d:\d\d:[\d.]+Z")  # follows the name of a schedule
 _UNTYPED = ResultEncoder(Any)
 
 _log = logging.getLogger("holon_actors.durable")
-
-
-@dataclass(eq=False)
-class _Users:
-    """The servers of a `DurableEngine` that one of them has started."""
-
-    serving: set[ServedJobs] = field(default_factory=set)  # those that do not drain
-    running: set[ServedJobs] = field(default_factory=set)  # those that have not stopped
-    starting: asyncio.Lock = field(default_factory=asyncio.Lock)
-    shared_engine: Engine | None = None  # runs the steps, and its server has stopped
-
-
-_users: WeakKeyDictionary[DurableEngine, _Users] = WeakKeyDictionary()
 
 
 class ServedJobs:
@@ -90,7 +75,7 @@ class ServedJobs:
     def __init__(self, store: StoreSetting) -> None:
         self._store = store
         self.durable = store if isinstance(store, DurableEngine) else DurableEngine(store)
-        self._users: _Users | None = None  # None if its life cycle is not the servers'
+        self._share = EngineShare(self.durable)
         self._flows: dict[str, dict[str | None, AnyFlow]] = {}  # by name in the store, and version
         self._names: dict[AnyFlow, str] = {}
         self._waits: dict[asyncio.Timeout, asyncio.Task[Any] | None] = {}
@@ -101,7 +86,7 @@ class ServedJobs:
     @property
     def unavailable_reason(self) -> str | None:
         """Why the store is unavailable, or None. Only an engine that runs jobs keeps polling it."""
-        runner = self.durable._runner
+        runner = self._share.runner
         if runner is not None and self.durable.state != "running":
             return "the durable engine has stopped"
         failure = None if runner is None else runner.connection.failure
@@ -110,7 +95,7 @@ class ServedJobs:
     @property
     def systems(self) -> tuple[ActorSystem, ...]:
         """The actor system of the `DurableEngine`, once it has one."""
-        runner = self.durable._runner
+        runner = self._share.runner
         return (
             ()
             if runner is None or runner.connection.loop is not self._loop
@@ -123,55 +108,35 @@ class ServedJobs:
         """Start the `DurableEngine` if it is new, with its steps on `engine`."""
         if not isinstance(self._store, DurableEngine) and self.durable.state != "new":
             self.durable = DurableEngine(self._store)  # an ASGI application starts again
-        durable = self.durable
+            self._share = EngineShare(self.durable)
         served = list(flows)
-        if durable.state in ("draining", "closed"):
-            raise EngineClosed("durable", durable.state)
         self._has_drained = False
         self._loop = asyncio.get_running_loop()
         self._engine = engine
-        if durable.state == "new":
-            _users.setdefault(durable, _Users())
-        users = self._users = _users.get(durable)
-        if users is not None:
-            users.serving.add(self)
-            users.running.add(self)
-            async with users.starting:
-                if durable.state == "new":
-                    _share(engine, durable, is_alone=all(is_durable(s.flow) for s in served))
-                    self._register(served)
-                    durable._prepares = True
-                    await durable.start()
+        is_alone = all(is_durable(each.flow) for each in served)
+        await self._share.start(engine, partial(self._register, served), is_alone=is_alone)
         await self.add(served)
 
     async def add(self, flows: Iterable[ServedFlow]) -> None:
         """Run jobs of the durable ones among some flows, and open the resources of their steps."""
-        durable = self.durable
-        added = self._register(flows)
-        if added and self._users is not None:
-            async with self._users.starting:
-                if durable._runner is None:  # it has had no flows so far
-                    await durable._start_runner()
-        if (
-            durable._runner is None
-            or durable._runner.connection.loop is not asyncio.get_running_loop()
-        ):
+        if added := self._register(flows):
+            await self._share.run_jobs()
+        runner, registry = self._share.runner, self._share.registry
+        if runner is None or runner.connection.loop is not asyncio.get_running_loop():
             return
-        registry = durable._registry
         registry.find_fallbacks()
         runnable = [each for each in added if self._names[each] not in registry.missing_labels]
-        await prepare_steps(durable._runner.engine, runnable, registry.labels)
+        await prepare_steps(runner.engine, runnable, registry.labels)
 
     def _register(self, flows: Iterable[ServedFlow]) -> list[AnyFlow]:
-        registry = self.durable._registry
+        registry = self._share.registry
         added = []
-        only_submits = self._users is None and self.durable._runner is None
         for served in (each for each in flows if is_durable(each.flow)):
             flow = served.flow
             compiled(flow)
             values.allow_flow(flow)
             name = self._names.get(flow) or registry.registered_name(flow) or served.name
-            if not only_submits:
+            if not self._share.only_submits:
                 registry.add(name, flow)
                 if not goes_by_kind(flow):
                     registry.add_alias(flow)
@@ -182,18 +147,13 @@ class ServedJobs:
 
     def release(self) -> None:
         """Start no further step, and release all jobs to other engines. Calls still store jobs."""
-        if (runner := self.durable._runner) is not None:
+        if (runner := self._share.runner) is not None:
             runner.tasks.spawn(runner.drain(None))
 
     async def drain(self, timeout: float) -> None:
         """Release the jobs if no other server uses the engine, and stop the waits of calls."""
-        users = self._users
-        runner = self.durable._runner
         try:
-            if users is not None:
-                users.serving.discard(self)
-                if not users.serving and runner is not None and self.durable.state == "running":
-                    await runner.drain(timeout)
+            await self._share.drain(timeout)
         finally:
             self.end_waits()
 
@@ -208,35 +168,18 @@ class ServedJobs:
 
     async def stop(self, timeout: float = 0.0) -> None:
         """Shut down the `DurableEngine` if a server has started it, and this is the last one."""
-        users = self._users
-        if users is None or self not in users.running:
-            return
-        users.serving.discard(self)
-        users.running.discard(self)
-        if users.running:
-            return
-        del _users[self.durable]
-        try:
-            if self.durable.state != "new":
-                await self.durable.shutdown(timeout)
-        finally:
-            if users.shared_engine is not None:
-                await users.shared_engine.shutdown(0.0)
+        await self._share.stop(timeout)
 
     def takes_over(self, engine: Engine) -> bool:
         """Return whether steps still need an engine. The last server then shuts it down."""
-        users = self._users
-        if users is None or not users.running or self.durable._given_engine is not engine:
-            return False
-        users.shared_engine = engine
-        return True
+        return self._share.takes_over(engine)
 
     # --- calls ---
 
     async def answer(self, call: Call, served: ServedFlow, data: Any, wait_s: float) -> Answer:
         """Store the job of a call, and wait for it. See `Call.job_wait`."""
         key = call.idempotency_key
-        rng = self.durable._jobs.connection.rng
+        rng = self._share.jobs.connection.rng
         job_id = call.job_id or (rng.randbytes(16).hex() if key is None else None)
         job_id = job_id or job_id_of(call.caller, key)
         tracer = None if self._engine is None else tracer_of(self._engine)
@@ -249,7 +192,7 @@ class ServedJobs:
         self, call: Call, served: ServedFlow, job_id: str, data: Any, wait_s: float
     ) -> Answer:
         flow = served.flow
-        jobs = self.durable._jobs
+        jobs = self._share.jobs
         try:
             check_id("idempotency-key", job_id)
             name = self._names.get(flow, served.name)
@@ -272,7 +215,7 @@ class ServedJobs:
         """Return the stored job's row, or the error. A write may be applied after its caller
         has got an error, so a call that cannot name its job again writes nothing during an outage.
         """
-        jobs = self.durable._jobs
+        jobs = self._share.jobs
         job_id = job.head.id
         is_named = call.job_id is not None or call.idempotency_key is not None
         timeout_s = inf if call.job_id or call.timeout is None else call.timeout
@@ -285,7 +228,10 @@ class ServedJobs:
                 may_repeat = is_named
                 if call.idempotency_key == job_id:
                     return await self._create_for_key(job, flow)
-                return await jobs.create(job)
+                head = await jobs.create(job)
+                if call.job_id is None and not _is_visible(head, call.caller):
+                    raise errors.KeyReused(job_id)
+                return head
         except errors.KeyReused:
             return Answer(Code.KEY_REUSED, error=errors.KeyReused(call.idempotency_key or job_id))
         except (errors.StoreUnavailable, ConfigError) as error:
@@ -296,7 +242,7 @@ class ServedJobs:
         """Store the job of a record with a key. The key is its id, unless another flow's job has
         that: several groups may read the record. The id is then derived from the flow and the key.
         """
-        jobs = self.durable._jobs
+        jobs = self._share.jobs
         key = job.head.id
         derived = job_id_of("record", job.head.flow, key)
         while True:
@@ -321,7 +267,7 @@ class ServedJobs:
             with suppress(TimeoutError, errors.StoreUnavailable, ConfigError):  # it is stored
                 async with wait:
                     self._waits[wait] = asyncio.current_task()
-                    final = await self.durable._final_state_of(state.id, skips_time=wait_s == inf)
+                    final = await self._share.final_state_of(state.id, skips_time=wait_s == inf)
                     return _state_of(*final, state.flow)
         finally:
             self._waits.pop(wait, None)
@@ -349,7 +295,7 @@ class ServedJobs:
             state = await self._read(job_id, caller)
             if not cancel or state.status in FINISHED:
                 return state
-            await self.durable._jobs.cancel(job_id)
+            await self._share.jobs.cancel(job_id)
             return await self._read(job_id, caller)
 
         return await self._answer_about(job_id, read_state)
@@ -360,22 +306,26 @@ class ServedJobs:
         async def open_reader() -> object:
             head, _, _ = await self._own_job(job_id, caller)
             # With the job's row, the reader rejects a later job that has the same id.
-            return partial(self._next_update, StreamPosition(job_id, after, head))
+            return partial(self._next_update, StreamPosition(job_id, after, head), caller)
 
         return await self._answer_about(job_id, open_reader)
 
-    async def _next_update(self, position: StreamPosition) -> StreamUpdate | None:
+    async def _next_update(
+        self, position: StreamPosition, caller: str | None
+    ) -> StreamUpdate | None:
         try:
-            return await self.durable._jobs.streams.next_update(position, _sent_value)
+            update = await self._share.jobs.streams.next_update(position, _sent_value)
+            self._check_access(position.head, caller)  # the row that was read with the update
         except JobNotFound:
             return None
         except (CodecError, ConfigError) as error:
             _log.warning("the stream of job %r is closed: %s", position.job_id, error)
             return None
+        return update
 
     async def _answer_about(self, job_id: str, read: Callable[[], Awaitable[object]]) -> Answer:
         try:
-            async with self.durable._jobs.connection.time_limit(job_id):
+            async with self._share.jobs.connection.time_limit(job_id):
                 return Answer(Code.OK, await read())
         except JobNotFound:
             return Answer(Code.NOT_FOUND, error=JobNotFound(f"there is no job {job_id!r}"))
@@ -386,7 +336,7 @@ class ServedJobs:
     async def _read(self, job_id: str, caller: str | None) -> JobState:
         others = keys.outcome, output_rows.progress_key
         head, flow, (outcome, progress) = await self._own_job(job_id, caller, others)
-        (head,) = await with_paused_children(self.durable._jobs.connection, [head])
+        (head,) = await with_paused_children(self._share.jobs.connection, [head])
         state = _state_of(head, None if outcome is None else Outcome.of(outcome.value), flow)
         return replace(state, progress=progress_of(progress, _sent_value))
 
@@ -396,24 +346,37 @@ class ServedJobs:
         """Return a job's row, its flow, and its rows with some other keys. Raises `JobNotFound`
         also if the caller may not see the job.
         """
-        if not job_id or _SCHEDULED.search(job_id):
+        if not job_id:
             raise JobNotFound(job_id)
         wanted = [key_of(job_id) for key_of in others]
-        row, *rows = await self.durable._jobs.connection.get_job(job_id, *wanted)
-        head = None if row is None else Head.of(row.value)
-        if head is None or head.is_being_deleted or head.caller != caller:
+        row, *rows = await self._share.jobs.connection.get_job(job_id, *wanted)
+        if row is None:
             raise JobNotFound(job_id)
-        if (flow := self._flow_of(head)) is None:
-            raise JobNotFound(job_id)
-        return head, flow, rows
+        head = Head.of(row.value)
+        return head, self._check_access(head, caller), rows
+
+    def _check_access(self, head: Head | None, caller: str | None) -> AnyFlow:
+        """Return the flow of a job. Raises `JobNotFound` unless the caller may see the job."""
+        if head is None or not _is_visible(head, caller) or (flow := self._flow_of(head)) is None:
+            raise JobNotFound("there is no such job")
+        return flow
 
     def _flow_of(self, head: Head) -> AnyFlow | None:
-        """Return the flow of a job. Without its result type, hidden fields would be shown."""
-        catalog = self.durable._registry.catalog
+        """Return the flow of a job, if this server serves it under any name."""
         versions = self._flows.get(head.flow) or {
-            each.version: each.flow for each in catalog if each.name == head.flow
+            each.version: each.flow
+            for each in self._share.registry.catalog
+            if each.name == head.flow and each.flow in self._names
         }
         return versions.get(head.version) or next(reversed(versions.values()), None)
+
+
+def _is_visible(head: Head, caller: str | None) -> bool:
+    """Return whether a job is a caller's. Those of schedules have no caller, and anybody can guess
+    their ids, so callers without an identity do not get them.
+    """
+    is_scheduled = head.caller is None and _SCHEDULED.search(head.id) is not None
+    return head.caller == caller and not is_scheduled and not head.is_being_deleted
 
 
 async def _in_span(
@@ -442,20 +405,6 @@ async def _in_span(
         parent_id = "" if call.trace is None else call.trace.span_id
         tracer.record(own, parent_id, served.name, "served", began, error, {"job_id": job_id})
     return answered
-
-
-def _share(engine: Engine, durable: DurableEngine, *, is_alone: bool) -> None:
-    """Run steps on a server's engine, unless that would override settings. They leave half of its
-    slots to calls, if there are any.
-    """
-    slots = engine.max_concurrency if is_alone else max(1, engine.max_concurrency // 2)
-    is_default = durable._max_concurrency in (None, _DEFAULT_STEPS)
-    has_enough_slots = is_default or durable.max_concurrency <= slots
-    durable._resources = tuple(dict.fromkeys((*engine._resources, *durable._resources)))
-    has_resources = durable._resources == engine._resources
-    if has_enough_slots and has_resources and durable._isolation in ("auto", engine._isolation):
-        durable._given_engine = engine
-        durable.max_concurrency = min(durable.max_concurrency, slots)
 
 
 def _state_of(head: Head, outcome: Outcome | None, flow: AnyFlow) -> JobState:

@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
 
+from holon_actors import durable
 from holon_actors.actors import ActorSystem
 from holon_actors.actors.kernel.address import check_name
 from holon_actors.actors.kernel.component import Component
@@ -41,7 +42,6 @@ from holon_actors.serving import (
     IdempotencyStore,
 )
 from holon_actors.serving.catalog import Flows, ServedFlow
-from holon_actors.serving.jobs import jobs_at
 from holon_actors.serving.last_notice import give_last_notice
 from holon_actors.serving.lifecycle import FlowHost, check_first_start, default_engine, flow_server
 from holon_actors.serving.parameters import match_of
@@ -113,7 +113,7 @@ class MeshNode(FlowHost):
         self._catalog = Catalog(flows)
         self._engine = engine or default_engine()
         self._store = idempotency_store
-        self._jobs = jobs_at(store)
+        self._jobs = None if store is None else durable.ServedJobs(store)
         self._drain_delay_s = drain_delay
         self._use_system(
             system,

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     StoreSetting = str | os.PathLike[str] | DurableEngine
 
-__all__ = ["JobState", "Jobs", "StreamUpdate", "check_without_store", "job_id_of", "jobs_at"]
+__all__ = ["JobState", "Jobs", "StreamUpdate", "check_without_store", "job_id_of"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +89,7 @@ class Jobs(Protocol):
     async def follow(self, job_id: str, caller: str | None, after: int) -> Answer:
         """Return a reader of a caller's job as the value of an answer. Each call of it waits for
         the next `StreamUpdate`, whose values are JSON values and bytes. It returns None if the job
-        has been deleted, or cannot be read.
+        has been deleted, is no longer the caller's, or cannot be read.
         """
 
     def release(self) -> None:
@@ -106,15 +106,6 @@ class Jobs(Protocol):
 
     def takes_over(self, engine: Engine) -> bool:
         """Return whether steps still need an engine. The last server then shuts it down."""
-
-
-def jobs_at(store: StoreSetting | None) -> Jobs | None:
-    """Return the jobs for a server's `store=`. Raises `ConfigError`."""
-    if store is None:
-        return None
-    from holon_actors.durable.served import ServedJobs  # noqa: PLC0415  # a higher layer
-
-    return ServedJobs(store)
 
 
 def job_id_of(*parts: object) -> str:

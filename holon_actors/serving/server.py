@@ -10,13 +10,14 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from contextvars import Context as VariableContext
 from contextvars import copy_context
 from copy import deepcopy
 from functools import partial
 from math import inf
-from typing import Any
+from typing import Any, Generic, TypeVar
+from weakref import WeakSet
 
 from holon_actors.flows import Context, Flow, FlowInputError, coerce_input
 from holon_actors.flows.json_input import InputTypes
@@ -46,7 +47,13 @@ from holon_actors.serving.answers import answer_to_error, code_of_error, log_fai
 from holon_actors.serving.call import Answer, Call, Code
 from holon_actors.serving.catalog import Catalog, ServedFlow
 from holon_actors.serving.each import each
-from holon_actors.serving.errors import FlowNotServed, ServerDraining, StreamNeeded, TooManyStreams
+from holon_actors.serving.errors import (
+    FlowNotServed,
+    ServerDraining,
+    ServingError,
+    StreamNeeded,
+    TooManyStreams,
+)
 from holon_actors.serving.idempotency import IdempotencyStore
 from holon_actors.serving.jobs import Jobs
 from holon_actors.serving.large_results import is_large
@@ -63,6 +70,7 @@ from holon_actors.util.random_source import RandomSource
 
 __all__ = ["FlowServer"]
 
+S = TypeVar("S")
 Put = Callable[[Any], Awaitable[None]]
 
 TIMEOUT_S = 30.0  # of a call that tells none
@@ -115,8 +123,8 @@ class FlowServer:
         self._draining = False
         self._cancelling = False  # the drain has taken too long
         self._running: dict[asyncio.Future[Any], None] = {}  # in order, as simulations need
-        self._streams: dict[Execution[Any], None] = {}
-        self._streams_max = max_streams
+        self._streams = OpenStreams[Execution[Any]](max_streams)
+        self._closed_streams = WeakSet[Execution[Any]]()  # for those of other callers
         self._detached: dict[asyncio.Task[Answer], None] = {}
         self._in_flight = 0
         self._idle = asyncio.Event()  # set when the last call ends during a drain
@@ -309,6 +317,9 @@ class FlowServer:
                 raise
         finally:
             self._running.pop(execution, None)
+        if execution.cancelled() and execution in self._closed_streams:
+            text = "the server has too many open streams, and closed this one for another caller"
+            return Answer(Code.CANCELLED, error=ServingError(text))
         return await self._converted(call, _answer_of(execution))
 
     async def _run_as_job(self, jobs: Jobs, call: Call, served: ServedFlow) -> Answer:
@@ -422,7 +433,7 @@ class FlowServer:
         data = self._input_of(call, served)
         timeout = None if timeout_s == inf else timeout_s
         if put is not None:
-            return self._stream_submitted(flow, data, put, timeout)
+            return self._stream_submitted(flow, data, put, timeout, call.caller)
         return submit_now(
             self.engine, flow, data, timeout=timeout, priority=call.priority, placement=placement
         )
@@ -436,14 +447,16 @@ class FlowServer:
         return ExternalInput(data) if self._external and not call.each else data
 
     def _stream_submitted(
-        self, flow: Flow[Any, Any], data: Any, put: Put, timeout: float | None
+        self, flow: Flow[Any, Any], data: Any, put: Put, timeout: float | None, caller: str | None
     ) -> Execution[Any]:
         """Begin a stream. It may stay open for hours, so streams have a limit apart from slots."""
-        if len(self._streams) >= self._streams_max:
-            raise TooManyStreams(self._streams_max, DRAIN_RETRY_S)
+        self._streams.check_admits(caller)
         execution = submit_stream(self.engine, flow, data, put, timeout=timeout, keeps_slot=False)
-        self._streams[execution] = None
-        execution.add_done_callback(self._streams.pop, context=VariableContext())
+        self._streams.add(execution, caller)
+        execution.add_done_callback(self._streams.discard, context=VariableContext())
+        if (excess := self._streams.pop_excess()) is not None:
+            self._closed_streams.add(excess)
+            excess.cancel()
         return execution
 
     def _each_of(self, served: Flow[Any, Any]) -> tuple[Flow[Any, Any], Placement]:
@@ -511,6 +524,51 @@ def _answer_of(execution: Execution[Any]) -> Answer:
     if error is None:
         return Answer(Code.OK, execution.result())
     return answer_to_error(error, execution.flow.meta.name)
+
+
+class OpenStreams(Generic[S]):
+    """The open streams of a server, within a limit that callers share.
+
+    A caller may use all that others do not need. At the limit, the one with the most streams loses
+    its newest to a caller that has at least two fewer. All without an identity are one caller.
+    """
+
+    def __init__(self, limit: int) -> None:
+        self._limit = limit
+        self._callers: dict[S, str | None] = {}
+        self._counts: Counter[str | None] = Counter()
+
+    def __len__(self) -> int:
+        return len(self._callers)
+
+    def __iter__(self) -> Iterator[S]:
+        return iter(self._callers)
+
+    def check_admits(self, caller: str | None) -> None:
+        """Raise `TooManyStreams` unless a caller may open another stream."""
+        if len(self) >= self._limit and self._counts[caller] + 2 > max(self._counts.values()):
+            raise TooManyStreams(self._limit, DRAIN_RETRY_S)
+
+    def add(self, stream: S, caller: str | None) -> None:
+        """Count a stream. Call `pop_excess` once it is certain to open."""
+        self._callers[stream] = caller
+        self._counts[caller] += 1
+
+    def discard(self, stream: S) -> None:
+        """Stop counting a stream, if it is counted."""
+        if stream in self._callers:
+            caller = self._callers.pop(stream)
+            self._counts[caller] -= 1
+            if not self._counts[caller]:
+                del self._counts[caller]
+
+    def pop_excess(self) -> S | None:
+        """Remove and return the stream to close, if there are too many."""
+        if len(self) <= self._limit:
+            return None
+        stream = max(reversed(self._callers), key=lambda each: self._counts[self._callers[each]])
+        self.discard(stream)
+        return stream
 
 
 class DropLimit:

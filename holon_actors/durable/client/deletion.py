@@ -138,7 +138,11 @@ class Deletion:
 
     async def _forget_unique(self, heads: Sequence[Head]) -> None:
         """Delete the rows that name these jobs for `if_queued`, unless they name later ones."""
-        wanted = {keys.unique_job(head.flow, head.key or ""): None for head in heads}
+        wanted = {
+            keys.unique_job(head.flow, head.key or "", caller): None
+            for head in heads
+            for caller in (head.caller, None)
+        }
         ids = {head.id for head in heads}
         rows = [row for row in await self._get([*wanted]) if row and unpack(row.value)[0] in ids]
         await self._delete_rows(rows)

@@ -25,7 +25,7 @@ _Submit = tuple[NewJob, SubmitOptions]
 
 @dataclass
 class _Burst:
-    """The concurrent submits with `if_queued` to one queue. The first stores those behind it."""
+    """The concurrent submits with `if_queued` of one caller to one queue. The first stores all."""
 
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     waiting: dict[NewJob, SubmitOptions] = field(default_factory=dict)
@@ -67,12 +67,11 @@ class KeyedSubmits:
         return times
 
     async def create_unless_queued(self, job: NewJob, options: SubmitOptions) -> Head:
-        """Return the queue's job that was submitted in this way and has not started, or store one.
-
-        One row of the queue names that job, and guards its creation.
+        """Return the caller's job in the queue that was submitted in this way and has not started,
+        or store one. One row names that job, and guards its creation.
         """
         assert job.head.key is not None
-        key = keys.unique_job(job.head.flow, job.head.key)
+        key = keys.unique_job(job.head.flow, job.head.key, job.head.caller)
         burst = self._bursts.setdefault(key, _Burst())
         burst.waiting[job] = options
         try:
@@ -101,9 +100,7 @@ class KeyedSubmits:
         connection = self._connection
         job, options = submits[0]
         timed = [*zip(submits, await self.next_times(submits), strict=True)]
-        (row,) = await connection.get([key])
-        (found,) = await connection.get([keys.head(unpack(row.value)[0])]) if row else [None]
-        queued = JobRows.of(found) if found else None
+        row, queued = await self._last_job(key, job.head)
         if queued is not None and queued.head.nonce == job.head.nonce:
             return queued.head  # a write without a response was applied
         if queued is None or not life_cycle.takes_submits(queued.head, timed[-1][1]):
@@ -125,6 +122,17 @@ class KeyedSubmits:
         (own,) = await connection.get([keys.head(job.head.id)])
         return None if own is None else Head.of(own.value)
 
+    async def _last_job(self, key: bytes, new: Head) -> tuple[Row | None, JobRows | None]:
+        """Return a caller's row, and its last job. Versions before 0.4.0 name the jobs of all
+        callers in one row, and their "replace" changes the caller.
+        """
+        get = self._connection.get
+        rows = await get([*dict.fromkeys([key, keys.unique_job(new.flow, new.key or "")])])
+        named = rows[0] or rows[-1]
+        (found,) = await get([keys.head(unpack(named.value)[0])]) if named else [None]
+        last = JobRows.of(found) if found else None
+        return rows[0], last if last and last.head.caller == new.caller else None
+
 
 def last_in_queue(head: Head) -> Range:
     """Return the range of the last job that waits with a job's flow, key and priority."""
@@ -139,7 +147,7 @@ def time_in(wanted: Range, row: Row) -> float:
 
 def _replace(queued: JobRows, new: NewJob, now: float, options: SubmitOptions) -> None:
     head = queued.head
-    for name in ("digests", "caller", "priority", "version", "any_version", "span", "tags"):
+    for name in ("digests", "priority", "version", "any_version", "span", "tags"):
         setattr(head, name, getattr(new.head, name))
     queued.set_input(new.given.packed())
     start = now + new.ranked_delay(options, now, queued)

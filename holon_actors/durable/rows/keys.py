@@ -252,9 +252,11 @@ def key_queue(flow: str, key: str) -> bytes:
     return KEY_QUEUES + text(flow) + text(key)
 
 
-def unique_job(flow: str, key: str) -> bytes:
-    """Return the key of the row that names the last job with `if_queued`."""
-    return b"d" + text(flow) + text(key)
+def unique_job(flow: str, key: str, caller: str | None = None) -> bytes:
+    """Return the key of the row that names a caller's last job with `if_queued`. Before 0.4.0, all
+    callers use the row of None.
+    """
+    return b"d" + text(flow) + text(key) + (b"" if caller is None else text(caller))
 
 
 def notices(flow: str, key: str | None) -> bytes:

@@ -8,6 +8,7 @@ from collections.abc import Coroutine
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
+from holon_actors import durable
 from holon_actors.actors import Actor, ActorRef, Backoff, Child, OneForOne, Supervisor
 from holon_actors.actors.kernel.component import Component
 from holon_actors.errors import HolonError
@@ -20,7 +21,6 @@ from holon_actors.integrations.consuming.settings import ConsumerSettings
 from holon_actors.integrations.consuming.source import Source
 from holon_actors.runtime import Engine
 from holon_actors.serving import Catalog, IdempotencyStore
-from holon_actors.serving.jobs import jobs_at
 from holon_actors.serving.lifecycle import DRAIN_S, FlowServing, check_first_start, flow_server
 from holon_actors.telemetry.metric_values import Readings
 from holon_actors.typed_values.units import to_seconds
@@ -58,7 +58,7 @@ class Consumer(FlowServing):
         self._settings = settings
         self._engine = engine or Engine(max_concurrency=slots, queue_size=2 * slots)
         self._store = idempotency_store
-        self._jobs = jobs_at(store)
+        self._jobs = None if store is None else durable.ServedJobs(store)
         self._session: Session | None = None
         self._keeper: ActorRef[Any] | None = None
         self._opened: asyncio.Future[None] | None = None  # what `start` waits for

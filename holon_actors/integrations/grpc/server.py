@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_transports import EndpointInUse
 
+from holon_actors import durable
 from holon_actors.errors import MissingExtra
 from holon_actors.flows.durations import Duration
 from holon_actors.integrations.grpc.proto_file import SERVICE
@@ -24,7 +25,6 @@ from holon_actors.serving import (
 from holon_actors.serving.authentication import Authenticator
 from holon_actors.serving.bearer_tokens import BearerTokens
 from holon_actors.serving.catalog import Flows
-from holon_actors.serving.jobs import jobs_at
 from holon_actors.serving.lifecycle import (
     FlowServing,
     check_first_start,
@@ -158,7 +158,7 @@ class GrpcServer(FlowServing):
         self._timeout_s = None if timeout is None else parse_duration(timeout, "timeout")
         check_integer("max_streams", max_streams, 1)
         self._max_streams = max_streams
-        jobs = self._jobs = jobs_at(store)
+        jobs = self._jobs = None if store is None else durable.ServedJobs(store)
         self._authenticator = None if authenticate is None else Authenticator(authenticate, jobs)
         self._credentials = credentials
         self._store = idempotency_store

@@ -13,21 +13,29 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from typing import Any, Self
 
-from holon_actors.integrations.http.conditions import unmet_condition
+from holon_actors.integrations.http.conditions import READS, unmet_condition
 from holon_actors.integrations.http.flow_headers import has_body, with_settings_of
 from holon_actors.integrations.http.messages import Request, Response
 from holon_actors.integrations.http.routes import Endpoint
 from holon_actors.serving import Answer, Call, Code, FlowServer
-from holon_actors.serving.errors import late_response
+from holon_actors.serving.errors import StoreUnavailable, late_response
 from holon_actors.typed_values.responses import Response as FlowResponse
 from holon_actors.typed_values.results import ResultEncoder
 
-__all__ = ["ALIVE_S", "COMMENT", "UNBUFFERED", "event_stream", "one_line", "server_sent_event"]
+__all__ = [
+    "ALIVE_S",
+    "COMMENT",
+    "event_response",
+    "event_stream",
+    "one_line",
+    "reconnection",
+    "server_sent_event",
+]
 
 Frame = Callable[[str, bytes], bytes]
 ALIVE_S = 15.0  # between two signs of life: proxies end connections that are silent for a minute
 COMMENT = b":\n\n"  # readers of events ignore it
-UNBUFFERED = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}  # headers for proxies
+_UNBUFFERED = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}  # headers for proxies
 # They end a line for some readers, such as `str.splitlines`, and JSON allows them in a text.
 _BREAKS = {text.encode(): f"\\u{ord(text):04x}".encode() for text in "\x85\u2028\u2029"}
 
@@ -49,6 +57,28 @@ def _line(event: str, data: bytes) -> bytes:
     return one_line(data) + b"\n"
 
 
+def event_response(body: bytes = b"") -> Response:
+    """Return a response with server-sent events."""
+    headers = {"Content-Type": "text/event-stream", **_UNBUFFERED}
+    return Response(status=200, headers=headers, body=body)
+
+
+def reconnection(answer: Answer, request: Request) -> Response | None:
+    """Return a stream that closes at once, if an `EventSource` has met a temporary error: it would
+    never reconnect after a 503. It cannot send `Request-Timeout`, which `HttpClient` always does.
+    """
+    headers = request.headers
+    wants_events = request.method in READS and "event-stream" in headers.get("accept", "")
+    if not answer.code.has_not_begun or not wants_events or "request-timeout" in headers:
+        return None
+    cause = "the server is overloaded"
+    if answer.code is Code.DRAINING:
+        cause = "the server is shutting down"
+    elif isinstance(answer.error, StoreUnavailable):
+        cause = "the store is unavailable"
+    return event_response(f": {cause}\n\n".encode())
+
+
 async def event_stream(
     server: FlowServer,
     call: Call,
@@ -67,7 +97,7 @@ async def event_stream(
         items.answering.add_done_callback(lambda _: files.close())
     first = await items.begin()
     if first.code is not Code.OK:
-        return problem_of(first)
+        return reconnection(first, request) or problem_of(first)
     settings = items.settings
     status = endpoint.status if settings is None else settings.status or endpoint.status
     response = Response(status=status)
@@ -75,7 +105,7 @@ async def event_stream(
     if sends_items:
         kind = "text/event-stream" if as_events else "application/x-ndjson"
         response.headers["Content-Type"] = kind
-        response.headers |= UNBUFFERED
+        response.headers |= _UNBUFFERED
     with_settings_of(settings, response)
     instead = None if settings is None else unmet_condition(request, response)
     if sends_items and instead is None and request.method != "HEAD":

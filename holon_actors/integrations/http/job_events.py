@@ -22,7 +22,7 @@ from holon_actors.integrations.http.problems import problem, problem_of
 from holon_actors.serving import Answer, Code
 from holon_actors.serving.errors import ServerDraining, TooManyStreams
 from holon_actors.serving.jobs import Jobs, StreamUpdate
-from holon_actors.serving.server import DRAIN_RETRY_S
+from holon_actors.serving.server import DRAIN_RETRY_S, OpenStreams
 from holon_actors.serving.signals import observing_signals
 
 __all__ = ["JobEvents"]
@@ -44,9 +44,8 @@ class JobEvents:
 
     def __init__(self, jobs: Jobs, limit: int, *, observes_signals: bool) -> None:
         self._jobs = jobs
-        self._limit = limit
         self._observes_signals = observes_signals
-        self._open: dict[_Stream, None] = {}
+        self._open = OpenStreams[_Stream](limit)
         self._observing = ExitStack()
         self._clock = asyncio.get_running_loop().time
         self._closed_until = -inf
@@ -65,30 +64,34 @@ class JobEvents:
             return problem(400, str(error))
         if self._clock() < self._closed_until:
             return _rejection(_DRAINING, request)
-        if len(self._open) >= self._limit:
-            full = TooManyStreams(self._limit, DRAIN_RETRY_S)
-            return problem_of(Answer(Code.OVERLOADED, error=full, retry_after=DRAIN_RETRY_S), "")
+        try:
+            self._open.check_admits(request.caller)
+        except TooManyStreams as error:
+            full = Answer(Code.OVERLOADED, error=error, retry_after=error.retry_after)
+            return _rejection(full, request)
         with ExitStack() as unsent:
             stream = self._add(request)
             unsent.callback(self._remove, stream)
             found = await stream.open(self._jobs.follow(job_id, request.caller, after))
             if found.code is not Code.OK:
                 return _rejection(found, request)
-            response = Response(status=200, headers=_headers())
+            response = events.event_response()
             if request.method != "HEAD":
                 response.body = stream
                 unsent.pop_all()
+                if (excess := self._open.pop_excess()) is not None:
+                    excess.interrupt()
             return response
 
     def _add(self, request: Request) -> _Stream:
         if self._observes_signals and not self._open:
             self._observing.enter_context(observing_signals(lambda: self.close(_SIGNALLED_S)))
         stream = _Stream(request.abort, self._remove)
-        self._open[stream] = None
+        self._open.add(stream, request.caller)
         return stream
 
     def _remove(self, stream: _Stream) -> None:
-        self._open.pop(stream, None)
+        self._open.discard(stream)
         if not self._open:
             self._observing.close()
 
@@ -174,18 +177,8 @@ def _last_id(request: Request) -> int:
     return int(text or 0)
 
 
-def _headers() -> dict[str, str]:
-    return {"Content-Type": "text/event-stream", **events.UNBUFFERED}
-
-
 def _rejection(answer: Answer, request: Request) -> Response:
-    """Return an error. An `EventSource` never reconnects after a 503, so for a temporary error it
-    gets a stream that closes at once.
-    """
-    if answer.code.has_not_begun and "event-stream" in request.headers.get("accept", ""):
-        cause = "the server is shutting down" if answer is _DRAINING else "the store is unavailable"
-        return Response(status=200, headers=_headers(), body=f": {cause}\n\n".encode())
-    return problem_of(answer, "jobs")
+    return events.reconnection(answer, request) or problem_of(answer, "jobs")
 
 
 def _events_of(update: StreamUpdate) -> bytes:

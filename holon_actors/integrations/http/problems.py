@@ -32,7 +32,7 @@ from holon_actors.integrations.http.messages import Response
 from holon_actors.runtime import EngineOverloaded
 from holon_actors.serving import Answer, AuthenticationFailed, Code
 from holon_actors.serving.entity_failures import entity_failure
-from holon_actors.serving.errors import StoreUnavailable
+from holon_actors.serving.errors import ServingError, StoreUnavailable
 
 __all__ = ["CODES", "code_of", "new_instance", "problem", "problem_of"]
 
@@ -119,7 +119,7 @@ def problem_of(
             detail = str(error) if is_ours else f"flow {flow!r} failed"
             if (failure := entity_failure(error)) is not None:
                 detail += f": {failure.detail}"
-        case Code.CANCELLED:
+        case Code.CANCELLED if not isinstance(error, ServingError):
             detail = f"flow {flow!r} was cancelled, as the server is shutting down"
         case _:
             detail = str(error)

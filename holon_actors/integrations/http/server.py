@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_transports import EndpointInUse
 
+from holon_actors import durable
 from holon_actors.actors.kernel.context_steps import steps_in
 from holon_actors.errors import MissingExtra
 from holon_actors.flows.durations import Duration
@@ -19,6 +20,7 @@ from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.http.app import FlowApp
 from holon_actors.integrations.http.asgi_shell import asgi_app
 from holon_actors.integrations.http.body_reading import Limits
+from holon_actors.integrations.http.events import reconnection
 from holon_actors.integrations.http.guards import (
     TRACE_ID,
     AnswerRequest,
@@ -38,7 +40,6 @@ from holon_actors.serving.answers import log_failure
 from holon_actors.serving.authentication import Authenticator
 from holon_actors.serving.bearer_tokens import BearerTokens
 from holon_actors.serving.errors import StoreUnavailable
-from holon_actors.serving.jobs import jobs_at
 from holon_actors.serving.lifecycle import (
     DRAIN_S,
     FlowServing,
@@ -134,7 +135,7 @@ class HttpServer(FlowServing):
         self._routes = RouteTable(flows)
         self._catalog = self._routes.catalog
         self._tokens = BearerTokens(tokens)
-        jobs = self._jobs = jobs_at(store)
+        jobs = self._jobs = None if store is None else durable.ServedJobs(store)
         self._authenticator = None if authenticate is None else Authenticator(authenticate, jobs)
         self._is_guarded = bool(tokens) or authenticate is not None
         self._given_engine = engine
@@ -202,7 +203,8 @@ class HttpServer(FlowServing):
         instance = new_instance()
         log_failure("authenticate", found, request.trace_id(), instance)
         refusal = problem_of(found, "authenticate", instance=instance)
-        return app.counted(request, refusal, found.code)
+        app.counted(request, refusal, found.code)
+        return reconnection(found, request) or refusal
 
     async def _metrics_page(self) -> str:
         return self.metrics()

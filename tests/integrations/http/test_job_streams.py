@@ -117,7 +117,7 @@ class Reader:
 
 @asynccontextmanager
 async def asgi_server(engine, **options):
-    server = HttpServer(flows=[waiting, len], store=engine, **options)
+    server = HttpServer(flows=[counting, waiting, len], store=engine, **options)
     try:
         yield server
     finally:
