@@ -15,11 +15,12 @@ Duration = float | str | timedelta
 def seconds_of(setting: str, duration: Duration, *, zero: bool = False) -> float:
     """Return a duration above 0, or with `zero` also of 0, in seconds. Raises `ConfigError`.
 
-    An integer stays one, as the fingerprint of a flow distinguishes 1 from 1.0.
+    An integer stays one, as the fingerprint of a flow distinguishes 1 from 1.0, unless it
+    is too large to be stored.
     """
     if not isinstance(duration, str | timedelta):
-        check_finite_seconds(setting, duration, zero=zero)
-        return duration
+        seconds = check_finite_seconds(setting, duration, zero=zero)
+        return duration if duration < 2**64 else seconds
     if isinstance(duration, str):
         seconds = parse_duration(duration, setting)
     else:

@@ -32,6 +32,8 @@ async def submit(
 
     The job is submitted exactly once, whatever crashes, retries and resumes follow. It is no child:
     it inherits no key, tags or priority, and continues if its submitter is cancelled or deleted.
+    For each tag of its submitter, the filter `tag="holon.from:TAG"` finds it. That also holds for
+    the jobs that it submits in turn, for the first 32 tags of such a chain.
 
     The call is a step named `submit(FLOW)`. Once started, it finishes even if the submitter is
     cancelled. It is not repeated if the new job has been deleted, but another flow, input, `id` or

@@ -7,6 +7,7 @@ import logging
 from holon_actors.runtime.outcomes import CallOutcome, is_rejection, outcome_of_error
 from holon_actors.runtime.scoped_calls import reported_to_sentry
 from holon_actors.serving.call import Answer, Code
+from holon_actors.util.tracebacks import short_text
 
 __all__ = ["answer_to_error", "code_of_error", "log_failure"]
 
@@ -29,7 +30,8 @@ def code_of_error(error: BaseException) -> Code:
 def answer_to_error(error: BaseException, flow: str) -> Answer:
     """Return the answer to a call whose flow has run and ended with `error`. Logs a rejection."""
     if is_rejection(error):
-        _log.info("flow %r rejected a call: %s: %r", flow, type(error).__name__, str(error))
+        text = short_text(str(error))
+        _log.info("flow %r rejected a call: %s: %r", flow, type(error).__name__, text)
     return Answer(code_of_error(error), error=error)
 
 

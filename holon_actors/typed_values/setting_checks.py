@@ -25,10 +25,16 @@ __all__ = [
     "require",
 ]
 
+_SHOWN_MAX = 1_000  # characters of a value
+
 
 def invalid_setting(setting: str, value: object, expected: str) -> ConfigError:
     """Return the error for a setting whose value is not what `expected` describes."""
-    given = f"{setting[:-1]}={value!r})" if setting.endswith(")") else f"{setting}={value!r}"
+    if isinstance(value, int) and abs(value) > float_info.max:  # `repr` may reject it
+        shown = "<a huge integer>"
+    elif len(shown := repr(value)) > _SHOWN_MAX:
+        shown = f"{shown[:_SHOWN_MAX]}..."
+    given = f"{setting[:-1]}={shown})" if setting.endswith(")") else f"{setting}={shown}"
     return ConfigError(f"{given}: expected {expected}")
 
 
@@ -58,6 +64,8 @@ def check_seconds(setting: str, value: object) -> None:
     """Accept a duration from 0 to infinity."""
     if isinstance(value, bool) or not isinstance(value, int | float) or not value >= 0:
         raise invalid_setting(setting, value, "a number of seconds of at least 0")
+    if isinstance(value, int):
+        check_finite_seconds(setting, value, zero=True)
 
 
 def check_finite_seconds(setting: str, value: Any, *, zero: bool = False) -> float:

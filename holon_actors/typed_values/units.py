@@ -14,9 +14,9 @@ import re
 from datetime import timedelta
 
 from holon_actors.errors import ConfigError
-from holon_actors.typed_values.setting_checks import invalid_setting
+from holon_actors.typed_values.setting_checks import check_finite_seconds, invalid_setting
 
-__all__ = ["parse_duration", "parse_size", "starts_with_unit", "to_seconds"]
+__all__ = ["may_mean_months", "parse_duration", "parse_size", "starts_with_unit", "to_seconds"]
 
 _NUMBER = r"(\d{1,18}(?:\.\d{1,9})?|\.\d{1,9})"
 _QUANTITY = re.compile(rf"\s*{_NUMBER}\s*([A-Za-zµμ]*)\s*")
@@ -57,6 +57,9 @@ _SECONDS = {
 
 _SIZES = 'a size such as "512MB" or "1GiB"'
 _TIMES = 'a duration such as "5s", "250ms" or "1h30m"'
+
+_WARNINGS_MAX = 100  # as a duration may come from a client
+_warned: set[tuple[str, str]] = set()
 
 
 def parse_size(size: str | int, what: str = "size") -> int:
@@ -99,14 +102,30 @@ def parse_duration(duration: str | float | timedelta, what: str = "duration") ->
     error names.
     """
     if isinstance(duration, str):
-        return _seconds(duration, what)
+        seconds = _seconds(duration, what)
+        if may_mean_months(duration):
+            _warn_of_minutes(what, " ".join(duration.split()))
+        return seconds
     if isinstance(duration, timedelta):
         duration = duration.total_seconds()
     if isinstance(duration, bool) or not isinstance(duration, int | float):
         raise ConfigError(f'{what}={duration!r}: expected seconds, or a string such as "250ms"')
-    if not (duration >= 0 and math.isfinite(duration)):
-        raise ConfigError(f"{what}={duration!r}: expected a finite number of seconds of at least 0")
-    return float(duration)
+    return check_finite_seconds(what, duration, zero=True)
+
+
+def may_mean_months(text: str) -> bool:
+    """Return whether a duration has the unit "M". In the "PT6M" of ISO 8601, that is clear."""
+    return bool(_PARTS.fullmatch(text)) and any(unit == "M" for _, unit in _PART.findall(text))
+
+
+def _warn_of_minutes(what: str, text: str) -> None:
+    import logging  # noqa: PLC0415  # slow to import
+
+    if (what, text) not in _warned and len(_warned) < _WARNINGS_MAX:
+        _warned.add((what, text))
+        logging.getLogger("holon_actors").warning(
+            '%s: "M" in %r means minutes, not months: write "m", or days such as "30d"', what, text
+        )
 
 
 def starts_with_unit(text: str) -> bool:

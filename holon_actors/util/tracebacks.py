@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import traceback
+from contextlib import suppress
 from types import TracebackType
 from typing import Any
 
@@ -15,11 +16,14 @@ __all__ = [
     "exc_info_of",
     "is_logged",
     "mark_as_logged",
+    "short_error",
+    "short_text",
     "traceback_text",
 ]
 
 TRACEBACK_TITLE = "Traceback (most recent call last):"
 
+_TEXT_MAX = 65_536  # characters of an error in a log
 _LOGGED = "_holon_logged"
 _OWN = os.path.dirname(os.path.dirname(__file__)) + os.sep  # noqa: PTH120  # pathlib is slow to import
 # The standard library's part in running a flow.
@@ -53,7 +57,46 @@ def exc_info_of(error: BaseException | None) -> Any:
     if error is None:
         return None
     error = without_secrets(error)
-    return type(error), error, application_frames(error)
+    short = short_error(error)
+    return type(short), short, application_frames(error)
+
+
+def short_text(text: str) -> str:
+    """Return a text for a log, without its middle if it is too long."""
+    if len(text) <= _TEXT_MAX:
+        return text
+    half = _TEXT_MAX // 2
+    return f"{text[:half]} [{len(text) - _TEXT_MAX:,} characters omitted] {text[-half:]}"
+
+
+def short_error(error: BaseException) -> BaseException:
+    """Return an error for a log. If its messages and notes are too long, with those of its causes
+    and members, that is a substitute whose class has the same name.
+    """
+    with suppress(Exception):  # the error's class is the application's code
+        if _text_size(error, set()) > _TEXT_MAX:
+            kind = type(error)
+            names = {"__module__": kind.__module__, "__qualname__": kind.__qualname__}
+            short: Exception = type(kind.__name__, (Exception,), names)(short_text(str(error)))
+            details = [str(note) for note in getattr(error, "__notes__", ())]
+            details += ["From: " + "".join(traceback.format_exception(e)) for e in _linked(error)]
+            if details:
+                short.add_note(short_text("\n".join(details)))
+            return short.with_traceback(error.__traceback__)
+    return error
+
+
+def _linked(error: BaseException) -> list[BaseException]:
+    """Return the errors that Python prints with an error."""
+    members = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
+    before = error.__cause__ if error.__suppress_context__ else error.__context__
+    return [*members] if before is None else [before, *members]
+
+
+def _text_size(error: BaseException, seen: set[int]) -> int:
+    seen.add(id(error))
+    own = sum(len(str(each)) for each in (error, *getattr(error, "__notes__", ())))
+    return own + sum(_text_size(each, seen) for each in _linked(error) if id(each) not in seen)
 
 
 def traceback_text(error: BaseException) -> str:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 
 from holon_actors.actors.kernel.reasons import FORKED, UNHANDLED
 from holon_actors.util.throttle import Throttle
+from holon_actors.util.tracebacks import short_error
 from holon_actors.util.user_errors import error_text, safe_repr
 
 if TYPE_CHECKING:
@@ -120,7 +121,8 @@ class KernelLog:
             if _tells_more(error):
                 # Printing an error calls its methods, and not every log handler survives that.
                 with suppress(Exception):
-                    log("", exc_info=(type(error), error, error.__traceback__))
+                    short = short_error(error)
+                    log("", exc_info=(type(short), short, error.__traceback__))
                     return
             log(f" after {type(error).__name__}: {error_text(error)}")
 

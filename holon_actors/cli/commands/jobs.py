@@ -364,7 +364,8 @@ def _action(verb: str, rest: list[str], timeout_s: float, options: dict[str, Any
     if verb == "send":
         value = data_of(options["source"], options["max_input"], options["input_format"])
         return lambda jobs: jobs.send(first, rest[1], value, options["job_key"])
-    selection = Selection(filter_of(options), dry_run, patience_s)
+    selected = filter_of(options, changes_jobs=verb in ("cancel", "resume", "delete"))
+    selection = Selection(selected, dry_run, patience_s)
     by_filter: dict[str, _Action] = {
         "": lambda jobs: jobs.list_jobs(options["limit"], selection.selected),
         "count": selection.count,

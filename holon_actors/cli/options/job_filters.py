@@ -28,6 +28,7 @@ FILTERS = ("status", "flow", "job_key", "tag", "since", "until")
 FILTER_FLAGS = "--status, --flow, --key, --tag, --since or --until"
 
 _EXAMPLES = "such as 2027-01-04T07:00Z or 2027-01-04T08:00+01:00"
+_MONTHS = "holon.months"  # in the context of click: why a duration is ambiguous
 
 
 class _DelayType(TimeType):
@@ -56,6 +57,11 @@ class _PastType(_DelayType):
     def convert(
         self, value: Any, param: click.Parameter | None, ctx: click.Context | None
     ) -> datetime:
+        from holon_actors.typed_values.units import may_mean_months  # noqa: PLC0415  # slow
+
+        if ctx is not None and param is not None and may_mean_months(str(value)):
+            ctx.meta[_MONTHS] = f'"M" in {param.opts[0]} {value} could mean minutes or months'
+            value = str(value).lower()
         try:
             found = super().convert(value, param, ctx)
         except click.BadParameter:
@@ -109,10 +115,15 @@ def only_value(name: str, values: tuple[Any, ...], *, takes_last: bool) -> Any:
     return values[-1] if values else None
 
 
-def filter_of(options: dict[str, Any]) -> JobFilter:
-    """Return the filter for the values of `only_value`. Raises `ConfigError`."""
+def filter_of(options: dict[str, Any], *, changes_jobs: bool) -> JobFilter:
+    """Return the filter for the values of `only_value`. Raises `ConfigError` and UsageError."""
     from holon_actors.durable import client  # noqa: PLC0415  # only with a store
 
+    if (doubt := click.get_current_context().meta.get(_MONTHS)) is not None:
+        advice = 'write "m" for minutes, or days such as 180d'
+        if changes_jobs:
+            raise click.UsageError(f"{doubt}: {advice}")
+        click.echo(f"warning: {doubt}, and is read as minutes: {advice}", err=True)
     status, flow, key, tag, since, until = (options[name] for name in FILTERS)
     if key is not None:
         client.check_id("--key", key)

@@ -22,6 +22,7 @@ __all__ = [
 ]
 
 _LOG_SHOWN = 10  # lines, with the details of a job
+_YEAR_10000 = 253_402_300_800
 
 
 def job_rows(jobs: Iterable[JobInfo]) -> Iterator[dict[str, Any]]:
@@ -109,4 +110,6 @@ def took_s(job: JobInfo) -> float | None:
 
 def time_text(seconds: float) -> str:
     """Return a Unix timestamp in UTC."""
-    return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%d %H:%M:%S}Z"
+    if seconds >= _YEAR_10000:
+        return "after the year 9999"
+    return f"{datetime.fromtimestamp(max(seconds, 0), UTC):%Y-%m-%d %H:%M:%S}Z"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import sys
 from functools import cached_property
 from typing import Any
 
@@ -20,6 +21,7 @@ from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.schema import coerce_input
 from holon_actors.flows.shape import entry_of
 from holon_actors.typed_values.adapters import runs_own_code
+from holon_actors.typed_values.setting_checks import check_seconds, require
 
 __all__ = ["InputCheck", "check_opening", "check_reduce", "check_wait"]
 
@@ -34,12 +36,12 @@ def check_opening(opening: OpenJob) -> None:
     timeout: Any = opening.timeout_s  # users may have passed anything
     priority: Any = opening.priority
     hash_key: Any = opening.hash_key
-    if timeout is not None and (not isinstance(timeout, int | float) or math.isnan(timeout)):
-        raise ConfigError(f"timeout={timeout!r}: expected a number of seconds or None")
-    if not isinstance(priority, int) or not -(2**63) <= priority < 2**63:
-        raise ConfigError(f"priority={priority!r}: expected a 64-bit integer")
-    if not isinstance(hash_key, str | None):
-        raise ConfigError(f"hash_key={hash_key!r}: expected a string or None")
+    is_float = isinstance(timeout, float) and not math.isnan(timeout)
+    is_number = is_float or (isinstance(timeout, int) and abs(timeout) <= sys.float_info.max)
+    require("timeout", timeout, timeout is None or is_number, "a number of seconds or None")
+    is_integer = isinstance(priority, int) and -(2**63) <= priority < 2**63
+    require("priority", priority, is_integer, "a 64-bit integer")
+    require("hash_key", hash_key, isinstance(hash_key, str | None), "a string or None")
     identity: Any = opening.id
     if not isinstance(identity, str) or not identity.isprintable() or len(identity) > _ID_MAX:
         raise ConfigError(
@@ -59,6 +61,7 @@ def check_wait(seconds: Any) -> float | None:
         return None
     if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not seconds >= 0:
         raise ConfigError(f"wait_for_workers={seconds!r}: expected seconds, or math.inf")
+    check_seconds("wait_for_workers", seconds)
     return float(seconds)
 
 

@@ -52,9 +52,11 @@ from holon_actors.durable.client.staged_calls import StagedCalls
 from holon_actors.durable.client.submit_options import (
     ID_MAX,
     SubmitOptions,
+    check_flow_name,
     check_id,
     check_tags,
     timestamp_of,
+    with_origin_tags,
 )
 from holon_actors.durable.client.suspensions import suspended_flows
 from holon_actors.durable.client.transactions import AfterCommit, BlockingCall
@@ -94,6 +96,7 @@ __all__ = [
     "Version",
     "cancelled_child",
     "check_can_be_job",
+    "check_flow_name",
     "check_id",
     "check_tags",
     "child_job",
@@ -124,5 +127,6 @@ __all__ = [
     "timestamp_of",
     "version_range",
     "why_held",
+    "with_origin_tags",
     "with_paused_children",
 ]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from datetime import datetime
@@ -16,6 +17,7 @@ from holon_actors.durable.client.submit_options import (
     IfQueued,
     SubmitOptions,
     Tags,
+    check_flow_name,
     check_id,
     check_tag,
     check_tags,
@@ -46,6 +48,8 @@ __all__ = [
 ]
 
 _ENCODED_AT_ONCE = 100  # inputs, after which other tasks get their turn
+
+_log = logging.getLogger("holon_actors.durable")
 
 
 class _SharedOptions(TypedDict, total=False):
@@ -139,6 +143,7 @@ def job_for(
     nonce = random_bytes(16)
     job_id = random_bytes(16).hex() if job_id is None else job_id
     job = new_job(job_id, nonce, target, data, name=name)
+    check_flow_name("submit(flow)", job.head.flow)
     options.apply_to(job.head)
     return job
 
@@ -192,6 +197,10 @@ def filter_of(
     _check_names(where, filters, JobFilters)
     if is_required and all(value is None for value in filters.values()):
         raise ConfigError(f"{where}() needs a filter: status, flow, key, tag, since or until")
+    for name, value in filters.items():
+        if is_required and value is None and name in ("key", "tag"):
+            text = "%s(%s=None) selects all jobs, whatever their %s: omit it if you mean that"
+            _log.warning(text, where, name, name)
     if (status := filters.get("status")) is not None:
         check_one_of(f"{where}(status)", status, STATUSES)
     if (key := filters.get("key")) is not None:

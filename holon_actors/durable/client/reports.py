@@ -9,6 +9,7 @@ from functools import lru_cache
 from types import ModuleType
 from typing import Any
 
+from holon_actors.durable.client.submit_options import is_origin_tag
 from holon_actors.durable.codec import values
 from holon_actors.durable.rows import Event, Head, Record, keys
 from holon_actors.flows import Flow
@@ -120,7 +121,7 @@ def info_of(head: Head) -> JobInfo:
         retries=head.retries,
         error=f"{head.pause_reason}: {head.error}" if head.pause_reason else head.error,
         key=head.key,
-        tags=tuple(head.tags or ()),
+        tags=tuple(tag for tag in head.tags or () if not is_origin_tag(tag)),
     )
 
 

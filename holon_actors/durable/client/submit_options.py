@@ -17,10 +17,13 @@ __all__ = [
     "IfQueued",
     "SubmitOptions",
     "Tags",
+    "check_flow_name",
     "check_id",
     "check_tag",
     "check_tags",
+    "is_origin_tag",
     "timestamp_of",
+    "with_origin_tags",
 ]
 
 IfQueued = Literal["append", "skip", "replace"]
@@ -30,6 +33,9 @@ ID_MAX = 512
 _IF_QUEUED = ("append", "skip", "replace")
 _TAGS_MAX = 16
 _TAG_MAX = 128  # characters
+_SECONDS_MAX = 1e300  # so that the sum of a job's times is finite
+_FLOW_NAME_MAX = 1_024
+_ORIGIN = "holon.from:"  # before a tag of the job that has called `flows.submit`
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -70,10 +76,11 @@ class SubmitOptions:
             delay_s, start_at = 0.0, timestamp_of(f"{where}(delay)", delay)
         else:
             delay_s, start_at = seconds_of(f"{where}(delay)", delay, zero=True), None
+        timeout_s = None if timeout is None else seconds_of(f"{where}(timeout)", timeout)
         return cls(
-            timeout_s=None if timeout is None else seconds_of(f"{where}(timeout)", timeout),
+            timeout_s=timeout_s and min(timeout_s, _SECONDS_MAX),
             priority=level_of(priority),
-            delay_s=delay_s,
+            delay_s=min(delay_s, _SECONDS_MAX),
             start_at=start_at,
             key=None if key is None else str.__str__(key),  # such as a member of a `StrEnum`
             tags=check_tags(f"{where}(tags)", tags),
@@ -96,9 +103,31 @@ def check_id(setting: str, text: object) -> None:
     _check_text(setting, text, ID_MAX)
 
 
+def check_flow_name(setting: str, name: str) -> None:
+    """Raise `ConfigError` unless a name is short enough to be stored. Stored ones may be longer."""
+    _check_text(setting, name, _FLOW_NAME_MAX)
+
+
 def check_tag(setting: str, text: object) -> None:
-    """Raise `ConfigError` unless this is a string of 1 to 128 characters."""
-    _check_text(setting, text, _TAG_MAX)
+    """Raise `ConfigError` unless this is a string of 1 to 128 characters, or its origin tag."""
+    is_origin = isinstance(text, str) and is_origin_tag(text)
+    _check_text(setting, text, _TAG_MAX + len(_ORIGIN) * is_origin)
+
+
+def is_origin_tag(tag: str) -> bool:
+    """Return whether a tag is one that `with_origin_tags` adds."""
+    return tag.startswith(_ORIGIN)
+
+
+def with_origin_tags(own: list[str] | None, submitter: Head) -> list[str] | None:
+    """Return the tags for a job of `flows.submit`. A filter by its submitter's tags must not select
+    it, so it gets them with a prefix. In a chain of such jobs, the earliest ones are kept.
+    """
+    given = submitter.tags or []
+    origins = [*filter(is_origin_tag, given)]
+    origins += [_ORIGIN + tag for tag in given if not is_origin_tag(tag)]
+    kept = [*dict.fromkeys(origins)][: 2 * _TAGS_MAX]
+    return [*dict.fromkeys([*(own or ()), *kept])] or None
 
 
 def _check_text(setting: str, text: object, longest: int) -> None:

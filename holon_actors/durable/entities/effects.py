@@ -12,7 +12,7 @@ from contextvars import ContextVar
 from datetime import datetime
 from typing import Any, NamedTuple
 
-from holon_actors.durable.client import NewJob, check_id, new_job
+from holon_actors.durable.client import NewJob, check_flow_name, check_id, new_job
 from holon_actors.durable.codec import values
 from holon_actors.durable.rows import JobSpan, Name
 from holon_actors.errors import ConfigError
@@ -109,6 +109,7 @@ class Effects:
         job_id = self._rng.randbytes(16).hex() if job_id is None else job_id
         check_id("submit(id)", job_id)
         job = new_job(job_id, self._rng.randbytes(16), flow, data, name=self._name_of(flow))
+        check_flow_name("submit(flow)", job.head.flow)
         job.head.subscriber = [*self.entity] if notify else None
         if notify and job.head.span is not None and job.given.trace is not None:
             _, state, baggage = job.given.trace

@@ -285,6 +285,16 @@ class KeyQueue:
             )
         ]
 
+    @staticmethod
+    def removal(own: Sequence[Row], notices: Sequence[Row], row_version: int) -> list[Write]:
+        """Return the writes that remove the row of a queue without jobs, and its notices."""
+        writes = [Write(row.key, row.stamp, row_version, None) for row in notices]
+        for row in own:
+            next_row = QueueState.of(row.value).next_row
+            deletes = [] if next_row is None else [next_row]
+            writes.append(Write(row.key, row.stamp, row_version, None, deletes=deletes))
+        return writes
+
     def place_of(self, job: DueJob) -> bytes:
         """Return the key of a job's place."""
         return keys.places(self.flow, self.key) + job.nonce

@@ -17,7 +17,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows import Args, Flow
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.serving.catalog import Catalog
-from holon_actors.typed_values.setting_checks import check_one_of, require
+from holon_actors.typed_values.setting_checks import check_one_of, invalid_setting, require
 from holon_actors.util.libraries import package_of_task
 
 __all__ = ["Catchup", "Schedule"]
@@ -25,6 +25,7 @@ __all__ = ["Catchup", "Schedule"]
 Catchup = Literal["latest", "all", "skip"]
 
 _NAME_MAX = ID_MAX - len("@2026-03-29T01:00:00.000001Z")
+_CRON_MAX = 1_024  # characters; a list of all values of all fields has fewer
 _EVERY_MAX_S = 100 * 365 * 86_400
 
 
@@ -149,6 +150,8 @@ def _times_of(cron: str | None, every: Duration | None, tz: str) -> Times:
     expected = 'minute, hour, day, month and weekday, such as "30 2 * * *"'
     require("Schedule(cron)", cron, isinstance(cron, str), expected)
     times = Times(" ".join(str(cron).split()), None, tz)
+    is_short = len(times.expression) <= _CRON_MAX
+    require("Schedule(cron)", cron, is_short, f"at most {_CRON_MAX:,} characters")
     try:
         first = times.next_after(0)
     except (CronSimError, ValueError) as error:
@@ -166,4 +169,4 @@ def _zone_name(tz: str | tzinfo) -> str:
         return str(Times(None, None, str(name)).zone)
     except (KeyError, ValueError, OSError):
         advice = "a system without time zones needs `pip install tzdata`"
-        raise ConfigError(f"Schedule(tz={tz!r}): expected {expected} ({advice})") from None
+        raise invalid_setting("Schedule(tz)", tz, f"{expected} ({advice})") from None

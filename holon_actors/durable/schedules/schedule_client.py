@@ -7,7 +7,14 @@ from dataclasses import replace
 from hashlib import blake2b
 from typing import NamedTuple
 
-from holon_actors.durable.client import JobClient, ScheduleInfo, check_id, new_job, read_schedules
+from holon_actors.durable.client import (
+    JobClient,
+    ScheduleInfo,
+    check_flow_name,
+    check_id,
+    new_job,
+    read_schedules,
+)
 from holon_actors.durable.codec import encode_input
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.replay import Registry
@@ -127,6 +134,7 @@ def _definition_of(schedule: Schedule, registry: Registry) -> _Definition:
         if not schedule._has_input:
             warn_if_time_replaces_default(schedule.name, flow, registry.warned_schedules)
         flow, module = job.head.flow, job.given.module
+        check_flow_name("Schedule(flow)", flow)
     input_row = pack(*encode_input(None, schedule._input)) if schedule._has_input else None
     times = schedule._times
     stored = schedule_rows.StoredSchedule(

@@ -42,11 +42,13 @@ export function block(label, text) {
 export function when(seconds) {
   if (seconds === null || seconds === undefined) return "";
   const passed = Date.now() / 1e3 - seconds;
+  if (seconds >= Date.UTC(10_000, 0) / 1e3) return h("time", {}, dateTime(seconds));
   const span = duration(Math.max(1, Math.abs(passed))).replace(/\.\d s/, " s");
   return h("time", { title: dateTime(seconds) }, passed < -1 ? `in ${span}` : `${span} ago`);
 }
 
 export function dateTime(seconds) {
+  if (seconds >= Date.UTC(10_000, 0) / 1e3) return "after the year 9999";
   const date = new Date(seconds * 1e3);
   const day = [date.getFullYear(), date.getMonth() + 1, date.getDate()];
   return `${day.map((part) => String(part).padStart(2, "0")).join("-")} ${clock(seconds)}`;
