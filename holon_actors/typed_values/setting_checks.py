@@ -15,6 +15,7 @@ from typing import Any
 from holon_actors.errors import ConfigError
 
 __all__ = [
+    "check_encodable",
     "check_finite_seconds",
     "check_fraction",
     "check_integer",
@@ -80,6 +81,12 @@ def check_one_of(setting: str, value: object, names: Collection[str]) -> None:
     """Accept one of the strings in `names`."""
     if not isinstance(value, str) or value not in names:
         raise invalid_setting(setting, value, f"one of {', '.join(names)}")
+
+
+def check_encodable(setting: str, text: str) -> None:
+    """Accept a string that can be serialized."""
+    is_valid = text.encode(errors="ignore").decode() == text
+    require(setting, text, is_valid, "a string without half a surrogate pair")
 
 
 def _is_number(value: object) -> bool:

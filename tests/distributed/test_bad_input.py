@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
+from contextlib import suppress
 from typing import Any
 
 import pytest
@@ -26,6 +27,7 @@ from holon_actors.distributed import (
 from holon_actors.distributed.client import open_job
 from holon_actors.testing import Simulation
 from tests.distributed.kit import run_cluster
+from tests.durable.test_extreme_values import EXTREMES
 
 
 @flow
@@ -337,3 +339,20 @@ def test_a_node_that_is_no_coordinator_is_named() -> None:
                 await client.execute(double, 1)
 
     Simulation(1).run(run)
+
+
+@pytest.mark.parametrize("option", ["id", "timeout", "priority", "hash_key", "wait_for_workers"])
+def test_an_extreme_option_is_accepted_or_leaves_nothing_behind(option: str) -> None:
+    async def scenario(_sim: Simulation, coordinator: Coordinator) -> None:
+        for value in EXTREMES:
+            known = len(await coordinator.jobs())
+            try:
+                job = await asyncio.wait_for(coordinator.submit(double, 1, **{option: value}), 60)
+            except ConfigError:
+                assert len(await coordinator.jobs()) == known
+            else:
+                with suppress(JobTimeout, holon_actors.ExecutionTimeout):
+                    assert await asyncio.wait_for(job, 60) == 2
+        assert await coordinator.execute(double, 2) == 4
+
+    run_cluster(scenario, FLOWS, workers=1, slots=1)

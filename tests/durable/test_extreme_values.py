@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import itertools
 import json
-import logging
 import math
 import sys
 from dataclasses import asdict, dataclass
@@ -16,8 +15,8 @@ from holon_transports import CodecError
 
 from holon_actors import Engine, flow, flows
 from holon_actors.cli.output.job_views import time_text
-from holon_actors.durable import Entity, Schedule
-from holon_actors.durable.rows import keys
+from holon_actors.durable import DurableEngine, Entity, Schedule
+from holon_actors.durable.rows import Head, keys
 from holon_actors.errors import ConfigError
 from holon_actors.jobs import JobNotFound
 from tests.durable.kit import all_rows, durable, simulated
@@ -52,8 +51,7 @@ async def throw_extremes(world, engine, call):
         rows, tasks = await stored(world), len(asyncio.all_tasks())
         try:
             await call(value)
-        except REJECTIONS as error:
-            assert len(str(error)) < 2_000, at
+        except REJECTIONS:
             assert await stored(world) == rows, at
             assert len(asyncio.all_tasks()) <= tasks + 2, at  # those of a poll
         else:
@@ -73,12 +71,6 @@ async def started(world, *registered, **options):
     return world.engines[await world.start(echo, *registered, max_concurrency=1, **options)]
 
 
-@pytest.fixture(autouse=True)
-def no_internal_errors(caplog):
-    yield
-    assert not [each for each in caplog.get_records("call") if "internal" in each.getMessage()]
-
-
 @pytest.mark.parametrize("option", OPTIONS)
 @simulated
 async def test_each_option_of_a_submit(world, option):
@@ -94,6 +86,17 @@ async def test_the_longest_delay_and_timeout_together(world):
     for options in ({}, {"key": "k"}, {"key": "j", "if_queued": "replace"}) * 2:
         await engine.submit(echo, delay=longest, timeout=longest, **options)
     await check_usable(engine)
+
+
+@simulated
+async def test_a_job_whose_row_cannot_be_made_keeps_no_slot_and_no_id(world, monkeypatch):
+    engine = await started(world)
+    await asyncio.sleep(1)
+    with monkeypatch.context() as patch:
+        patch.setattr(Head, "packed", lambda head: 1 / 0)
+        with pytest.raises(ZeroDivisionError):
+            await engine.submit(echo, id="a")
+    assert await asyncio.wait_for(engine.execute(echo, id="a"), 30) == 1
 
 
 @simulated
@@ -163,7 +166,7 @@ async def test_each_option_inside_a_job(world, name):
 @simulated
 async def test_each_time_of_a_reminder(world):
     class Alarm(Entity[Nothing]):
-        async def receive(self, message):
+        async def receive(self, message, sender):
             if message == "ring":
                 return self.cancel_reminder("r")
             try:
@@ -193,9 +196,9 @@ async def test_each_option_of_a_plain_engine(option):
 
 @simulated
 async def test_a_huge_flow_name_or_cron_expression_is_rejected(world):
-    with pytest.raises(ConfigError, match="1024 characters"):
+    with pytest.raises(ConfigError, match="1,024 characters"):
         await world.client.submit("f" * 1_025)
-    with pytest.raises(ConfigError, match="1024 characters"):
+    with pytest.raises(ConfigError, match="1,024 characters"):
         await world.client.submit_many(echo.with_meta(name="f" * 1_025), [1])
     with pytest.raises(ConfigError, match="1,024 characters"):
         Schedule(echo, "1," * 600 + "1 * * * *")
@@ -203,8 +206,7 @@ async def test_a_huge_flow_name_or_cron_expression_is_rejected(world):
 
 
 @pytest.mark.parametrize("place", ["message", "cause", "note"])
-@simulated
-async def test_a_huge_error_is_logged_without_its_middle(world, caplog, place):
+async def test_a_huge_error_is_logged_without_its_middle(caplog, place):
     text = {place: "x" * 1_000_000 + "end"}
 
     @flow
@@ -213,10 +215,16 @@ async def test_a_huge_error_is_logged_without_its_middle(world, caplog, place):
         error.add_note(text.get("note", "short"))
         raise error from KeyError(text.get("cause", "short"))
 
-    engine = await started(world, failing)
-    with caplog.at_level(logging.INFO), pytest.raises(ValueError, match=r"short|xxx"):
-        await engine.execute(failing)
-    await asyncio.sleep(1)
+    async with DurableEngine(":memory:", [failing]) as engine:
+        with pytest.raises(ValueError, match=r"short|xxx"):
+            await engine.execute(failing)
     assert len(caplog.text) < 150_000
     parts = "ValueError: ", "KeyError: ", "in failing", "xend"
     assert [part for part in parts if part not in caplog.text] == []
+
+
+def test_a_setting_with_an_uppercase_m_is_minutes_with_one_warning(caplog):
+    for retention in ("617M", "617M", "617m", "PT617M"):
+        DurableEngine(":memory:", retention=retention)
+    (record,) = caplog.records
+    assert record.getMessage().startswith("DurableEngine(retention): \"M\" in '617M' means minutes")

@@ -5,10 +5,10 @@ import asyncio
 import pytest
 
 from holon_actors import ConfigError, flow, flows
-from holon_actors.durable import JobCancelled, JobNotFound
+from holon_actors.durable import DurableEngine, JobCancelled, JobNotFound
 from holon_actors.durable.client import selections
 from holon_actors.durable.rows import JobRows, keys
-from holon_actors.storage.store import Write
+from holon_actors.storage.store import Range, Write
 from tests.durable.kit import all_rows, simulated
 
 
@@ -205,3 +205,55 @@ async def test_the_step_of_a_terminated_and_deleted_job_stores_nothing(world):
     await world.client.delete("job")
     await asyncio.sleep(10)
     assert await rows_of_jobs(world) == []
+
+
+@pytest.mark.parametrize("method", ["cancel_all", "resume_all", "delete_all"])
+@pytest.mark.parametrize("name", ["key", "tag"])
+async def test_an_explicit_none_warns_that_it_selects_all(caplog, method, name):
+    operation = getattr(DurableEngine(":memory:"), method)
+    await operation(status="done")
+    assert not caplog.text
+    await operation(status="done", **{name: None})
+    assert f"{method}({name}=None) selects all jobs" in caplog.text
+
+
+@pytest.mark.parametrize("is_running", [True, False])
+@simulated
+async def test_removing_a_customer_leaves_no_row_with_their_name(world, is_running):
+    mail = world.step("mail", key_rate="1/day")
+
+    @flow(durable=True)
+    async def notify(customer: str):
+        for _ in range(2):
+            await flows.submit(mail, customer, key=customer, tags="mail")
+
+    @flow(durable=True, key_rate="1/day")
+    async def order(customer: str):
+        await flows.submit(notify, customer)
+
+    node = await world.start(order, notify, mail)
+    for customer in ("acme", "bakery"):
+        await world.client.execute(order, customer, key=customer, tags=customer)
+    await asyncio.sleep(5)
+    if not is_running:
+        await world.stop(node)
+    assert await world.client.count(tag="acme") == 1
+    for tag in ("acme", "holon.from:acme"):
+        await world.client.cancel_all(tag=tag)
+        await world.client.delete_all(tag=tag)
+    await asyncio.sleep(5)
+    (rows,) = (await world.sim.store().read([Range(b"", b"\xff")])).rows
+    assert [row.key for row in rows if b"acme" in row.key + row.value] == []
+    assert await world.client.count() == 4
+    assert keys.key_queue("mail", "bakery") in [row.key for row in rows]
+
+
+@simulated
+async def test_deleting_finished_jobs_does_not_reset_the_rate_of_their_key(world):
+    mail = world.step("mail", key_rate="1/day")
+    await world.start(mail)
+    await world.client.execute(mail, key="acme")
+    assert await world.client.delete_all(key="acme", status="done") == 1
+    job = await world.client.submit(mail, key="acme")
+    await asyncio.sleep(30)
+    assert await world.status(job) == "queued"

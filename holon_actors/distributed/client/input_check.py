@@ -21,7 +21,7 @@ from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.schema import coerce_input
 from holon_actors.flows.shape import entry_of
 from holon_actors.typed_values.adapters import runs_own_code
-from holon_actors.typed_values.setting_checks import check_seconds, require
+from holon_actors.typed_values.setting_checks import check_encodable, check_seconds, require
 
 __all__ = ["InputCheck", "check_opening", "check_reduce", "check_wait"]
 
@@ -42,11 +42,10 @@ def check_opening(opening: OpenJob) -> None:
     is_integer = isinstance(priority, int) and -(2**63) <= priority < 2**63
     require("priority", priority, is_integer, "a 64-bit integer")
     require("hash_key", hash_key, isinstance(hash_key, str | None), "a string or None")
+    check_encodable("hash_key", hash_key or "")
     identity: Any = opening.id
-    if not isinstance(identity, str) or not identity.isprintable() or len(identity) > _ID_MAX:
-        raise ConfigError(
-            f"id={identity!r:.60}: expected a printable string of at most {_ID_MAX} characters"
-        )
+    is_id = isinstance(identity, str) and identity.isprintable() and len(identity) <= _ID_MAX
+    require("id", identity, is_id, f"a printable string of at most {_ID_MAX} characters")
     if opening.context and opening.code is None:  # a backend pickles it
         try:
             pack(opening.context)

@@ -33,7 +33,7 @@ async def fork_job(
 ) -> Head:
     """Store a fork in one write, unless it is stored. See `DurableEngine.fork`."""
     require("fork(id)", job_id, isinstance(job_id, str), "a string")
-    is_step = isinstance(before, str) or type(before) is int
+    is_step = isinstance(before, str) or (type(before) is int and abs(before) < 2**63)
     require("fork(before)", before, is_step, "the name or the position of a step")
     connection = jobs.connection
     new_id = connection.rng.randbytes(16).hex() if new_id is None else new_id

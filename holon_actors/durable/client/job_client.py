@@ -36,7 +36,13 @@ from holon_actors.durable.client.new_jobs import flow_and_name
 from holon_actors.durable.client.outcomes import FinalState
 from holon_actors.durable.client.reports import DurableJobDetails, allow_imported, info_of
 from holon_actors.durable.client.saved_histories import export_job
-from holon_actors.durable.client.submit_options import IfQueued, SubmitOptions, Tags, check_id
+from holon_actors.durable.client.submit_options import (
+    IfQueued,
+    SubmitOptions,
+    Tags,
+    check_flow_name,
+    check_id,
+)
 from holon_actors.durable.client.transactions import BlockingCall, Transactions, staged_submit
 from holon_actors.durable.codec import load_error, values
 from holon_actors.durable.errors import JobPaused
@@ -442,6 +448,7 @@ class JobClient:
         have started continue, and submits are accepted. Returns False if it was suspended already.
         """
         name = name_of("suspend(flow)", flow_or_name, self._registry)
+        check_flow_name("suspend(flow)", name)
         jobs = self._jobs
         async with jobs.connection.time_limit():
             return await jobs.set_suspended(name, is_suspended=True)

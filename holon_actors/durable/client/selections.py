@@ -19,7 +19,7 @@ from holon_actors.durable.client.job_trees import cancel_job, plan_resume, read_
 from holon_actors.durable.client.outcomes import not_found
 from holon_actors.durable.client.unreadable import Unreadable
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import Head, JobRows, keys, life_cycle, needs_force
+from holon_actors.durable.rows import Head, JobRows, KeyQueue, keys, life_cycle, needs_force
 from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED, STATUSES
 
@@ -41,14 +41,16 @@ class _Job(NamedTuple):
     is_in_progress: bool
     is_stopping: bool
     parent: tuple[str, bytes] | None
+    queue: tuple[str, str] | None
 
     @classmethod
     def of(cls, head: Head) -> _Job:
         """Return it for the row of a job."""
         parent = (head.parent[0], head.parent[1]) if head.parent else None
         is_stopping = head.stopping is not None
+        is_in_progress = life_cycle.is_in_progress(head)
         return cls(
-            head.id, head.nonce, head.status, life_cycle.is_in_progress(head), is_stopping, parent
+            head.id, head.nonce, head.status, is_in_progress, is_stopping, parent, head.queue
         )
 
 
@@ -162,7 +164,27 @@ class Selections:
         if dry_run:
             return sum(found.sizes[job.nonce] for job in wanted)
         deleted = await self._delete(wanted, selected.statuses)
+        # Any other filter only makes room, and must not reset the rate of a key.
+        if selected in (JobFilter(key=selected.key), JobFilter(tag=selected.tag)):
+            queues = [*{job.queue: None for job in found.jobs.values() if job.queue is not None}]
+            for at in range(0, len(queues), _BATCH):
+                batch = queues[at : at + _BATCH]
+                await asyncio.gather(*(self._remove_empty_queue(*each) for each in batch))
         return sum(found.sizes[nonce] for nonce in deleted)
+
+    async def _remove_empty_queue(self, flow: str, key: str) -> None:
+        """Delete the rows that keep a key for its `key_rate`, unless its queue has a job."""
+        connection = self._connection
+        wanted = [keys.only(keys.key_queue(flow, key)), keys.under(keys.notices(flow, key), _BATCH)]
+        while True:
+            async with connection.time_limit():
+                own, notices = (await connection.read(wanted)).rows
+            # Counted afterwards, so that a job which it misses has no part in these rows.
+            if not (own or notices) or await self._lists.count(JobFilter(flow=flow, key=key)):
+                return
+            async with connection.time_limit():
+                writes = KeyQueue.removal(own, notices, connection.new_row_version())
+                await asyncio.gather(*map(connection.write, writes))
 
     async def delete(self, job_id: str, *, dry_run: bool = False) -> None:
         """Delete one job with its descendants. Raises `JobNotFound` and `ConfigError`."""

@@ -105,7 +105,7 @@ def check_id(setting: str, text: object) -> None:
 
 def check_flow_name(setting: str, name: str) -> None:
     """Raise `ConfigError` unless a name is short enough to be stored. Stored ones may be longer."""
-    _check_text(setting, name, _FLOW_NAME_MAX)
+    require(setting, name, len(name) <= _FLOW_NAME_MAX, f"at most {_FLOW_NAME_MAX:,} characters")
 
 
 def check_tag(setting: str, text: object) -> None:

@@ -280,9 +280,13 @@ class JobRunner:
     ) -> asyncio.Future[bool]:
         """Write the claim of a job without records or messages, and then start it."""
         run = self._add(JobRun(self, self._services, job, flow))
-        write = job.write(self.connection.new_row_version())
+        try:
+            write = job.write(self.connection.new_row_version())
+            written = connection.write(write)
+        except BaseException:
+            run.drop()  # or it would keep its slot and its id
+            raise
         run.journal.written_head = write.value
-        written = connection.write(write)
 
         def start(_: object) -> None:
             if written.cancelled() or written.exception() or not written.result():

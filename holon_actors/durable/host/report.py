@@ -16,7 +16,7 @@ from holon_actors.errors import Rejected
 from holon_actors.flows import Flow
 from holon_actors.runtime.scoped_calls import reported_to_sentry
 from holon_actors.serving.catalog import module_of
-from holon_actors.util.tracebacks import is_logged
+from holon_actors.util.tracebacks import is_logged, short_text
 
 __all__ = ["Report"]
 
@@ -65,7 +65,7 @@ class Report:
         error = raised.get(error_text(outcome.data))
         if error is None:
             error = load_error(outcome.data)
-        message = "job %r of flow %r has failed: %r", head.id, head.flow, head.error
+        message = "job %r of flow %r has failed: %r", head.id, head.flow, short_text(head.error)
         if isinstance(error, Rejected):
             _log.info(*message)
             return

@@ -15,7 +15,14 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from holon_actors.durable.client import JobStore, NewJob, SubmitOptions, new_job
+from holon_actors.durable.client import (
+    JobStore,
+    NewJob,
+    SubmitOptions,
+    check_flow_name,
+    new_job,
+    with_origin_tags,
+)
 from holon_actors.durable.connection import current_engine
 from holon_actors.durable.errors import StoreUnavailable
 from holon_actors.durable.host.journal import Journal
@@ -24,6 +31,7 @@ from holon_actors.durable.replay import Submission
 from holon_actors.durable.rows import Head, JobRows, keys, pack, unpack
 from holon_actors.runtime.errors import ExecutionCancelled
 from holon_actors.storage.store import ABSENT, Write
+from holon_actors.typed_values.setting_checks import check_encodable
 
 __all__ = ["SubmitOnce"]
 
@@ -62,7 +70,10 @@ class SubmitOnce:
         job_id: Any = submission.options["id"] or rng.randbytes(16).hex()
         name = self._registry.name_of(target)
         job = new_job(job_id, rng.randbytes(16), target, submission.data, name=name)
+        check_flow_name("flows.submit(flow)", job.head.flow)
+        check_encodable("flows.submit(id)", job_id)  # it is the step's result
         options.apply_to(job.head)
+        job.head.tags = with_origin_tags(options.tags, self._journal.head)
         job.writer = self._write
         return job
 
