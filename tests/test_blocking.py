@@ -456,5 +456,5 @@ def test_a_stream_of_events_keeps_the_unread_ones_after_the_shutdown():
     with ActorSystem() as system:
         events = system.events.stream(DeadLetter)
         for text in "ab":
-            system.dead_letter(text, None, system.ref("/user/nobody"), "stopped")
+            system.dead_letter(text, None, system.ref("holon://holon/nobody"), "stopped")
     assert [event.message for event in events] == ["a", "b"]
