@@ -358,3 +358,28 @@ def test_every_module_says_what_it_is_for(modules) -> None:
 def test_every_directory_of_modules_is_a_package_so_that_its_imports_are_checked() -> None:
     directories = {path.parent for path in SOURCES}
     assert [each for each in directories if not (each / "__init__.py").exists()] == []
+
+
+def test_commands_write_json_with_one_function(modules) -> None:
+    writers = {
+        path
+        for path, tree in modules.items()
+        if path.startswith("cli/") and {"json.dumps", "dump_json"} & set(_calls(tree))
+    }
+    assert writers == {
+        "cli/output/writing.py",
+        "cli/commands/dump.py",  # a file
+        "cli/servers/local_cluster.py",  # a file
+        "cli/commands/raft_member.py",  # a request
+    }
+
+
+def test_a_stored_value_is_read_for_an_audience_unless_it_stays_in_the_process(modules) -> None:
+    without_audience = {
+        path
+        for path, tree in modules.items()
+        for node in ast.walk(tree)
+        if isinstance(node, ast.Call) and ast.unparse(node.func).endswith("load_plain")
+        if "audience" not in {each.arg for each in node.keywords}
+    }
+    assert without_audience == {"durable/codec/values.py", "durable/client/new_jobs.py"}

@@ -34,6 +34,7 @@ from holon_actors.durable.rows import Head, Outcome, keys, output_rows
 from holon_actors.errors import ConfigError, OutcomeUnknown
 from holon_actors.flows import Flow, FlowInputError
 from holon_actors.flows.flow import goes_by_kind
+from holon_actors.flows.secret_input import takes_secrets
 from holon_actors.flows.stages import is_durable
 from holon_actors.jobs import FINISHED, JobNotFound, JobTimeout
 from holon_actors.runtime import Engine
@@ -62,6 +63,10 @@ AnyFlow = Flow[Any, Any]
 _RETRY_S = 1.0
 _STORING_MIN_S = 2.0  # that a call with a shorter timeout gets to store its job
 _SCHEDULED = re.compile(r"@\d{4}-\d\d-\d\dT\d\d:\d\d:[\d.]+Z")  # follows the name of a schedule
+_NOT_STORABLE = (
+    "durable flow %r takes a secret, which a job cannot store, so calls that pass one will fail:"
+    " pass its name, and read it in a step"
+)
 _UNTYPED = ResultEncoder(Any)
 
 _log = logging.getLogger("holon_actors.durable")
@@ -135,6 +140,8 @@ class ServedJobs:
             flow = served.flow
             compiled(flow)
             values.allow_flow(flow)
+            if flow not in self._names and takes_secrets(flow):
+                _log.warning(_NOT_STORABLE, served.name)
             name = self._names.get(flow) or registry.registered_name(flow) or served.name
             if not self._share.only_submits:
                 registry.add(name, flow)
@@ -198,6 +205,9 @@ class ServedJobs:
             name = self._names.get(flow, served.name)
             job = new_job(job_id, jobs.connection.rng.randbytes(16), flow, data, name=name)
         except (CodecError, ConfigError) as error:
+            if type(error) is CodecError and takes_secrets(flow):  # the input is valid
+                _log.error("the input of flow %r cannot be stored: %s", served.name, error)
+                return Answer(Code.FAILED, error=error)
             wrong = FlowInputError(served.name, None, str(error))
             return Answer(Code.INVALID_INPUT, error=wrong)
         job.head.priority = level_of(call.priority)
@@ -423,7 +433,7 @@ def _state_of(head: Head, outcome: Outcome | None, flow: AnyFlow) -> JobState:
 
 def _answer_of(outcome: Outcome, flow: AnyFlow) -> Answer:
     if not outcome.is_error:
-        return Answer(Code.OK, values.load_as(outcome.data, Any))
+        return Answer(Code.OK, values.load_for_caller(outcome.data))
     error = load_error(outcome.data)
     if isinstance(error, OutcomeUnknown):
         return Answer(Code.OUTCOME_UNKNOWN, error=errors.OutcomeUnknown(flow.meta.name))
@@ -438,9 +448,9 @@ def _sent_value(data: bytes) -> Any:
     a string, as a reader could never get past an error.
     """
     try:
-        return _UNTYPED.values(values.load_as(data, Any))
+        return _UNTYPED.values(values.load_for_caller(data))
     except Exception:  # noqa: BLE001  # also of serializers of the user's
-        return values.load_plain(data)
+        return values.load_plain(data, audience="caller")
 
 
 def _unavailable(unsure_id: str | None = None) -> Answer:

@@ -49,11 +49,10 @@ from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.output.progress import ProgressBar, progress_bar
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.table import table_text
-from holon_actors.cli.output.writing import render, terminal_width
+from holon_actors.cli.output.writing import json_line, render, terminal_width
 from holon_actors.distributed import Job, JobDetails, JobError, JobNotFound, LogLine
 from holon_actors.distributed.client.api import LISTED_MAX, JobApi
 from holon_actors.flows.keep_going import name_within
-from holon_actors.typed_values.to_json import dump_json
 
 if TYPE_CHECKING:
     from holon_actors.cli.stored_jobs import StoredJobs
@@ -413,18 +412,18 @@ async def _list(cluster: JobApi, options: dict[str, Any]) -> str:
     found = await cluster.jobs(limit if flow is None else max(limit, LISTED_MAX), status=status)
     jobs = [job for job in found if flow in (None, job.flow)]
     if options["as_json"]:
-        return dump_json(jobs[:limit])
+        return json_line(jobs[:limit])
     return table_text(list(job_rows(jobs[:limit])), of="jobs", width=terminal_width())
 
 
 def _shown(verb: str, details: JobDetails, as_json: bool) -> str:
     match verb:
         case "logs":
-            return dump_json(_log_of(details)) if as_json else "\n".join(log_lines(details))
+            return json_line(_log_of(details)) if as_json else "\n".join(log_lines(details))
         case "trace":
-            return dump_json(details.trace) if as_json else trace_text(details.trace)
+            return json_line(details.trace) if as_json else trace_text(details.trace)
         case _:
-            return dump_json(details) if as_json else details_text(details)
+            return json_line(details) if as_json else details_text(details)
 
 
 def _log_of(details: JobDetails) -> list[LogLine]:
@@ -438,10 +437,10 @@ def _log_of(details: JobDetails) -> list[LogLine]:
 async def _follow(cluster: JobApi, job_id: str, as_json: bool) -> None:
     """Print the log until the job ends, and then the traceback if a task has failed."""
     async for line in cluster.logs(job_id, follow=True):
-        click.echo(dump_json(line) if as_json else log_text(line))
+        click.echo(json_line(line) if as_json else log_text(line))
     with suppress(JobNotFound):  # only submitted jobs are kept
         rest = replace(await cluster.describe(job_id), log=[])
-        for text in map(dump_json, _log_of(rest)) if as_json else log_lines(rest):
+        for text in map(json_line, _log_of(rest)) if as_json else log_lines(rest):
             click.echo(text)
 
 
@@ -489,4 +488,4 @@ async def _cancel(cluster: JobApi, job_id: str, as_json: bool) -> str:
     found = await cluster.cancel(job_id)
     if found.status != "cancelled":
         raise JobError(f"job {job_id!r} has already finished: {found.status}")
-    return dump_json({"cancelled": job_id}) if as_json else f"cancelled {job_id}"
+    return json_line({"cancelled": job_id}) if as_json else f"cancelled {job_id}"

@@ -133,7 +133,10 @@ def unread_events_range(head: Head) -> Range:
 def unread_events_of(rows: Sequence[Row]) -> list[UnreadEvent]:
     """Return the events in a job's inbox, in the order in which they were sent."""
     events = sorted((Event.of(row.value) for row in rows), key=lambda each: each.sent_at)
-    return [UnreadEvent(each.name, values.load_plain(each.value), each.sent_at) for each in events]
+    return [
+        UnreadEvent(each.name, values.load_plain(each.value, audience="operator"), each.sent_at)
+        for each in events
+    ]
 
 
 def steps_of(records: Sequence[Record]) -> list[StepInfo]:
