@@ -71,7 +71,7 @@ class VirtualTimeLoop(FencedLoop):
     ) -> asyncio.TimerHandle:
         if delay is None:
             raise TypeError("delay must not be None")
-        if delay == math.inf:
+        if delay * _NS == math.inf:
             return self._set_timer(math.inf, math.inf, callback, args, context)
         now_ns, wait_ns = self._now_ns, round(delay * _NS)
         if self._skewed and (life := _life(context)) is not None:
@@ -90,11 +90,11 @@ class VirtualTimeLoop(FencedLoop):
     ) -> asyncio.TimerHandle:
         if when is None:
             raise TypeError("when cannot be None")
-        due_ns = when if when == math.inf else round(when * _NS)
+        due_ns = math.inf if when * _NS == math.inf else round(when * _NS)
         # Rounded up: if a timer fired early by time(), its callback might set the timer again.
         if due_ns / _NS < when:
             due_ns += 1
-        if self._skewed and when != math.inf and (life := _life(context)) is not None:
+        if self._skewed and due_ns != math.inf and (life := _life(context)) is not None:
             return self._set_timer(life.clock.true(int(due_ns)), when, callback, args, context)
         return self._set_timer(due_ns, due_ns / _NS, callback, args, context)
 
