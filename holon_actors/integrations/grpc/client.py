@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.errors import MissingExtra
@@ -16,11 +17,12 @@ from holon_actors.serving import Code, StreamNeeded
 from holon_actors.telemetry.tracer import hop
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.units import to_seconds
+from holon_actors.util.loop_states import LoopStates
 
 if TYPE_CHECKING:
     import grpc
 
-    from holon_actors.integrations.grpc.reflection import Method
+    from holon_actors.integrations.grpc.reflection import Method, Service
 
 __all__ = ["GrpcClient"]
 
@@ -50,11 +52,15 @@ class GrpcClient(ClosedByBlock):
             from holon_actors.integrations.grpc.reflection import Service  # noqa: PLC0415  # an extra
         except ImportError as error:
             raise MissingExtra("grpc", "GrpcClient") from error
-        self._service = Service(address, service, credentials, [*(metadata or {}).items()])
-        self._learning = asyncio.Lock()
+        self._connect = partial(Service, address, service, credentials, [*(metadata or {}).items()])
+        self._services: LoopStates[Service] = LoopStates(lambda each: each.channel.close())
+
+    @property
+    def _service(self) -> Service:
+        return self._services.get() or self._services.put(self._connect())
 
     async def _method(self, flow: str) -> Method:
-        async with self._learning:
+        async with self._service.learning:
             if flow not in self._service.methods:  # the first call, or a flow that is new there
                 await self._service.learn()
         if flow not in self._service.methods:

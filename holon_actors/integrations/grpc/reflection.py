@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -138,6 +139,7 @@ class Service:
             else grpc.aio.secure_channel(address, credentials, _OPTIONS)
         )
         self.methods: dict[str, Method] = {}
+        self.learning = asyncio.Lock()
 
     async def learn(self) -> None:
         """Ask the server for the description of the service."""

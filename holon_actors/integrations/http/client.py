@@ -28,6 +28,7 @@ from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.requests import has_unset, request_value
 from holon_actors.typed_values.served_values import served_json, served_plain
 from holon_actors.typed_values.units import to_seconds
+from holon_actors.util.loop_states import LoopStates
 
 if TYPE_CHECKING:
     import ssl
@@ -132,23 +133,22 @@ class HttpClient(ClosedByBlock):
         self._tls = tls
         self._url = url.rstrip("/")
         self._headers = headers or {}
-        self._session: aiohttp.ClientSession | None = None
+        self._sessions: LoopStates[aiohttp.ClientSession] = LoopStates(lambda each: each.close())
         self._document: Any = None  # the server's OpenAPI document, once an input has needed it
         self._document_ends_at = 0.0
 
     def _opened(self) -> aiohttp.ClientSession:
-        if self._session is None:
-            try:
-                import aiohttp  # noqa: PLC0415  # an extra
-            except ImportError:
-                raise MissingExtra("http", "HttpClient") from None
-            limit = aiohttp.ClientTimeout(total=None)
-            self._session = aiohttp.ClientSession(
-                connector=aiohttp.TCPConnector(ssl=self._tls or True),
-                headers=self._headers,
-                timeout=limit,
-            )
-        return self._session
+        if (session := self._sessions.get()) is not None:
+            return session
+        try:
+            import aiohttp  # noqa: PLC0415  # an extra
+        except ImportError:
+            raise MissingExtra("http", "HttpClient") from None
+        # Without a limit of connections, as each open stream has one.
+        connector = aiohttp.TCPConnector(ssl=self._tls or True, limit=0)
+        limit = aiohttp.ClientTimeout(total=None)
+        session = aiohttp.ClientSession(connector=connector, headers=self._headers, timeout=limit)
+        return self._sessions.put(session)
 
     async def call(
         self,
@@ -363,8 +363,8 @@ class HttpClient(ClosedByBlock):
 
     async def close(self) -> None:
         """Close the connections."""
-        if self._session is not None:
-            await self._session.close()
+        if (session := self._sessions.get()) is not None:
+            await session.close()
 
 
 def _was_refused(error: HttpServerUnreachable) -> bool:

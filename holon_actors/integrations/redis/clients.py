@@ -6,6 +6,7 @@ import time
 import weakref
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from functools import cached_property
 from typing import Any
 
 from redis import exceptions
@@ -32,6 +33,7 @@ from holon_actors.integrations.redis.failures import (
 )
 from holon_actors.integrations.redis.sentinel import PrimaryWatcher
 from holon_actors.integrations.redis.urls import RedisUrl
+from holon_actors.util.loop_states import LoopStates
 
 __all__ = ["ClusterClient", "make_client"]
 
@@ -140,11 +142,24 @@ class _TlsBySentinel(_BySentinel, SSLConnection):
     pass
 
 
-class _Client(Redis):
+class _ClosedWithLoop:
+    """Closes the connections of a client when their event loop ends. The next one gets new ones."""
+
+    @cached_property
+    def _loops(self) -> LoopStates[Any]:
+        return LoopStates(lambda client: client.aclose())
+
+    def _note_loop(self) -> None:
+        if self._loops.get() is None:
+            self._loops.put(self)
+
+
+class _Client(_ClosedWithLoop, Redis):
     def appending_pipeline(self) -> AppendingPipeline:
         return AppendingPipeline(self.connection_pool, self.response_callbacks, False, None)
 
     async def execute_command(self, *args: Any, **options: Any) -> Any:
+        self._note_loop()
         try:
             return await super().execute_command(*args, **options)  # type: ignore[no-untyped-call]
         except exceptions.NoPermissionError as error:
@@ -185,7 +200,7 @@ class _SentinelClient(_Client):
             await super().aclose(close_connection_pool)
 
 
-class ClusterClient(RedisCluster):
+class ClusterClient(_ClosedWithLoop, RedisCluster):
     """redis-py has one class for a cluster that is down, a wrong login and a misuse."""
 
     def __init__(self, url: RedisUrl, options: dict[str, Any]) -> None:
@@ -209,6 +224,7 @@ class ClusterClient(RedisCluster):
             raise _of_discovery(error) from error
 
     async def execute_command(self, *args: Any, **options: Any) -> Any:
+        self._note_loop()
         try:
             return await super().execute_command(*args, **options)
         except exceptions.NoPermissionError as error:

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from holon_actors import SystemNotRunning
+from holon_actors import SystemNotRunning, blocking
 from holon_actors.blocking import BlockedLoop
 from holon_actors.compat.thespian import (
     Actor,
@@ -187,3 +187,15 @@ def test_what_cannot_be_had_says_what_to_use_instead(simple: ActorSystem) -> Non
         ActorSystem(
             "multiprocTCPBase", {"Convention Address.IPv4": ("leader.example", 1900)}, None, True
         )
+
+
+def test_a_listen_without_a_time_limit_ends_when_another_thread_shuts_down() -> None:
+    heard = []
+    with blocking.ActorSystem() as holon:
+        system = ActorSystem(holon, transientUnique=True)
+        listener = threading.Thread(target=lambda: heard.append(system.listen()), daemon=True)
+        listener.start()
+        while not any("receive" in each.__qualname__ for each in holon._loop._at_end.copy()):
+            holon.is_busy(holon.ref("holon://holon/nobody"))  # gives the listener a turn
+    listener.join(30)
+    assert heard == [None]

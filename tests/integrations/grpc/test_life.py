@@ -91,3 +91,12 @@ def test_the_command_names_the_extra_in_one_line(tmp_path: Path) -> None:
         assert done.returncode == 1
         assert 'pip install "holon-actors[grpc]"' in done.stderr
         assert done.stderr.count("\n") == 1
+
+
+async def test_a_client_serves_one_event_loop_after_another() -> None:
+    async with GrpcServer(flows=[add]) as server:
+        client = GrpcClient(server.address)
+        for number in range(3):
+            call = client.call("add", {"x": number, "y": 1})
+            assert await asyncio.to_thread(asyncio.run, call) == number + 1
+        assert not client._services._states

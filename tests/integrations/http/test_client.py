@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import ssl
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -16,6 +17,7 @@ from holon_actors.integrations.http import (
     HttpServerUnreachable,
 )
 from tests.integrations.grpc.certificates import make_certificates
+from tests.support.loops import results_on_new_loops
 
 
 @flow
@@ -63,3 +65,25 @@ async def test_a_client_checks_its_server_and_shows_a_certificate_of_its_own(
 def test_tls_for_an_address_without_it_is_refused() -> None:
     with pytest.raises(ConfigError, match="https://"):
         HttpClient("http://127.0.0.1:1", tls=ssl.create_default_context())
+
+
+async def test_a_client_serves_one_event_loop_after_another_and_keeps_none() -> None:
+    async with HttpServer(flows={"negative": flow(lambda n: -n)}) as server:
+        client = HttpClient(server.address)
+        results = await asyncio.to_thread(
+            results_on_new_loops, lambda n: client.call("negative", n)
+        )
+    assert results == [0, -1, -2]
+
+
+async def test_more_than_a_hundred_open_streams_do_not_hold_up_each_other() -> None:
+    @flow
+    async def endless(n: int) -> AsyncIterator[int]:
+        yield n
+        await asyncio.Event().wait()
+
+    async with HttpServer(flows=[endless]) as server, HttpClient(server.address) as client:
+        streams = [client.stream("endless", n) for n in range(101)]
+        assert [await anext(each) for each in streams] == list(range(101))
+        for each in streams:
+            await each.aclose()

@@ -25,6 +25,7 @@ from holon_actors.integrations.redis import (
 )
 from holon_actors.integrations.redis.scripts import RENEW
 from holon_actors.serving import Record
+from tests.support.loops import results_on_new_loops
 from tests.support.waiting import until
 
 ran: Counter[Any] = Counter()
@@ -265,3 +266,8 @@ async def test_who_gives_up_waiting_for_a_lock_leaves_no_connection(
 def test_messages_of_channels_can_travel_to_actors_elsewhere() -> None:
     found = loads(dumps(ChannelMessage("news", {"x": 1})))
     assert (type(found), found.channel, found.value) == (ChannelMessage, "news", {"x": 1})
+
+
+def test_a_client_serves_one_event_loop_after_another_and_keeps_none(redis_url: str) -> None:
+    news = RedisPubSub(url=redis_url)
+    assert results_on_new_loops(lambda number: news.publish("unheard", number)) == [0, 0, 0]
