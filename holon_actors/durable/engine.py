@@ -167,8 +167,21 @@ class DurableEngine(ScheduleClient):
 
     @property
     def _driver(self) -> Driver | None:
+        """That of the open `TestEngine`, if this engine is only its client."""
         runs_jobs = self._runner is not None and self._state != "closed"
         return None if runs_jobs else open_driver()
+
+    @property
+    def _used_store(self) -> Store:
+        driver = self._driver
+        return self._store if driver is None else driver.store
+
+    def _new_jobs(self) -> JobStore:
+        driver = self._driver
+        return super()._new_jobs() if driver is None else driver.new_jobs()
+
+    def _stages(self, connection: Any) -> bool:
+        return connection is not None and self._driver is None
 
     @property
     def _is_redirected(self) -> bool:
@@ -292,7 +305,7 @@ class DurableEngine(ScheduleClient):
             await engine.start()
             self._parts.push_async_callback(engine.shutdown, 0.0)
         await self._find_steps(engine)
-        jobs = JobStore(self._store, self._retention_s, context)
+        jobs = self._new_own_jobs(context)
         context.run(store_clock.set, jobs.connection.now)
         runner = self._runner = JobRunner(
             jobs.connection,
@@ -324,6 +337,9 @@ class DurableEngine(ScheduleClient):
         self._own_jobs = jobs
         self._pid = os.getpid()
         await self._start_periodic_tasks(runner, jobs, context)
+
+    def _new_own_jobs(self, context: Context) -> JobStore:
+        return JobStore(self._store, self._retention_s, context)
 
     def _new_system(self) -> ActorSystem:
         return actors.ActorSystem("durable")

@@ -276,6 +276,7 @@ class _Worker:
     def _run(self) -> None:
         while (request := self._next_request()) is not None:
             self._serve(request)
+            del request  # or it would keep the caller's event loop alive during the wait
         with _process.lock:  # waits for a caller that is adding a request
             self.is_closing = True
         while not self.requests.empty():

@@ -46,13 +46,12 @@ class LoopStates(Generic[S]):
 
 def _users_of(loop: asyncio.AbstractEventLoop) -> WeakSet[LoopStates[Any]]:
     """Return those that a loop releases. Its only hook for that is to close async generators."""
-    if "holon_states" not in vars(loop):
-        users: WeakSet[LoopStates[Any]] = WeakSet()
-        generator = _release_at_end(users)
+    users: WeakSet[LoopStates[Any]] | None = vars(loop).get("holon_states")
+    if users is None:
+        users = vars(loop)["holon_states"] = WeakSet()
+        generator = vars(loop)["holon_release"] = _release_at_end(users)
         with suppress(StopIteration):
             generator.asend(None).send(None)
-        vars(loop)["holon_states"] = users, generator
-    users, _ = vars(loop)["holon_states"]
     return users
 
 

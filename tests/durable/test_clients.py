@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from holon_actors import HolonError, blocking, durable, flow, flows
+from tests.support.loops import results_on_new_loops
 
 
 @flow
@@ -161,3 +162,14 @@ def test_code_that_interrupts_a_commit_can_read_and_gets_an_error_for_a_write(tm
     assert status == "queued"
     client.submit("last")
     assert [each.flow for each in other.jobs()] == ["last", "first"]
+
+
+def test_a_client_keeps_no_event_loop_that_has_ended(tmp_path):
+    client = durable.DurableEngine(tmp_path / "jobs.db")
+
+    async def request(number):
+        await client.ref("Account", "ada").send(number)
+        await client.submit("double", number)
+        return await client.count()
+
+    assert results_on_new_loops(request) == [1, 2, 3]

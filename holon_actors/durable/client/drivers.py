@@ -6,8 +6,6 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 if TYPE_CHECKING:
-    from holon_actors.durable.client.outcomes import FinalState
-    from holon_actors.durable.client.output_polls import Version
     from holon_actors.storage.store import Store
 
 __all__ = ["Driver", "open_driver", "set_open_driver"]
@@ -22,13 +20,8 @@ class Driver(Protocol):
     def store(self) -> Store:
         """The store of the test."""
 
-    async def final_state(self, job_id: str, *, skips_time: bool) -> FinalState:
-        """Run jobs until one has finished or paused. Raises `JobNotFound` and `JobStuck`, and
-        without `skips_time` a `TimeoutError` if the job has to wait.
-        """
-
-    async def wait_for_output(self, job_id: str, version: Version) -> None:
-        """Run jobs until one no longer has a version. Raises `JobStuck`."""
+    def new_jobs(self) -> Any:
+        """Return a `JobStore` of the test, for the running event loop."""
 
     async def ask(self, call: Callable[[Any], Awaitable[T]]) -> T:
         """Run jobs during an ask. `call` gets the router of the engine that hosts the entities."""

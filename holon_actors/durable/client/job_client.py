@@ -5,15 +5,14 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
-import threading
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
+from functools import partial
 from typing import Any, Generic, TypeVar, Unpack, overload
 
 from holon_actors.durable.client.direct_submits import DirectSubmits
-from holon_actors.durable.client.drivers import Driver, open_driver
 from holon_actors.durable.client.forks import fork_job
 from holon_actors.durable.client.job_lists import position_of
 from holon_actors.durable.client.job_store import JobStore
@@ -55,6 +54,7 @@ from holon_actors.jobs import FINISHED, JobInfo, JobStatus, Progress
 from holon_actors.runtime.options import PriorityLevel
 from holon_actors.storage.store import Store
 from holon_actors.typed_values.setting_checks import check_integer, require
+from holon_actors.util.loop_states import LoopStates
 
 __all__ = ["DurableJob", "JobClient"]
 
@@ -118,11 +118,9 @@ class DurableJob(Generic[T]):
                 yield output
 
     async def _next_outputs(self, position: StreamPosition) -> list[Output]:
-        streams = self._client._jobs.streams
-        driver = self._client._driver
-        wait = None if driver is None else driver.wait_for_output
-        update = await streams.next_update(
-            position, self._client._result_of, self._allow_classes, wait
+        jobs = self._client._jobs
+        update = await jobs.streams.next_update(
+            position, self._client._result_of, self._allow_classes, jobs.wait_for_output
         )
         self._head = position.head
         return update.outputs
@@ -166,23 +164,19 @@ class JobClient:
         self._retention_s = retention_s
         self._own_jobs: JobStore | None = None  # of the event loop on which the engine runs
         self._pid = os.getpid()
-        self._of_thread = threading.local()
+        self._of_loop: LoopStates[tuple[int, JobStore]] = LoopStates()  # with the process id
         self._background: set[asyncio.Task[Any]] = set()
 
     @property
-    def _driver(self) -> Driver | None:
-        """That of the open `TestEngine`, if this engine is only its client."""
-        return open_driver()
-
-    @property
     def _used_store(self) -> Store:
-        driver = self._driver
-        return self._store if driver is None else driver.store
+        return self._store
 
-    def _is_repeated(self, name: str) -> bool:
-        """Return whether to make a call again, as a crash test does for a lost response."""
-        driver = self._driver
-        return driver is not None and driver.is_repeated(name)
+    def _new_jobs(self) -> JobStore:
+        return JobStore(self._store, self._retention_s)
+
+    def _stages(self, connection: Any) -> bool:
+        """Return whether a call becomes part of the transaction of an application's connection."""
+        return connection is not None
 
     @property
     def _jobs(self) -> JobStore:
@@ -194,12 +188,10 @@ class JobClient:
         is_own = own and own.connection.loop is loop and own.connection.store is store
         if own is not None and is_own and pid == self._pid:
             return own
-        found: JobStore | None = getattr(self._of_thread, "jobs", None)
-        is_usable = found and found.connection.loop is loop and found.connection.store is store
-        if found is None or not is_usable or self._of_thread.pid != pid:
-            found = self._of_thread.jobs = JobStore(store, self._retention_s)
-            self._of_thread.pid = pid
-        return found
+        found = self._of_loop.get()
+        if found is None or found[0] != pid or found[1].connection.store is not store:
+            found = self._of_loop.put((pid, self._new_jobs()))
+        return found[1]
 
     async def _stage(self, method: str, connection: Any, calls: Sequence[StagedCall]) -> None:
         await self._transactions.stage(method, connection, calls, lambda: self._jobs)
@@ -214,14 +206,7 @@ class JobClient:
         return values.load_as(data, Any)
 
     async def _final_state_of(self, job_id: str, *, skips_time: bool = True) -> FinalState:
-        jobs = self._jobs
-        if (driver := self._driver) is not None:
-            return await jobs.without_slot(driver.final_state(job_id, skips_time=skips_time))
-        try:
-            return await jobs.without_slot(jobs.outcomes.wait(job_id))
-        finally:
-            if jobs.runner is None:  # a client is never shut down
-                jobs.outcomes.close_if_idle()
+        return await self._jobs.final_state(job_id, skips_time=skips_time)
 
     @overload
     async def execute(
@@ -308,17 +293,13 @@ class JobClient:
             if_queued=if_queued,
         )
         name = self._registry.name_of(flow_or_name)
-        if connection is not None and self._driver is None:
+        if self._stages(connection):
             job = job_for(flow_or_name, name, data, id, options, os.urandom)
             await self._stage("submit", connection, [staged_submit(job, options)])
             return DurableJob(self, job.head.id, job.head)
         jobs = self._jobs
-        random_bytes = jobs.connection.rng.randbytes
-        job = job_for(flow_or_name, name, data, id, options, random_bytes)
-        head = await jobs.submit(job, options)
-        if self._is_repeated(job.head.flow):
-            job = job_for(flow_or_name, name, data, id, options, random_bytes)
-            head = await jobs.submit(job, options)
+        new = partial(job_for, flow_or_name, name, data, id, options, jobs.connection.rng.randbytes)
+        head = await jobs.submit_new(new, options)
         return DurableJob(self, head.id, head)
 
     def _submit_here(
@@ -363,14 +344,13 @@ class JobClient:
         self, flow_or_name: Any, many: ManyInputs, connection: Any
     ) -> list[DurableJob[Any]]:
         flow, name = flow_and_name(flow_or_name, self._registry.name_of(flow_or_name))
-        if connection is not None and self._driver is None:
+        if self._stages(connection):
             may_wait = not isinstance(connection, BlockingCall)
             new = await jobs_for(flow, name, many, os.urandom, may_wait=may_wait)
             calls = [staged_submit(job, many.shared) for job in distinct_jobs(new)]
             await self._stage("submit_many", connection, calls)
             return [DurableJob(self, job.head.id, job.head) for job in new]
-        jobs = await self._store_all(flow, name, many)
-        return await self._store_all(flow, name, many) if self._is_repeated(name) else jobs
+        return await self._jobs.request(name, partial(self._store_all, flow, name, many))
 
     async def _store_all(
         self, flow: Flow[Any, Any] | None, name: str, many: ManyInputs
@@ -501,11 +481,7 @@ class JobClient:
         jobs = self._jobs
         async with jobs.connection.time_limit(id):
             head = await jobs.cancel(id)
-            if (
-                head.status in FINISHED
-                or self._driver
-                or not (await jobs.peers()).can_run(head.flow)
-            ):
+            if head.status in FINISHED or not await jobs.will_run(head.flow):
                 return info_of(head)
         with suppress(TimeoutError):
             async with asyncio.timeout(CANCEL_WAIT_S):
@@ -545,15 +521,13 @@ class JobClient:
         check_id("send_event(name)", name)
         if key is not None:
             check_id("send_event(key)", key)
-        if connection is not None and self._driver is None:
+        if self._stages(connection):
             call = StagedEvent(id, name, values.dump(value, any_class=True), key, self._retention_s)
             await self._stage("send_event", connection, [call])
             return True
         jobs = self._jobs
         async with jobs.connection.time_limit(id):
-            if self._is_repeated(name):
-                await jobs.send_event(id, name, value, key)
-            return await jobs.send_event(id, name, value, key)
+            return await jobs.request(name, partial(jobs.send_event, id, name, value, key))
 
     async def resume(self, id: str, force: bool = False) -> DurableJob[Any]:  # noqa: A002
         """Continue a failed or paused job, and its failed and paused descendants. The steps from

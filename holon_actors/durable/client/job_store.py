@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Container, Sequence
+from collections.abc import Awaitable, Callable, Container, Sequence
 from contextvars import Context
 from dataclasses import replace
 from typing import Any, Protocol, TypeVar
@@ -20,7 +20,7 @@ from holon_actors.durable.client.job_trees import (
 from holon_actors.durable.client.keyed_jobs import KeyedSubmits, why_held
 from holon_actors.durable.client.many_submits import ManySubmits
 from holon_actors.durable.client.new_jobs import NewJob
-from holon_actors.durable.client.outcomes import Outcomes, not_found
+from holon_actors.durable.client.outcomes import FinalState, Outcomes, not_found
 from holon_actors.durable.client.paused_children import with_paused_children
 from holon_actors.durable.client.records import read_records
 from holon_actors.durable.client.reports import (
@@ -91,6 +91,8 @@ class JobStore:
     `StoreConnection.time_limit`.
     """
 
+    wait_for_output: Callable[..., Awaitable[None]] | None = None  # in place of polls
+
     def __init__(self, store: Store, retention_s: float, context: Context | None = None) -> None:
         self.connection = connect(store, context, self._catch_up)
         self.outcomes = Outcomes(self.connection, context, self._runs_here)
@@ -125,6 +127,28 @@ class JobStore:
     def _poll_soon(self) -> None:
         if self.runner is not None:
             self.runner.poll_soon()
+
+    # --- what the jobs of a `TestEngine` do differently ---
+
+    async def final_state(self, job_id: str, *, skips_time: bool) -> FinalState:
+        """Return when a job has finished or paused. Only the clock of a test `skips_time`."""
+        try:
+            return await self.without_slot(self.outcomes.wait(job_id))
+        finally:
+            if self.runner is None:  # a client is never shut down
+                self.outcomes.close_if_idle()
+
+    async def will_run(self, flow: str) -> bool:
+        """Return whether an engine runs the jobs of a flow, also if no caller waits for them."""
+        return (await self.peers()).can_run(flow)
+
+    def request(self, name: str, call: Callable[[], Awaitable[T]]) -> Awaitable[T]:
+        """Make a caller's request for a flow or an event."""
+        return call()
+
+    def submit_new(self, new: Callable[[], NewJob], options: SubmitOptions) -> Awaitable[Head]:
+        """Make a caller's request to `submit` the job that `new` returns."""
+        return self.submit(new(), options)
 
     # --- creating ---
 

@@ -11,12 +11,15 @@ import math
 import time
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
+from contextvars import Context
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from holon_actors.durable.client import (
     FinalState,
     JobStore,
+    NewJob,
+    SubmitOptions,
     Version,
     version_range,
     with_paused_children,
@@ -34,8 +37,9 @@ from holon_actors.durable.testing.work import Work
 from holon_actors.errors import ConfigError
 from holon_actors.flows.running import current_step
 from holon_actors.jobs import FINISHED
+from holon_actors.storage.store import Store
 
-__all__ = ["RunningDriver"]
+__all__ = ["DrivenJobs", "RunningDriver"]
 
 T = TypeVar("T")
 
@@ -60,6 +64,41 @@ class _Wait:
     is_nested: bool = False  # a step or a turn waits, so the test cannot continue before it does
     skips: int = 0
     over_since: float | None = None  # by `time.monotonic`
+
+
+class DrivenJobs(JobStore):
+    """The jobs of a test. They run while a caller waits, and a request may be made twice, as after
+    a lost response.
+    """
+
+    def __init__(
+        self,
+        store: Store,
+        retention_s: float,
+        context: Context | None,
+        driver: Callable[[], RunningDriver],
+    ) -> None:
+        super().__init__(store, retention_s, context)
+        self._driver = driver
+        self.wait_for_output = lambda job_id, version: driver().wait_for_output(job_id, version)
+
+    async def final_state(self, job_id: str, *, skips_time: bool) -> FinalState:
+        """See `RunningDriver.final_state`."""
+        return await self.without_slot(self._driver().final_state(job_id, skips_time=skips_time))
+
+    async def will_run(self, flow: str) -> bool:
+        """See `JobStore.will_run`."""
+        return False
+
+    async def request(self, name: str, call: Callable[[], Awaitable[T]]) -> T:
+        """See `JobStore.request`."""
+        result = await call()
+        return await call() if self._driver().is_repeated(name) else result
+
+    async def submit_new(self, new: Callable[[], NewJob], options: SubmitOptions) -> Head:
+        """See `JobStore.submit_new`."""
+        head = await self.submit(new(), options)
+        return await self.submit(new(), options) if self._driver().is_repeated(head.flow) else head
 
 
 class RunningDriver:
@@ -119,8 +158,14 @@ class RunningDriver:
         """Skip time until no job has a timer, or for the maximum number of skips."""
         await self._on_loop(self._wait(has_timers_to_skip=True))
 
+    def new_jobs(self) -> JobStore:
+        """See `Driver.new_jobs`."""
+        return DrivenJobs(self.store, self._runner.retention_s, None, lambda: self)
+
     async def final_state(self, job_id: str, *, skips_time: bool) -> FinalState:
-        """See `Driver.final_state`."""
+        """Run jobs until one has finished or paused. Raises `JobNotFound` and `JobStuck`, and
+        without `skips_time` a `TimeoutError` if the job has to wait.
+        """
         jobs = JobStore(self.store, self._runner.retention_s)
 
         def has_stopped() -> bool:
@@ -132,7 +177,7 @@ class RunningDriver:
         return state
 
     async def wait_for_output(self, job_id: str, version: Version) -> None:
-        """See `Driver.wait_for_output`."""
+        """Run jobs until one no longer has a version. Raises `JobStuck`."""
 
         def has_changed() -> bool:
             rows = self.store.rows_in(version_range(job_id))

@@ -18,7 +18,7 @@ from holon_actors.durable.replay import step_name, step_names_in
 from holon_actors.durable.rows import Head
 from holon_actors.durable.schedules import Schedule, declare
 from holon_actors.durable.testing.clock import VirtualClock
-from holon_actors.durable.testing.driver import RunningDriver
+from holon_actors.durable.testing.driver import DrivenJobs, RunningDriver
 from holon_actors.durable.testing.faults import Faults
 from holon_actors.durable.testing.points import Points
 from holon_actors.durable.testing.steps import Steps
@@ -167,6 +167,9 @@ class DrivenEngine(DurableEngine):
                 raise ConfigError("another TestEngine is open: a process has only one at a time")
             self._parts.callback(_opening.release)
         await super().start()
+
+    def _new_own_jobs(self, context: Context) -> JobStore:
+        return DrivenJobs(self._store, self._retention_s, context, lambda: self._open_driver)
 
     def _new_system(self) -> ActorSystem:
         return ActorSystem("durable", attach=False)

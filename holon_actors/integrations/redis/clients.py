@@ -142,19 +142,26 @@ class _TlsBySentinel(_BySentinel, SSLConnection):
     pass
 
 
+async def _drop_connections(client: Any) -> None:
+    await client.aclose()
+    if isinstance(client, Redis):
+        # A closed connection still refers to its event loop.
+        client.connection_pool.reset()  # type: ignore[no-untyped-call]
+
+
 class _ClosedWithLoop:
     """Closes the connections of a client when their event loop ends. The next one gets new ones."""
 
     @cached_property
     def _loops(self) -> LoopStates[Any]:
-        return LoopStates(lambda client: client.aclose())
+        return LoopStates(_drop_connections)
 
     def _note_loop(self) -> None:
         if self._loops.get() is None:
             self._loops.put(self)
 
 
-class _Client(_ClosedWithLoop, Redis):
+class _Client(_ClosedWithLoop, Redis):  # type: ignore[misc]  # redis-py's own bases
     def appending_pipeline(self) -> AppendingPipeline:
         return AppendingPipeline(self.connection_pool, self.response_callbacks, False, None)
 
@@ -200,7 +207,7 @@ class _SentinelClient(_Client):
             await super().aclose(close_connection_pool)
 
 
-class ClusterClient(_ClosedWithLoop, RedisCluster):
+class ClusterClient(_ClosedWithLoop, RedisCluster):  # type: ignore[misc]  # as above
     """redis-py has one class for a cluster that is down, a wrong login and a misuse."""
 
     def __init__(self, url: RedisUrl, options: dict[str, Any]) -> None:
