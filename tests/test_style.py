@@ -187,7 +187,7 @@ OUTSIDE = {
     "distributed/backends/batch_task.py",
     "distributed/backends/dask_cluster.py",
     "distributed/backends/ray_cluster.py",
-    "distributed/backends/replies.py",
+    "distributed/backends/cluster.py",
     "distributed/worker/gil_watch.py",  # real threads
     "distributed/worker/task_log.py",  # a printed line gets the time of day, as a log record does
     "durable/claiming/lease_keeper.py",  # it shares a clock with a real process
@@ -267,7 +267,7 @@ KNOW_INPUT_ERRORS = {
     # They bind an input themselves.
     "cli/each.py",
     "cli/input/arguments.py",
-    "cli/input/named_values.py",
+    "cli/input/run_input.py",
     "distributed/client/input_check.py",
     "durable/codec/digests.py",
     "durable/codec/values.py",
@@ -284,7 +284,7 @@ KNOW_INPUT_ERRORS = {
     "integrations/grpc/statuses.py",
     "integrations/http/problems.py",
     # They decide on a retry, or check a saved history.
-    "durable/admin/history_checks.py",
+    "durable/admin/job_checks.py",
     "mesh/caller.py",
     "mesh/streams.py",
     "runtime/recovery.py",

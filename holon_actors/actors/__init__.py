@@ -43,7 +43,7 @@ if TYPE_CHECKING:
         SpawnRefused,
         SystemNotRunning,
     )
-    from holon_actors.actors.kernel.actor import Actor
+    from holon_actors.actors.kernel.actor import Actor, Timer
     from holon_actors.actors.kernel.address import Address
     from holon_actors.actors.kernel.events import (
         ActorEvent,
@@ -85,7 +85,6 @@ if TYPE_CHECKING:
         Strategy,
     )
     from holon_actors.actors.kernel.supervisor import Child, Supervisor
-    from holon_actors.actors.kernel.timers import Timer
     from holon_actors.actors.placement.spec import Remote
     from holon_actors.actors.process import ProcessDied, ProcessStartError, UnpicklableActor
     from holon_actors.actors.remote.error_codec import register_error

@@ -19,11 +19,10 @@ from holon_transports.transport import Transport
 
 from holon_actors.actors.kernel._asks import AskDeadlines
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._dispatcher import Dispatcher
+from holon_actors.actors.kernel._dispatcher import Dispatcher, Watchdog
 from holon_actors.actors.kernel._log import KernelLog
 from holon_actors.actors.kernel._tasks import HandlerTasks, TaskStarter
 from holon_actors.actors.kernel._threads import ThreadCell
-from holon_actors.actors.kernel._watchdog import Watchdog
 from holon_actors.errors import ConfigError
 
 if TYPE_CHECKING:

@@ -9,8 +9,8 @@ from collections import defaultdict
 from typing import TYPE_CHECKING
 
 from holon_actors.actors.kernel import reasons
+from holon_actors.actors.kernel._dispatcher import BOUNDS_S, HandlerTimes
 from holon_actors.actors.kernel._inspect import oldest_arrival
-from holon_actors.actors.kernel._meter import BOUNDS_S, HandlerTimes
 from holon_actors.actors.kernel._observed import measure
 from holon_actors.actors.remote.session import Phase
 from holon_actors.telemetry.metric_values import Distribution, Metric, Readings

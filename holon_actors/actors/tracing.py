@@ -9,8 +9,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._observed import use_tracer
 from holon_actors.actors.kernel._threads import ThreadCell
-from holon_actors.actors.kernel._traced import TracedCell
-from holon_actors.actors.kernel._traced_threads import TracedThreadCell
+from holon_actors.actors.kernel._traced import TracedCell, TracedThreadCell
 from holon_actors.actors.process.cell import ProcessCell
 from holon_actors.actors.process.traced_cell import TracedProcessCell
 from holon_actors.actors.remote.traced_messages import tell_of

@@ -13,7 +13,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, I
 from typing import Any
 
 from holon_actors.blocking._loop import Loop
-from holon_actors.distributed.client.snapshots import snapshot
+from holon_actors.distributed.client.sources import snapshot
 
 __all__ = ["exchanged"]
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, fields, replace
+from dataclasses import asdict, dataclass, fields, replace
 from functools import partial
 from typing import Any
 
@@ -11,8 +11,8 @@ import click
 from holon_actors.cli.cluster_client import failure_of
 from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.exits import ExitCode
-from holon_actors.cli.job_stream import print_output
 from holon_actors.cli.output.durable_views import check_text, details_text, jobs_text
+from holon_actors.cli.output.pipes import until_stdout_closes, write_stdout
 from holon_actors.cli.output.progress import job_progress
 from holon_actors.cli.output.reporting import note, visible
 from holon_actors.cli.output.writing import data_only_stdout, json_line, render, terminal_width
@@ -42,8 +42,29 @@ from holon_actors.jobs import FINISHED
 
 __all__ = ["RESUMABLE", "StoredJobs"]
 
+
 RESUMABLE = ("paused", "failed")
 _PAGE = 1_000
+
+
+async def print_output(jobs: JobStore, job_id: str, after: int, *, as_json: bool) -> None:
+    """Print a line of JSON for each value, until the job has finished or paused. With `as_json` the
+    line has the whole `Output`. Raises `JobNotFound`, and `BrokenPipeError`.
+    """
+    repeated = set[tuple[str | None, int]]()
+    async with until_stdout_closes():
+        async for update in jobs.streams.follow(job_id, after, plain_value):
+            lines = list[str]()
+            for each in update.outputs:
+                if not as_json and each.attempt > 1 and (each.step, each.attempt) not in repeated:
+                    repeated.add((each.step, each.attempt))
+                    await write_stdout("".join(lines))
+                    lines.clear()
+                    note(f"step {each.step} starts again, with attempt {each.attempt}")
+                lines.append(json_line(asdict(each) if as_json else each.value) + "\n")
+            await write_stdout("".join(lines))
+            if update.status not in (None, "done") and not as_json:
+                note(f"job {job_id} {'has' if update.status == 'failed' else 'is'} {update.status}")
 
 
 @dataclass

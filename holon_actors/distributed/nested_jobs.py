@@ -13,8 +13,8 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import TypeVar
 
+from holon_actors.runtime.execution import without_slot
 from holon_actors.runtime.nesting import current_execution
-from holon_actors.runtime.outside_waits import without_slot
 from holon_actors.util.asyncio_private import quiet_shield
 
 __all__ = ["Nesting", "current_nesting", "waiting_for_job"]

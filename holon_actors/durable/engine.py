@@ -41,8 +41,8 @@ from holon_actors.flows.running import (
     earlier_attempts,
 )
 from holon_actors.runtime import EngineClosed
-from holon_actors.runtime.common_resources import Resources, checked_resources
 from holon_actors.runtime.nesting import current_execution, held_permits, inherited_deadline
+from holon_actors.runtime.workload import Resources, checked_resources
 from holon_actors.serving.catalog import Flows
 from holon_actors.storage.addresses import store_at
 from holon_actors.storage.store import Store

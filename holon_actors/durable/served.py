@@ -39,11 +39,10 @@ from holon_actors.flows.stages import is_durable
 from holon_actors.jobs import FINISHED, JobNotFound, JobTimeout
 from holon_actors.runtime import Engine
 from holon_actors.runtime.flow_spans import tracer_of
-from holon_actors.runtime.options import level_of
 from holon_actors.runtime.outcomes import error_of_run, is_in_flow
+from holon_actors.runtime.submission import level_of
 from holon_actors.serving import errors
-from holon_actors.serving.answers import answer_to_error
-from holon_actors.serving.call import Answer, Call, Code
+from holon_actors.serving.call import Answer, Call, Code, answer_to_error
 from holon_actors.serving.catalog import ServedFlow
 from holon_actors.serving.jobs import JobState, job_id_of
 from holon_actors.storage.store import Row

@@ -15,9 +15,10 @@ from threading import Lock
 from typing import Any, Generic, TypeVar
 from weakref import WeakKeyDictionary
 
-from holon_actors.flows._shared_error import SharedError
+from holon_actors.errors import builtin_base
 from holon_actors.flows.combinators.group import HoldingExits, original_of
 from holon_actors.flows.context import Context, context_variable
+from holon_actors.flows.errors import failure_path, set_failure_path
 from holon_actors.flows.function_calls import running_function
 from holon_actors.flows.job_output import current_sink
 from holon_actors.flows.resource_set import current_resources
@@ -31,8 +32,56 @@ from holon_actors.flows.running import (
 )
 from holon_actors.trace_context import current_trace
 
+__all__ = ["SharedError"]
+
+
 S = TypeVar("S")
 _UNSET: Any = object()
+
+
+# The error of a run that several callers share. Each caller adds its own path and notes to the
+# error that it gets, so each gets an object of its own.
+
+
+class SharedError:
+    """An error as it was when its run ended."""
+
+    __slots__ = ("_path", "_template")
+
+    def __init__(self, error: BaseException) -> None:
+        self._template = _copy_of(error)
+        self._path = failure_path(error)
+
+    def copy(self) -> BaseException:
+        """Return the error for one more caller."""
+        error = _copy_of(self._template)
+        if error is self._template:
+            set_failure_path(error, self._path)
+        return error
+
+
+def _copy_of(error: BaseException) -> BaseException:
+    """Return a shallow copy, made without a call of the user's constructor. An error of an
+    extension module, which may allow none, is returned itself.
+    """
+    cls = type(error)
+    base: Any = builtin_base(cls)
+    try:
+        _, args, *state = base.__reduce__(error)  # with the fields of `OSError` and the like
+        made: BaseException = base.__new__(cls, *args)
+        base.__init__(made, *args)
+        fields = object.__getstate__(error)
+        slots = fields[1] if isinstance(fields, tuple) else {}
+        for name, value in {"args": error.args, **(state[0] if state else {}), **slots}.items():
+            if name in error.__dict__:
+                made.__dict__[name] = list(value) if name == "__notes__" else value
+            else:
+                object.__setattr__(made, name, value)
+    except (TypeError, AttributeError):
+        return error
+    for name in ("__cause__", "__context__", "__suppress_context__", "__traceback__"):
+        object.__setattr__(made, name, getattr(error, name))
+    return made
 
 
 class SharedRun:

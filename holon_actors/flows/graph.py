@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.flows._signature_text import signature_text
+from holon_actors.flows.shape import signature_text
 from holon_actors.flows.wiring import child_path
 from holon_actors.util.wire_names import wire_named
 

@@ -31,8 +31,8 @@ from holon_actors.mesh.offers import offer_of, parameters_of
 from holon_actors.mesh.router import Router
 from holon_actors.mesh.views import answer_of, described_flow
 from holon_actors.runtime import Engine
+from holon_actors.runtime.execution import without_slot
 from holon_actors.runtime.nesting import current_execution
-from holon_actors.runtime.outside_waits import without_slot
 from holon_actors.serving import (
     Answer,
     Call,

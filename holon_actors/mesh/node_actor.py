@@ -3,28 +3,33 @@
 from __future__ import annotations
 
 import asyncio
+from collections import deque
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from itertools import count
 from typing import Any, Protocol
 
+from holon_transports import CodecError
+
 from holon_actors.actors import Actor, ActorRef, AlreadyReplied, DeferredReply, Terminated
 from holon_actors.actors.remote.error_codec import describe
-from holon_actors.actors.remote.flow_control import has_room, tell_always, wait_room
+from holon_actors.actors.remote.flow_control import has_room, tell_always, tell_copy, wait_room
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.mesh.messages import (
     Answered,
     CallFlow,
     CancelCall,
     CheckHealth,
+    ConfirmItems,
     Describe,
+    Item,
+    LastItem,
     Offers,
     ReadOn,
     Subscribe,
     Unsubscribe,
 )
 from holon_actors.mesh.plain_results import without_classes
-from holon_actors.mesh.stream_sender import StreamSender
 from holon_actors.mesh.views import with_schemas
 from holon_actors.serving import Answer, Call, Code, FlowServer
 from holon_actors.serving.last_notice import ListPeers
@@ -33,9 +38,74 @@ from holon_actors.trace_context import TraceContext
 __all__ = ["ACTOR_NAME", "Changed", "NodeActor", "call_of", "current_node"]
 
 
+_AHEAD_MAX = 1_000
+_AHEAD_BYTES_MAX = 256 * 2**20
+
+
 ACTOR_NAME = "mesh"
 _Key = tuple[ActorRef[Any] | None, int]  # the caller, and the number of its call
 _OK = Code.OK.value  # each look at `value` costs a call
+
+
+# Sends the items of a stream to its reader, no faster than they are read.
+#
+# The items that are sent and not yet read are limited by number and by size. The reader knows only
+# their number, and sends `ReadOn` by that. So a `ConfirmItems` follows large items, and asks for a
+# `ReadOn` sooner. Readers of older releases do not know that message, and get no limit by size.
+
+
+class StreamSender:
+    """The node's end of one stream.
+
+    Invariant: while a limit is reached, a `ConfirmItems` follows one of the unread items.
+    """
+
+    def __init__(self, call: CallFlow, reader: ActorRef[Any], sender: ActorRef[Any]) -> None:
+        self._flow, self._plain = call.flow, call.plain
+        self._reader, self._sender = reader, sender
+        self._ahead = min(call.ahead, _AHEAD_MAX)
+        self._ahead_bytes = max(0, min(call.ahead_bytes, _AHEAD_BYTES_MAX))
+        self._unread: deque[int] = deque()  # the sizes of the items
+        self._unread_bytes = 0
+        self._bytes_since_confirm = 0
+        self._read = asyncio.Event()
+        self.count = 0  # of the items that were sent
+
+    async def put(self, item: Any) -> None:
+        """Send an item, once the reader and the link have room for it. Raises `CodecError`."""
+        while len(self._unread) >= self._ahead or 0 < self._ahead_bytes <= self._unread_bytes:
+            self._read.clear()
+            await self._read.wait()
+        if not has_room(self._reader):
+            await wait_room(self._reader)
+        value = without_classes(item) if self._plain else item
+        try:
+            # A copy, as a generator may fill the same array again.
+            size = tell_copy(self._reader, Item(value, self.count), self._sender)
+        except CodecError as error:
+            system = self._sender.system
+            where = f"service {self._flow!r}, at {system.endpoint or system.name}"
+            raise CodecError(f"{where}: item {self.count} cannot be serialized: {error}") from error
+        self.count += 1
+        self._unread.append(size)
+        self._unread_bytes += size
+        self._bytes_since_confirm += size
+        if self._ahead_bytes and (
+            self._bytes_since_confirm >= self._ahead_bytes // 4
+            or self.count % self._ahead == 0  # shows a gap also if no later item can be decoded
+        ):
+            self._bytes_since_confirm = 0
+            tell_always(self._reader, ConfirmItems(self.count), self._sender)
+
+    def read_on(self, count: int) -> None:
+        """Note that the reader has read `count` more items."""
+        for _ in range(min(count, len(self._unread))):
+            self._unread_bytes -= self._unread.popleft()
+        self._read.set()
+
+    def finish(self) -> None:
+        """Report to the reader that no more items follow."""
+        tell_always(self._reader, LastItem(self.count), self._sender)
 
 
 class Node(Protocol):

@@ -6,7 +6,7 @@ from holon_actors.flows.inputs import Parameters
 from holon_actors.flows.stages import is_durable
 from holon_actors.mesh.messages import Offer
 from holon_actors.serving import ServedFlow
-from holon_actors.serving.hinted_classes import hints_digest
+from holon_actors.serving.catalog import hints_digest
 from holon_actors.serving.parameters import (
     entry_parameters,
     parameters_as_list,

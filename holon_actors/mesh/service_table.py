@@ -16,17 +16,61 @@ from holon_actors.flows.inputs import Parameters, bind_input
 from holon_actors.mesh.balancing import Balancer, Endpoint
 from holon_actors.mesh.messages import Offer, Offers
 from holon_actors.mesh.offers import parameters_of
-from holon_actors.mesh.quantile import LatencyQuantile
 from holon_actors.runtime import RetryBudget
 from holon_actors.runtime.recovery import RetryLedger
 from holon_actors.serving import Code, FlowStatistics
 from holon_actors.serving.parameters import match_of
 
-__all__ = ["BUSY", "KnownNode", "Service", "ServiceTable"]
+__all__ = ["BUSY", "KnownNode", "LatencyQuantile", "Service", "ServiceTable"]
+
+
+_STEP = 0.1
+_SAMPLE = 20  # calls, before there is an estimate
+_LEAST_S = 1e-6  # from nothing no relative step leads up
 
 BUSY = "the node is busy, and has not responded yet"  # in `ServiceTable.out_of_reach`
 _UNKNOWN_S = 0.1
 _MISSED_MAX = 1_000
+
+
+# The time within which a certain share of recent calls ended, without keeping their latencies.
+#
+# Each call moves the estimate by a small step: up if the call took longer, else down. The steps are
+# such that up and down cancel each other out at the wanted share. They are relative to the
+# estimate, as flows take from microseconds to minutes. After an incident in which all calls were
+# slow, some hundred quick ones bring the estimate down again.
+
+
+class LatencyQuantile:
+    """Estimates a quantile of the latencies of one flow."""
+
+    __slots__ = ("_down", "_first", "_share", "_up", "_value_s")
+
+    def __init__(self, share: float) -> None:
+        self._share = share
+        self._up = 1 + _STEP * share
+        self._down = 1 - _STEP * (1 - share)
+        self._first: list[float] | None = []
+        self._value_s = 0.0
+
+    def observe(self, latency_s: float) -> None:
+        """Take in the latency of a call that has ended."""
+        if self._first is not None:
+            self._begin(self._first, latency_s)
+        elif latency_s > self._value_s:
+            self._value_s *= self._up
+        elif self._value_s > _LEAST_S:
+            self._value_s *= self._down
+
+    def _begin(self, first: list[float], latency_s: float) -> None:
+        first.append(latency_s)
+        if len(first) == _SAMPLE:
+            self._value_s = max(_LEAST_S, sorted(first)[int(self._share * _SAMPLE)])
+            self._first = None
+
+    def value_s(self, unknown_s: float) -> float:
+        """Return the estimate in seconds, or `unknown_s` after too few calls."""
+        return self._value_s if self._first is None else unknown_s
 
 
 @dataclass(eq=False)

@@ -22,7 +22,7 @@ from holon_actors.serving import (
     ServedFlow,
     StreamNeeded,
 )
-from holon_actors.serving.answers import code_of_error
+from holon_actors.serving.call import code_of_error
 
 __all__ = ["answer_of", "described", "described_flow", "measured", "with_schemas"]
 

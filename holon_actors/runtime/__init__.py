@@ -40,7 +40,7 @@ if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when th
     from holon_actors.runtime.nesting import (
         time_remaining as time_remaining,
     )
-    from holon_actors.runtime.options import (
+    from holon_actors.runtime.submission import (
         PriorityLevel as PriorityLevel,
     )
     from holon_actors.runtime.rate_limit import (
@@ -57,7 +57,7 @@ if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when th
         EngineStats as EngineStats,
         LeaseInfo as LeaseInfo,
     )
-    from holon_actors.runtime.status import (
+    from holon_actors.runtime.execution import (
         Status as Status,
     )
     from holon_actors.runtime.trace import (

@@ -13,7 +13,7 @@ from holon_actors.flows.function_calls import FunctionCalls, running_function
 from holon_actors.flows.resource_set import ResourceSet, outside_engines
 from holon_actors.flows.resources import OVERRIDES, Override, Resource
 from holon_actors.interprocess.module_places import with_places
-from holon_actors.runtime.common_resources import CommonResources
+from holon_actors.runtime.workload import CommonResources
 from holon_actors.util.retry_log import cause_of
 
 if TYPE_CHECKING:

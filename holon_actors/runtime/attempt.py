@@ -16,8 +16,8 @@ from typing import Any
 
 from holon_actors.flows.function_calls import PLAIN_CALLS, running_function
 from holon_actors.runtime.execution import Execution
-from holon_actors.runtime.leases import SlotLease
 from holon_actors.runtime.nesting import current_execution
+from holon_actors.runtime.planner import SlotLease
 from holon_actors.runtime.trace import SpanRecorder
 from holon_actors.util.interrupts import is_from_user
 

@@ -7,29 +7,50 @@ was opened. Any other engine counts from its first failure or the first request 
 from __future__ import annotations
 
 import os
+import re
+import reprlib
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
+from dataclasses import asdict, dataclass, is_dataclass
+from enum import Enum
+from functools import cached_property
 from itertools import count, islice
-from math import inf
+from math import floor, inf, log2
 from operator import attrgetter
 from traceback import TracebackException, walk_tb
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Self
 
 from holon_actors.flows.errors import failure_path
+from holon_actors.flows.inputs import NO_INPUT, CallArguments
+from holon_actors.flows.schema import ExternalInput
 from holon_actors.flows.secret_input import masked_input, masked_items
-from holon_actors.runtime.call_counts import INTERVAL_S, INTERVALS, CallCounts
-from holon_actors.runtime.call_samples import HIDDEN, CallSample, input_text
 from holon_actors.runtime.node_timings import SPANS_MAX, NodeTimings, Sampler
 from holon_actors.runtime.outcomes import is_rejection
 from holon_actors.runtime.trace import Span, Trace
+from holon_actors.util.hidden_fields import shown_fields
 from holon_actors.util.secret_errors import without_secrets
 
 if TYPE_CHECKING:
     from holon_actors.runtime.execution import Execution
     from holon_actors.runtime.flow_watch import FlowWatch
 
-__all__ = ["BatchResult", "CallLog"]
+__all__ = ["INTERVALS", "INTERVAL_S", "BatchResult", "CallCounts", "CallLog", "input_text"]
+
+
+INTERVAL_S = 2.0  # calls are counted by the interval in which they finish
+INTERVALS = 300  # that are kept
+_PER_DOUBLING = 8  # buckets, so a percentile is off by less than 5%
+_SHORTEST_S = 1e-6
+
+HIDDEN = "<hidden>"
+_INPUT_MAX = 4_000  # characters
+_ERROR_MAX = 500
+_TRACEBACK_MAX = 30_000
+_FRAME = re.compile(r'File "(.+)", line (\d+), in (.+)(?:\n[ |]{4,}(?!File ")(\S.*))?')
+_OWN = __file__.rpartition("runtime")[0]
+_LIBRARY = re.compile(r"[/\\](?:site-packages|lib[/\\]python3\.\d+)[/\\]|^<")
+_SHORT_REPRS = ("datetime", "decimal", "fractions", "ipaddress", "pathlib", "uuid")
 
 FLOWS_MAX = 200
 TRACED_S = 60.0  # after a failure of a served flow, so that the next ones have traces
@@ -40,6 +61,184 @@ _PERIOD_S = 60.0
 _SLOWER = 1.1  # a call replaces one that is kept only if it took this much longer
 _FRAMES_MAX = 60
 _took = attrgetter("took_s")
+
+
+class CallCounts:
+    """The calls of one interval. `calls` includes those that failed or were rejected."""
+
+    __slots__ = ("buckets", "calls", "failed", "rejected")
+
+    def __init__(self, calls: int = 0, failed: int = 0, rejected: int = 0) -> None:
+        self.calls = calls
+        self.failed = failed
+        self.rejected = rejected
+        self.buckets: dict[int, int] = {}
+
+    def add(self, took_s: float, calls: int = 1) -> None:
+        """Count calls that took `took_s` each."""
+        self.calls += calls
+        bucket = floor(log2(max(_SHORTEST_S, took_s)) * _PER_DOUBLING)
+        self.buckets[bucket] = self.buckets.get(bucket, 0) + calls
+
+    @classmethod
+    def total(cls, parts: Iterable[CallCounts]) -> Self:
+        """Return the sum of several counts."""
+        found = cls()
+        buckets = found.buckets
+        for part in parts:
+            found.calls += part.calls
+            found.failed += part.failed
+            found.rejected += part.rejected
+            for bucket, calls in part.buckets.items():
+                buckets[bucket] = buckets.get(bucket, 0) + calls
+        return found
+
+    def percentile(self, percent: float) -> float | None:
+        """Return a percentile of the durations in seconds, or None if none is known."""
+        left = sum(self.buckets.values()) * percent / 100
+        for bucket in sorted(self.buckets):
+            left -= self.buckets[bucket]
+            if left <= 0:
+                return float(2 ** ((bucket + 0.5) / _PER_DOUBLING))
+        return None
+
+    def packed(self) -> str:
+        """Return the counts as a text, which needs a tenth of the memory."""
+        pairs = (number for pair in self.buckets.items() for number in pair)
+        return " ".join(map(str, (self.calls, self.failed, self.rejected, *pairs)))
+
+    @classmethod
+    def unpack(cls, text: str) -> Self:
+        """Return the counts that `packed` has described."""
+        calls, failed, rejected, *pairs = map(int, text.split())
+        found = cls(calls, failed, rejected)
+        found.buckets = dict(zip(pairs[::2], pairs[1::2], strict=True))
+        return found
+
+
+# A failed or slow call that is kept for the dashboard.
+#
+# A sample refers to neither the input nor the frames of the call, so it keeps no large value alive.
+
+
+@dataclass
+class CallSample:
+    """One call. `ended` is on the engine's clock; `spans` is None if the call was not traced."""
+
+    number: int
+    flow: str
+    ended: float
+    took_s: float
+    input: str
+    spans: Iterable[Span] | None
+    error: TracebackException | None = None
+    error_type: str = ""
+    job: str | None = None
+
+    @cached_property
+    def traceback(self) -> str:
+        """The traceback as Python prints it, or ""."""
+        return "" if self.error is None else _valid("".join(self.error.format())[-_TRACEBACK_MAX:])
+
+    @cached_property
+    def summary(self) -> dict[str, Any]:
+        """What a list of calls shows, as the types of JSON."""
+        message = "" if self.error is None else _valid(str(self.error)[:_ERROR_MAX])
+        return {
+            "number": self.number,
+            "flow": self.flow,
+            "ended": self.ended,
+            "took_s": self.took_s,
+            "error": f"{self.error_type}: {message}" if message else self.error_type,
+            "raised": _raising_line(self.traceback),
+            "traced": self.spans is not None,
+            "job": self.job,
+        }
+
+    def describe(self, *, with_input: bool) -> dict[str, Any]:
+        """Return everything as the types of JSON."""
+        spans = [
+            asdict(span) | {"error": span.error and _valid(span.error[:_ERROR_MAX])}
+            for span in self.spans or ()
+        ]
+        found = {**self.summary, "traceback": self.traceback, "spans": spans}
+        return found | {"input": self.input} if with_input else found
+
+
+def _valid(text: str) -> str:
+    """Escape lone surrogates, which cannot be sent to another process."""
+    return text.encode(errors="backslashreplace").decode()
+
+
+def _raising_line(traceback: str) -> dict[str, Any] | None:
+    """Return the innermost frame of the application, or else of a library. It is read from the
+    text, as the traceback of a worker process is a note.
+    """
+    frames = [frame for frame in _FRAME.findall(traceback) if not frame[0].startswith(_OWN)]
+    frames = [frame for frame in frames if not _LIBRARY.search(frame[0])] or frames
+    if not frames:
+        return None
+    file, line, function, code = frames[-1]
+    return {"file": file, "line": int(line), "function": function, "code": code}
+
+
+class _InputRepr(reprlib.Repr):
+    """Takes a short time for a value of any size, and calls no `__repr__` of the application."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.maxdict = self.maxlist = self.maxtuple = self.maxset = 20
+        self.maxstring = self.maxother = 500
+        self._left = 200  # values
+
+    def repr1(self, x: Any, level: int) -> str:
+        self._left -= 1
+        return super().repr1(x, level) if self._left > 0 else "..."
+
+    def repr_dict(self, x: dict[Any, Any], level: int) -> str:
+        return super().repr_dict(dict(islice(x.items(), self.maxdict + 1)), level)  # it sorts
+
+    def repr_set(self, x: set[Any], level: int) -> str:
+        return super().repr_set(set(islice(x, self.maxset + 1)), level)
+
+    def repr_frozenset(self, x: frozenset[Any], level: int) -> str:
+        return super().repr_frozenset(frozenset(islice(x, self.maxset + 1)), level)
+
+    def repr_instance(self, x: Any, level: int) -> str:
+        kind = type(x)
+        if x is None or kind in (bool, float) or kind.__module__.startswith(_SHORT_REPRS):
+            return repr(x)
+        if isinstance(x, Enum):
+            return f"{kind.__name__}.{x.name}"
+        if isinstance(x, bytes | bytearray):
+            return repr(x) if len(x) <= self.maxother else f"<{len(x)} bytes>"
+        if x is NO_INPUT:
+            return ""
+        if isinstance(x, CallArguments):
+            named_values = (f"{key}={self.repr1(each, level)}" for key, each in x.kwargs.items())
+            return ", ".join([*(self.repr1(each, level) for each in x.args), *named_values])
+        if isinstance(x, ExternalInput):
+            return self.repr1(x.value, level)
+        return self._repr_container(x, level)
+
+    def _repr_container(self, x: Any, level: int) -> str:
+        kind = type(x)
+        for base in (dict, list, tuple):
+            if isinstance(x, base):
+                return str(getattr(self, f"repr_{base.__name__}")(x, level))
+        if level <= 0 or not (is_dataclass(kind) or hasattr(kind, "model_fields")):
+            return f"<{kind.__name__}>"
+        shown = shown_fields(x, "operator").items()
+        inside = ", ".join(f"{name}={self.repr1(item, level - 1)}" for name, item in shown)
+        return f"{kind.__name__}({inside})"
+
+
+def input_text(value: Any) -> str:
+    """Return the beginning of an input, without its hidden fields."""
+    try:
+        return _InputRepr().repr(value)[:_INPUT_MAX]
+    except Exception:  # noqa: BLE001  # such as a value that another thread is changing
+        return f"<{type(value).__name__}>"
 
 
 class BatchResult:

@@ -13,9 +13,10 @@ import logging
 import random
 import threading
 import time
-from collections.abc import AsyncGenerator
-from contextlib import AsyncExitStack, nullcontext, suppress
-from contextvars import copy_context
+from collections.abc import AsyncGenerator, Callable, Iterator
+from contextlib import AsyncExitStack, contextmanager, nullcontext, suppress
+from contextvars import Context, copy_context
+from dataclasses import asdict
 from functools import partial
 from types import TracebackType
 from typing import Any, Literal, Self, TypeVar
@@ -23,6 +24,7 @@ from weakref import WeakSet
 
 from holon_actors.actors import ActorRef, ActorSystem, OneForOne, SystemNotRunning
 from holon_actors.actors.kernel.component import Component
+from holon_actors.actors.kernel.construction import release_loop
 from holon_actors.actors.system import is_simulated
 from holon_actors.flows import Flow, Isolation, ResourceError
 from holon_actors.flows.durations import Duration
@@ -31,27 +33,24 @@ from holon_actors.flows.meta import ISOLATIONS
 from holon_actors.flows.resource_set import ResourceSet
 from holon_actors.runtime import preparation
 from holon_actors.runtime.call_log import CallLog
-from holon_actors.runtime.common_resources import CommonResources, Resources, checked_resources
 from holon_actors.runtime.engine_actors import EngineSupervisor
 from holon_actors.runtime.engine_state import EngineState
 from holon_actors.runtime.errors import EngineClosed, WrongIsolation, WrongThread, annotate
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.flow_spans import offer_for_tracing
 from holon_actors.runtime.flow_watch import FlowWatch
-from holon_actors.runtime.handle import Handle
 from holon_actors.runtime.isolation import IsolationResolver
 from holon_actors.runtime.metrics import read_engine
-from holon_actors.runtime.options import PriorityLevel
-from holon_actors.runtime.planner import Planner
+from holon_actors.runtime.nesting import current_execution
+from holon_actors.runtime.planner import Planner, SlotLease
 from holon_actors.runtime.process_pool import ProcessSettings
 from holon_actors.runtime.rate_limit import RateLimit, TokenBucket
 from holon_actors.runtime.recovery import ErrorRecovery
 from holon_actors.runtime.resources import ResourceGate, ResourceLimits, probe_of
-from holon_actors.runtime.snapshot import snapshot
-from holon_actors.runtime.stats import EngineStats
+from holon_actors.runtime.stats import EngineStats, LeaseInfo
 from holon_actors.runtime.streaming import stream, submit_stream
-from holon_actors.runtime.submission import make_execution
-from holon_actors.runtime.workload import Workload
+from holon_actors.runtime.submission import PriorityLevel, make_execution
+from holon_actors.runtime.workload import CommonResources, Resources, Workload, checked_resources
 from holon_actors.telemetry.metric_values import Readings
 from holon_actors.typed_values.setting_checks import (
     check_integer,
@@ -66,6 +65,7 @@ from holon_actors.util.loop_clock import precise_clock
 
 __all__ = ["Engine", "PriorityLevel"]
 
+
 T = TypeVar("T")
 
 
@@ -73,6 +73,143 @@ T = TypeVar("T")
 _LAST_GRACE_S = 1.0
 
 _log = logging.getLogger("holon_actors.resources")
+
+
+class Handle(concurrent.futures.Future[T]):
+    """A blocking future for an execution. While a flow of the same engine blocks for it, the slot
+    of that flow is free.
+    """
+
+    def __init__(self, workload: Workload, loop_thread: int) -> None:
+        super().__init__()
+        self._workload = workload
+        self._loop_thread = loop_thread
+        self._execution: Execution[T] | None = None
+
+    def start(self, submit: Callable[[], Execution[T]]) -> None:
+        """Submit the flow, on the event loop, in the context of the calling thread."""
+        if self.cancelled():
+            return
+        try:
+            self._execution = execution = submit()
+        except Exception as error:  # noqa: BLE001  # raised by result() in the calling thread
+            if self.set_running_or_notify_cancel():  # another thread may cancel it at the same time
+                self.set_exception(error)
+            return
+        # In an empty context, so that this callback does not count as a flow that waits.
+        Context().run(execution.add_done_callback, self._copy)
+
+    def cancel(self) -> bool:
+        """Cancel the execution. Returns False if it has ended."""
+        cancelled = super().cancel()
+        if cancelled:
+            self._workload.loop.call_soon_threadsafe(self._cancel_execution)
+        return cancelled
+
+    def result(self, timeout: float | None = None) -> T:
+        """Wait for the result, as in `concurrent.futures.Future`. Raises `WrongThread` on the
+        engine's own loop.
+        """
+        with self._waiting():
+            return super().result(timeout)
+
+    def exception(self, timeout: float | None = None) -> BaseException | None:
+        """Wait for the end, as in `concurrent.futures.Future`. Raises `WrongThread` on the engine's
+        own loop.
+        """
+        with self._waiting():
+            return super().exception(timeout)
+
+    @contextmanager
+    def _waiting(self) -> Iterator[None]:
+        if self.done():
+            yield
+            return
+        if threading.get_ident() == self._loop_thread:
+            raise WrongThread(
+                self._workload.name, "waiting here would block the event loop that runs the flow"
+            )
+        release_loop()
+        parent = current_execution.get()
+        if parent is None or parent.host is not self._workload:
+            yield
+            return
+        call_on_loop = self._workload.loop.call_soon_threadsafe
+        call_on_loop(self._wait_begins, parent)
+        try:
+            yield
+        finally:
+            if not self.done():  # the wait timed out or was interrupted
+                call_on_loop(self._wait_ends, parent)
+
+    def _wait_begins(self, parent: Execution[object]) -> None:
+        if self._execution is not None:
+            self._workload.wait_begins(parent, self._execution)
+
+    def _wait_ends(self, parent: Execution[object]) -> None:
+        if self._execution is not None and parent in self._execution.waiters:
+            self._workload.wait_ends(parent, self._execution)
+
+    def _cancel_execution(self) -> None:
+        if self._execution is not None:
+            self._execution.cancel()
+
+    def _copy(self, execution: asyncio.Future[T]) -> None:
+        if execution.cancelled():
+            super().cancel()
+        if not self.set_running_or_notify_cancel():
+            return
+        error = execution.exception()
+        if error is None:
+            self.set_result(execution.result())
+        else:
+            self.set_exception(error)
+
+
+def snapshot(state: str, workload: Workload, engine_state: EngineState, now: float) -> EngineStats:
+    """Return the statistics of an engine at `now`."""
+    planner = workload.planner
+    held = list(planner.leases)
+    leases = [*held, *workload.suspended]
+    waiting = len(planner.queue)
+    # Until an executor begins with a lease, the lease holds all of its jobs. They are copied, as a
+    # worker thread may take jobs at the same time.
+    granted = [job for lease in held for job in tuple(lease.jobs)]
+    queued = waiting + planner.gates.parked + sum(not job.withdrawn for job in granted)
+    running = sum(_runs(lease) for lease in held if lease.state == "running")
+    return EngineStats(
+        state=state,
+        max_concurrency=planner.leases.limit,
+        queued=queued,
+        running=running,
+        abandoned=sum(lease.state == "abandoned" for lease in held),
+        waiting_for_children=len(workload.suspended),
+        waiting_for_admission=waiting if engine_state.held_by == "admission" else 0,
+        waiting_for_rate=waiting if engine_state.held_by == "rate" else 0,
+        retrying=len(workload.retrying),
+        executors=len(engine_state.executor_pool.members),
+        worker_pids=tuple(engine_state.worker_pids),
+        leases=tuple(_describe(lease, now) for lease in leases),
+        **asdict(workload.counters),
+    )
+
+
+def _runs(lease: SlotLease[Execution[Any]]) -> bool:
+    owner = lease.owner
+    return owner is not None and owner.lease is lease and owner.status == "running"
+
+
+def _describe(lease: SlotLease[Execution[Any]], now: float) -> LeaseInfo:
+    owner = lease.owner
+    return LeaseInfo(
+        number=lease.number,
+        execution=None if owner is None else owner.id,
+        flow=None if owner is None else owner.flow.meta.name,
+        isolation=lease.isolation,
+        executor=getattr(lease.executor, "path", ""),
+        state=lease.state,
+        age=now - lease.since,
+    )
 
 
 class Engine:

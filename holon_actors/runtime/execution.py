@@ -8,31 +8,108 @@ data of the run. The decisions are made by the engine's `Workload`.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextvars import Context
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, TypeVar
 
 from holon_actors.runtime.nesting import current_execution
 from holon_actors.runtime.outcomes import error_of_run
-from holon_actors.runtime.status import MOVES, Status
 from holon_actors.util.deprecation import deprecated
 
 if TYPE_CHECKING:
     from holon_actors.flows import Flow
-    from holon_actors.runtime.gates import Limits, Permit
     from holon_actors.runtime.isolation import Placement
-    from holon_actors.runtime.leases import SlotLease
-    from holon_actors.runtime.outside_waits import OutsideWait
+    from holon_actors.runtime.planner import SlotLease
+    from holon_actors.runtime.queues import Limits, Permit
     from holon_actors.runtime.trace import Trace
     from holon_actors.runtime.workload import Workload
 
-__all__ = ["Execution"]
+__all__ = ["MOVES", "Execution", "OutsideWait", "Status", "without_slot"]
+
+
+Status: TypeAlias = Literal[
+    "queued", "running", "succeeded", "failed", "cancelled", "timed-out", "abandoned"
+]
+
+MOVES: Final[dict[Status, frozenset[Status]]] = {
+    # From queued to an end: cancelled or timed out while waiting, or the engine has closed.
+    "queued": frozenset({"running", "failed", "cancelled", "timed-out"}),
+    # From running back to queued: a retry.
+    "running": frozenset({"queued", "succeeded", "failed", "cancelled", "timed-out", "abandoned"}),
+    "abandoned": frozenset({"cancelled", "timed-out"}),
+    "succeeded": frozenset(),
+    "failed": frozenset(),
+    "cancelled": frozenset(),
+    "timed-out": frozenset(),
+}
 
 T = TypeVar("T")
+
+# More: deeper circles complete. Each waiting flow takes memory, and there may be many if a service
+# does not answer. Further ones keep their slots, so that the engine soon refuses work.
+WAITING_MAX = 1_000
 
 # Called for every execution, where the look-up by super() would cost a good part of the time.
 _init = asyncio.Future.__init__
 _set_result: Callable[[Any, Any], None] = asyncio.Future.set_result
+
+
+# The states of an execution and the allowed changes between them.
+#
+# An execution is `abandoned` if its caller has already got the cancellation or timeout, while the
+# thread that runs the flow cannot be stopped. The slot stays occupied until the flow returns.
+
+
+# Waits of a flow for events outside of its engine, such as the result of another service.
+#
+# The flow holds no slot during the wait, as with nested executions. Services that call each other
+# in a circle therefore complete even with one slot each. A nested execution leaves its slot to its
+# parent. After an outside wait, the flow has to wait for a free slot before it continues.
+
+
+class OutsideWait:
+    """Stands among the nested executions that a flow waits for."""
+
+    __slots__ = ("_task", "slot", "users", "waiters")
+
+    def __init__(self, task: asyncio.Task[Any] | None) -> None:
+        self._task = task  # which waits; None if the wait is cancelled in another way
+        self.users = 0  # of a wait that several tasks of a flow share
+        self.waiters: tuple[Execution[Any], ...] = ()
+        self.slot: asyncio.Future[None] | None = None  # done once the flow has a slot again
+
+    def done(self) -> bool:
+        """Return False: a wait that has ended is removed."""
+        return False
+
+    def cancel(self) -> None:
+        """End the wait of a flow that runs in a thread. Others are cancelled with their task."""
+        if self._task is not None:
+            self._task.cancel()
+
+
+async def without_slot(waiting: Awaitable[T]) -> T:
+    """Return the result of `waiting`. The flow that runs in this context holds no slot until then.
+
+    Outside of a flow this is a plain `await`. A flow that runs in a thread needs a task on the
+    engine's loop for it, with the flow's context.
+    """
+    flow = current_execution.get()
+    if (
+        flow is None
+        or flow.lease is None
+        or flow.host.loop is not asyncio.get_running_loop()
+        or len(flow.host.suspended) >= WAITING_MAX
+    ):
+        return await waiting
+    task = asyncio.current_task()
+    assert task is not None
+    wait = OutsideWait(task)
+    flow.host.wait_begins(flow, wait)
+    try:
+        return await waiting
+    finally:
+        await flow.host.wait_for_slot(flow, wait)
 
 
 class Execution(asyncio.Future[T]):
@@ -109,11 +186,11 @@ class Execution(asyncio.Future[T]):
         self.rank: tuple[float, int] | None = None
         self.waiting = False
         self.placement: Placement | None = None  # None for a run that executions share
-        # For flows with a `max_concurrency`: see `gates.py`.
+        # For flows with a `max_concurrency`: see `queues.py`.
         self.limits: Limits | None = None
         self.permits: tuple[Permit, ...] = ()
         self.parked = False
-        self.pause: OutsideWait | None = None  # while it waits at a stage: see `shared_runs.py`
+        self.pause: OutsideWait | None = None  # while it waits at a stage: see `workload.py`
         # The time limit: in seconds as given by the caller, and as loop time.
         self.timeout: float | None = None
         self.deadline: float | None = None

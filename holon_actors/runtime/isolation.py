@@ -22,11 +22,11 @@ from holon_actors.flows.stages import Limit, summary_of
 from holon_actors.flows.steps import as_in_thread
 from holon_actors.flows.wiring import rooted
 from holon_actors.runtime.errors import WrongIsolation
-from holon_actors.runtime.gates import Limits
 from holon_actors.runtime.hop_threads import CancelScope, current_scope
 from holon_actors.runtime.nesting import current_execution
 from holon_actors.runtime.planner import Pace
 from holon_actors.runtime.process_hop import Stage, place_of_whole
+from holon_actors.runtime.queues import Limits
 from holon_actors.typed_values.setting_checks import check_one_of
 
 if TYPE_CHECKING:

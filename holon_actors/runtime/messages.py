@@ -10,7 +10,7 @@ from typing import Any
 
 from holon_actors.actors import ActorRef
 from holon_actors.runtime.execution import Execution
-from holon_actors.runtime.leases import SlotLease
+from holon_actors.runtime.planner import SlotLease
 
 __all__ = ["AddExecutors", "AnyLease", "RemoveExecutor", "RunLease", "Wake"]
 

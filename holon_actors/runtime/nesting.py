@@ -6,7 +6,7 @@
   for parent and child alike, three layers would make 64 calls of one.
 - A parent holds no slot while waiting for its children (see `Workload.wait_begins`), so any depth
   of nesting completes with a single slot. The rule includes parents that were cancelled or timed
-  out, as they may be cleaning up. For waits outside of the engine see `outside_waits.py`.
+  out, as they may be cleaning up. For waits outside of the engine see `execution.py`.
 
 The current execution is a context variable. asyncio copies the variable to new tasks, and the
 engine to its worker threads. A worker process gets only the remaining time, as the engine is in
@@ -22,7 +22,7 @@ from holon_actors.flows import running
 
 if TYPE_CHECKING:
     from holon_actors.runtime.execution import Execution
-    from holon_actors.runtime.gates import Permit
+    from holon_actors.runtime.queues import Permit
 
 __all__ = [
     "current_execution",

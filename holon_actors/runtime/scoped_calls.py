@@ -21,7 +21,7 @@ from inspect import isasyncgen
 from traceback import walk_tb
 from typing import Any
 
-from holon_actors.actors.kernel.context_steps import steps_in
+from holon_actors.actors.kernel._tasks import steps_in
 from holon_actors.flows._injection import CallResources
 from holon_actors.flows.function_calls import FunctionCalls, RunningFunction, running_function
 from holon_actors.flows.probe import IdleProbe, active_probe

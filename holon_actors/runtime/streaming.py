@@ -19,9 +19,8 @@ from holon_actors.flows import Flow, FlowOutputError, Isolation, coerce_input, f
 from holon_actors.flows.function_calls import internal
 from holon_actors.flows.shape import is_async_generator, outcome_chain
 from holon_actors.runtime.errors import WrongIsolation
-from holon_actors.runtime.execution import Execution
+from holon_actors.runtime.execution import Execution, OutsideWait
 from holon_actors.runtime.nesting import current_execution
-from holon_actors.runtime.outside_waits import OutsideWait
 from holon_actors.runtime.submission import make_execution
 
 if TYPE_CHECKING:

@@ -18,8 +18,7 @@ from typing import Any
 
 from holon_actors.runtime.attempt import begin, perform
 from holon_actors.runtime.execution import Execution
-from holon_actors.runtime.leases import SlotLease
-from holon_actors.runtime.planner import SLICE_S
+from holon_actors.runtime.planner import SLICE_S, SlotLease
 from holon_actors.util.green_threads import threads_are_green
 
 __all__ = ["Completions", "WorkerThread"]

@@ -19,12 +19,12 @@ from collections.abc import Callable, Mapping
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
+import psutil
 from holon_transports import Buffer
 
 from holon_actors.interprocess.log_records import LevelWatch, LogReceiver
 from holon_actors.interprocess.processes import FrameReader, framed, import_path
 from holon_actors.interprocess.task_output import Output
-from holon_actors.runtime._end_watch import EndWatch
 from holon_actors.runtime._worker_codec import WorkerReply, WorkerRequest
 from holon_actors.runtime.errors import WorkerStartError
 from holon_actors.runtime.flow_codes import KnownFlows
@@ -32,6 +32,9 @@ from holon_actors.runtime.worker_output import OutputReceiver
 from holon_actors.util.asyncio_private import quiet_shield
 
 __all__ = ["WorkerDied", "WorkerProcess"]
+
+
+_LOOK_S = 0.1  # between two looks at a process that the kernel does not report
 
 # The worker has to import this package from the same place as the engine. The first message has
 # the rest of sys.path.
@@ -43,6 +46,56 @@ _ROOT = str(Path(__file__).resolve().parents[2])
 _READ_BYTES = 1 << 18
 _REAP_S = 0.001  # wait before the second check for the end of the process; doubled each time
 _START_S = 60.0
+
+
+class EndWatch:
+    """Calls `on_end` on the event loop once the child process `pid` has ended.
+
+    A Linux kernel reports the end on a file descriptor. Other systems, kernels before 5.3 and some
+    containers do not have that call; there the state of the process is read again and again.
+    """
+
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, pid: int, on_end: Callable[[], None]
+    ) -> None:
+        self._loop = loop
+        self._pid = pid
+        self._on_end = on_end
+        self._timer: asyncio.TimerHandle | None = None
+        self._pidfd: int | None = None
+        try:
+            self._pidfd = os.pidfd_open(pid)
+        except (AttributeError, OSError):  # also missing where Python was built for an old kernel
+            self._look_later()
+        else:
+            loop.add_reader(self._pidfd, on_end)
+
+    def close(self) -> None:
+        """Stop watching."""
+        if self._timer is not None:
+            self._timer.cancel()
+        if self._pidfd is not None:
+            self._loop.remove_reader(self._pidfd)
+            os.close(self._pidfd)
+            self._pidfd = None
+
+    def _look_later(self) -> None:
+        self._timer = self._loop.call_later(_LOOK_S, self._look)
+
+    def _look(self) -> None:
+        if _has_ended(self._pid):
+            self._on_end()
+        else:
+            self._look_later()
+
+
+def _has_ended(pid: int) -> bool:
+    try:
+        return psutil.Process(pid).status() == psutil.STATUS_ZOMBIE
+    except psutil.NoSuchProcess:
+        return True
+    except psutil.AccessDenied:
+        return False
 
 
 def _spawn(*sockets: socket.socket, file: int) -> subprocess.Popen[bytes]:

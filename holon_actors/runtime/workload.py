@@ -9,30 +9,172 @@ from __future__ import annotations
 
 import asyncio
 import random
+import sys
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
 from contextvars import Context
-from typing import Any
+from functools import cached_property
+from typing import Any, TypeVar
 
+from holon_actors.errors import ConfigError
 from holon_actors.flows.clock import unix_time
+from holon_actors.flows.function_calls import PLAIN_CALLS, FunctionCalls, running_function
+from holon_actors.flows.resource_set import ResourceSet, outside_engines
+from holon_actors.flows.resources import Resource, check_fits_every_call
 from holon_actors.flows.retrying import asked_backoff
 from holon_actors.flows.running import earlier_attempts
 from holon_actors.runtime.call_log import CallLog
-from holon_actors.runtime.common_resources import CommonResources
 from holon_actors.runtime.errors import ExecutionTimeout, WorkerCrashed, annotate
-from holon_actors.runtime.execution import Execution
-from holon_actors.runtime.leases import SlotLease
+from holon_actors.runtime.execution import Execution, OutsideWait, Status
+from holon_actors.runtime.hop_threads import current_scope
+from holon_actors.runtime.nesting import current_execution, held_permits
 from holon_actors.runtime.outcomes import error_of_run
-from holon_actors.runtime.outside_waits import OutsideWait
-from holon_actors.runtime.planner import Planner
+from holon_actors.runtime.planner import Planner, SlotLease
 from holon_actors.runtime.recovery import ErrorRecovery, RetryLedger
-from holon_actors.runtime.shared_runs import SharedRuns
 from holon_actors.runtime.stats import Counters
-from holon_actors.runtime.status import Status
 from holon_actors.util.asyncio_private import quiet_shield
+from holon_actors.util.libraries import has_django, has_sentry
 from holon_actors.util.retry_log import RetryLog, cause_of, retry_text
 
-__all__ = ["Workload"]
+__all__ = ["CommonResources", "Resources", "Workload", "checked_resources", "without_engine"]
+
+
+T = TypeVar("T")
+
+Resources = Resource[Any] | Iterable[Resource[Any]]
+
+
+# Runs that several executions share, such as a batch, and waits within a flow that need no slot.
+#
+# The callers of a shared run hold no slot while they wait for it, and the run holds one. A batch
+# can therefore be larger than the engine has slots.
+
+
+class SharedRuns:
+    """What `batch`, `debounce`, `memoize` and the stages with a limit need of an engine."""
+
+    __slots__ = ("_workload",)
+
+    def __init__(self, workload: Workload) -> None:
+        self._workload = workload
+
+    async def wait(self, execution: Execution[Any], waiting: Awaitable[T]) -> T:
+        """Return the result of `waiting`. Until then the execution holds no slot, and counts
+        towards the size of the queue.
+        """
+        workload = self._workload
+        if execution.lease is None or workload.loop is not asyncio.get_running_loop():
+            return await waiting
+        pause = execution.pause
+        if pause is None or not pause.waiters:  # one for all waits: a `map` may have thousands
+            pause = execution.pause = OutsideWait(None)
+            workload.wait_begins(execution, pause)
+            workload.planner.paused += 1
+        pause.users += 1
+        try:
+            return await waiting
+        finally:
+            pause.users -= 1
+            if not pause.users:
+                workload.planner.paused -= 1
+                if execution.pause is pause:
+                    execution.pause = None
+                await workload.wait_for_slot(execution, pause)
+
+    async def run(
+        self,
+        first: Execution[Any],
+        work: Callable[[], Awaitable[T]],
+        callers: Sequence[Execution[Any] | None],
+        *,
+        open_ended: bool,
+    ) -> T:
+        """Return the result of `work`, which runs as an execution with a slot of its own. It is not
+        counted, and is traced and named as `first`. The running task is the run's own.
+        """
+        workload, loop = self._workload, self._workload.loop
+        if loop is not asyncio.get_running_loop():  # all callers are branches of one execution
+            return await work()
+        run: Execution[None] = Execution(
+            workload, first.number, first.flow, None, "loop", Context(), first.submitted, loop
+        )
+        deadlines = [each.deadline for each in callers if each and each.deadline is not None]
+        if len(deadlines) == len(callers) and not open_ended:
+            run.deadline = max(deadlines)
+        run.trace, run.attempts, run.started = first.trace, first.attempts, True
+        run.retried_above = all(each is not None and each.retried_above for each in callers)
+        lease = run.lease = workload.planner.leases.grant_suspended("loop", deque(), loop.time())
+        lease.owner = run
+        workload.suspended[lease] = None
+        start = OutsideWait(None)
+        run.waits_for, start.waiters = (start,), (run,)
+        current_execution.set(run)
+        held_permits.set(())
+        current_scope.set(None)
+        try:
+            await workload.wait_for_slot(run, start)
+            return await work()
+        finally:
+            run.lease = None
+            run._drop()
+            workload.finish(lease, 0)
+
+
+# The resources that an engine opens for all flows, and whether calls need anything around them.
+#
+# Django and Sentry count wherever the application has set them up, also after the engine's start.
+# Worker processes import this module, so it must stay light.
+
+
+def checked_resources(setting: str, given: Resources) -> tuple[Resource[Any], ...]:
+    """Return the resources of a setting, each once. Raises `ConfigError`."""
+    is_list = isinstance(given, Iterable) and not isinstance(given, str)
+    listed: list[Any] = [*given] if is_list else [given]  # type: ignore[misc]
+    for each in listed:
+        if not isinstance(each, Resource):
+            raise ConfigError(f"{setting}: {each!r} is not a function decorated with @resource")
+        check_fits_every_call(each)
+    return tuple(dict.fromkeys(listed))
+
+
+class CommonResources:
+    """The resources for all flows in one process. `instances` keeps those of the scope "engine"."""
+
+    def __init__(self, declared: tuple[Resource[Any], ...], instances: ResourceSet) -> None:
+        self.declared = declared
+        self.instances = instances
+        self._of_calls = tuple(each for each in declared if each.scope == "call")
+
+    def function_calls(self) -> FunctionCalls:
+        """Return what calls the functions of an execution that starts now."""
+        modules = sys.modules
+        if (
+            self._of_calls
+            or ("django.apps" in modules and has_django())
+            or ("sentry_sdk" in modules and has_sentry())
+        ):
+            return self._scoped_calls
+        return PLAIN_CALLS
+
+    @cached_property
+    def _scoped_calls(self) -> FunctionCalls:
+        from holon_actors.runtime.scoped_calls import ScopedCalls  # noqa: PLC0415  # few need it
+
+        return ScopedCalls(self._of_calls, self.instances)
+
+
+@contextmanager
+def without_engine(declared: tuple[Resource[Any], ...]) -> Iterator[None]:
+    """Open resources for all flows that the block applies, as an engine would."""
+    with ExitStack() as stack:
+        instances = stack.enter_context(closing(ResourceSet()))
+        instances.open_all(declared, "")
+        if declared:
+            stack.callback(outside_engines.reset, outside_engines.set(instances))
+        calls = CommonResources(declared, instances).function_calls()
+        stack.callback(running_function.reset, running_function.set(calls))
+        yield
 
 
 class Workload:

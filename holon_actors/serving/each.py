@@ -8,13 +8,15 @@ batches of a flow that has `flows.batch` in it.
 
 from __future__ import annotations
 
+import os
 import time
+import traceback
 from collections.abc import Callable, Sequence
 from contextvars import copy_context
 from dataclasses import dataclass, field
 from typing import Any
 
-from holon_actors.actors.kernel.context_steps import steps_in
+from holon_actors.actors.kernel._tasks import steps_in
 from holon_actors.flows import Flow, coerce_input, flow
 from holon_actors.flows.combinators.group import gather_all
 from holon_actors.flows.combinators.pacing import BatchBody
@@ -22,7 +24,9 @@ from holon_actors.flows.function_calls import internal
 from holon_actors.flows.running import Origin, current_origin
 from holon_actors.flows.schema import ExternalInput
 from holon_actors.flows.secret_input import note_item_flow
+from holon_actors.interprocess.error_parts import error_text, pack_error, type_name, unpack_error
 from holon_actors.runtime.call_log import BatchResult
+from holon_actors.runtime.errors import RemoteFlowError
 from holon_actors.runtime.isolation import Placement
 from holon_actors.runtime.outcomes import (
     CallOutcome,
@@ -30,12 +34,35 @@ from holon_actors.runtime.outcomes import (
     is_stop_request,
     outcome_of_error,
 )
-from holon_actors.serving.sent_error import SentError
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Batch", "Part", "each"]
 
+
 Apply = Callable[[Any], Any]
+
+
+class SentError:
+    """Unpickles as the error, with its causes and its traceback, which plain pickle would drop."""
+
+    def __init__(self, error: BaseException) -> None:
+        self._error = error
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        packed = pack_error(self._error, _place(), _described)
+        return unpack_error, (packed or pack_error(_described(self._error), "", _described),)
+
+
+def _place() -> str:
+    return f"in worker process {os.getpid()}"
+
+
+def _described(error: BaseException) -> BaseException:
+    text = "".join(traceback.format_exception(error))
+    described = RemoteFlowError("", type_name(error), error_text(error), text)
+    described.args = (f"{type_name(error)}: {error_text(error)}",)
+    described.add_note(f"{_place()}:\n{text.rstrip()}")
+    return described
 
 
 @wire_named("holon_actors.serving.each.Batch")

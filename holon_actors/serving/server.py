@@ -43,8 +43,14 @@ from holon_actors.runtime.nesting import retried_elsewhere
 from holon_actors.runtime.outcomes import is_stop_request
 from holon_actors.runtime.streaming import submit_stream
 from holon_actors.runtime.submission import submit_now
-from holon_actors.serving.answers import answer_to_error, code_of_error, log_failure
-from holon_actors.serving.call import Answer, Call, Code
+from holon_actors.serving.call import (
+    Answer,
+    Call,
+    Code,
+    answer_to_error,
+    code_of_error,
+    log_failure,
+)
 from holon_actors.serving.catalog import Catalog, ServedFlow
 from holon_actors.serving.each import each
 from holon_actors.serving.errors import (

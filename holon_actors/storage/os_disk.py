@@ -8,20 +8,19 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import fcntl
 import os
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from functools import partial
+from mmap import mmap
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, TypeAlias, TypeVar
 
 from holon_actors.storage._background import background_thread, end_of, run_in_thread
-from holon_actors.storage._direct_io import DirectWriter, advise, write
-from holon_actors.storage._folder_lock import FolderLock
-from holon_actors.storage._fsync import Flusher, flusher_of
+from holon_actors.storage._fsync import Flusher, flush, flusher_of
 from holon_actors.storage._group_commit import SharedSync, Told, conclude
-from holon_actors.storage._new_folders import make_folder, sync_all
 from holon_actors.storage.disk import Buffer, check_range, checked_name
 from holon_actors.storage.errors import (
     DiskLocked,
@@ -32,16 +31,204 @@ from holon_actors.storage.errors import (
     storage_error,
 )
 
-__all__ = ["OsDisk"]
+__all__ = ["ALIGNED", "PIECE", "DirectWriter", "OsDisk", "make_folder"]
+
+
+PIECE = 1 << 20  # bytes per device write, for which syncs of other files have to wait
+ALIGNED = 4_096  # bytes; no usual device or file system needs a larger alignment
+
+_LOCK = ".lock"  # `checked_name` allows no such name
+_FILE_MODE = 0o600
+
+_MODE = 0o700
+
+# Starts the sync of an open folder.
+_Sync: TypeAlias = Callable[[int, Told], None]
 
 T = TypeVar("T")
-
-_FILE_MODE = 0o600
 
 # Number of a file's running stores and fetches from which the next store is written while the
 # previous one is flushed. Syncs of other files have to wait for such writes too, so they overlap
 # only when the caller is evidently in a hurry.
 _OVERLAPPING_FROM = 2
+
+
+# Writes large amounts of data to the device, outside of the event loop.
+#
+# Data that will not be read soon is written with direct I/O (`O_DIRECT`), past the system's page
+# cache: finding memory for the cache takes several times as long as writing to a fast device. Where
+# direct I/O is not available, the data goes through the cache, which is then advised to drop it.
+
+
+class DirectWriter:
+    """Writes data durably, for one thread at a time."""
+
+    def __init__(self) -> None:
+        self._buffer: mmap | None = None  # page-aligned, as direct I/O requires
+
+    def store(
+        self, fd: int, offset: int, data: memoryview, *, keep: bool, flushes: bool = True
+    ) -> int:
+        """Write bytes at an offset of a file. Returns 0 once the bytes are durable, or the `errno`
+        of a failed flush. With `flushes=False` the caller flushes afterwards, and the data may not
+        be durable before. Raises `OSError` if a write fails.
+        """
+        if not keep:
+            past = self._write_direct(fd, offset, data)
+            if past == len(data):
+                # The flush is still needed: the device may have a cache, and the file's size is
+                # new.
+                return flush(fd) if flushes else 0
+            offset, data = offset + past, data[past:]
+        for at in range(0, len(data), PIECE):
+            piece = data[at : at + PIECE]
+            write(fd, offset + at, piece)
+            number = flush(fd)
+            if number:
+                return number
+            if not keep:
+                advise(fd, offset + at, len(piece), "POSIX_FADV_DONTNEED")
+        return 0
+
+    def _write_direct(self, fd: int, offset: int, data: memoryview) -> int:
+        """Write as much as possible with direct I/O. Returns the number of bytes written. The
+        caller writes the rest through the cache, and gets the error there if the device fails.
+        """
+        if offset % ALIGNED or len(data) < ALIGNED or not hasattr(os, "O_DIRECT"):
+            return 0
+        if self._buffer is None:
+            self._buffer = mmap(-1, PIECE)
+        done = 0
+        try:
+            direct = os.open(f"/proc/self/fd/{fd}", os.O_WRONLY | os.O_CLOEXEC | os.O_DIRECT)
+            try:
+                while len(data) - done >= ALIGNED and not done % ALIGNED:
+                    size = min(PIECE, len(data) - done) // ALIGNED * ALIGNED
+                    self._buffer[:size] = data[done : done + size]
+                    done += os.pwrite(direct, memoryview(self._buffer)[:size], offset + done)
+            finally:
+                os.close(direct)
+        except OSError:
+            pass  # direct I/O is not supported here, or the device is broken or full
+        return done
+
+
+def advise(fd: int, offset: int, size: int, advice: str) -> None:
+    """Tell the system how a part of a file is used. Ignored where that is not possible: macOS has
+    no such call, and containers may refuse it.
+    """
+    with suppress(AttributeError, OSError):
+        os.posix_fadvise(fd, offset, size, getattr(os, advice))
+
+
+def write(fd: int, offset: int, data: memoryview) -> None:
+    """Write all data to the system's cache. Raises `OSError`."""
+    while data:
+        done = os.pwrite(fd, data, offset)
+        data, offset = data[done:], offset + done
+
+
+# The lock of a folder, which ends with the process that has taken it.
+#
+# The lock (`flock`) belongs to the open file, and a fork has the same open file. It would stay
+# locked for as long as the fork lives, also after the process itself was killed. So each forked
+# process closes its copy at once. Programs that are started never get one, as the file is closed by
+# `exec`.
+#
+# A record lock (`fcntl`) is not passed on to forks, but does not keep out another disk of the same
+# process, nor a process that uses `flock`, as older versions do.
+
+
+class FolderLock:
+    """The lock of a folder, until `release` is called or this process ends. Raises `DiskLocked` if
+    the folder is locked already, and `OSError`.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        fd = os.open(folder / _LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, _FILE_MODE)
+        self._fd: int | None = fd
+        _held.add(self)  # first, as another thread may fork at any time
+        try:
+            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except OSError as error:
+            self.leave()
+            if error.errno != errno.EWOULDBLOCK:
+                raise
+            reason = "the directory is in use by another process, or another disk in this process"
+            raise DiskLocked(str(folder), "lock", errno.EAGAIN, reason) from None
+
+    def release(self) -> None:
+        """Unlock the folder."""
+        if self._fd is not None:
+            fcntl.flock(self._fd, fcntl.LOCK_UN)  # also for a copy that some fork has kept
+            self.leave()
+
+    def leave(self) -> None:
+        """Close the file of this process only."""
+        _held.discard(self)
+        if self._fd is not None:
+            os.close(self._fd)
+            self._fd = None
+
+
+# The locks of this process. Only forked processes read this.
+_held: set[FolderLock] = set()
+
+
+def _leave_all() -> None:
+    for lock in tuple(_held):
+        lock.leave()
+
+
+os.register_at_fork(after_in_child=_leave_all)
+
+
+# Creates folders durably. A new folder survives a crash only after a sync of the folder that it is
+# in.
+
+
+def make_folder(folder: Path) -> list[Path]:
+    """Create a folder and its missing parents. Returns the folders whose sync makes all of them
+    durable. Raises `OSError`, but not if there is a file in place of the folder.
+    """
+    missing = []
+    for each in (folder, *folder.parents):
+        if each.exists():
+            break
+        missing.append(each)
+    for each in reversed(missing):
+        with suppress(FileExistsError):  # another process was faster, or it is a file
+            each.mkdir(mode=_MODE if each is folder else 0o777)
+    return [each.parent for each in missing]
+
+
+def sync_all(folders: list[Path], last: int, sync: _Sync, told: Told) -> None:
+    """Sync some folders, and the open folder `last`. `told` is called once all syncs have ended,
+    with the first error if there is one. Raises `OSError` if a folder cannot be opened.
+    """
+    opened: list[int] = []
+    try:
+        for folder in folders:
+            with suppress(PermissionError):  # it may allow new names, and forbid reading
+                opened.append(os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC))
+    except OSError:
+        _close(opened)
+        raise
+    errors: list[BaseException | None] = []
+
+    def ended(error: BaseException | None) -> None:
+        errors.append(error)
+        if len(errors) > len(opened):
+            _close(opened)
+            told(next((each for each in errors if each is not None), None))
+
+    for fd in (*opened, last):
+        sync(fd, ended)
+
+
+def _close(descriptors: list[int]) -> None:
+    for fd in descriptors:
+        os.close(fd)
 
 
 class OsDisk:

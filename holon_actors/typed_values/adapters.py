@@ -7,16 +7,33 @@ cannot check has no adapter.
 from __future__ import annotations
 
 import json
+import re
 import sys
-from collections.abc import Callable, Mapping
+import types
+from collections import deque
+from collections.abc import Callable, Container, Generator, Iterator, Mapping, MappingView
+from contextlib import suppress
+from dataclasses import is_dataclass
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any
+from functools import partial
+from typing import (
+    TYPE_CHECKING,
+    Annotated,
+    Any,
+    Generic,
+    NotRequired,
+    Required,
+    get_args,
+    get_origin,
+    is_typeddict,
+)
 
+from holon_actors.errors import ConfigError
 from holon_actors.typed_values.arrays import with_arrays
-from holon_actors.typed_values.compact_dates import with_compact_dates
-from holon_actors.typed_values.iterables import with_collections
-from holon_actors.typed_values.typed_dicts import make_checkable
-from holon_actors.typed_values.undeclared_keys import with_undeclared_keys
+from holon_actors.typed_values.hints import resolved_hints
+from holon_actors.typed_values.json_records import keeps_undeclared_keys, record_of
+from holon_actors.typed_values.units import parse_duration
 from holon_actors.util.core_schemas import schemas_in, with_parts
 from holon_actors.util.secret_errors import hiding_secrets
 from holon_actors.util.secret_types import secret_type
@@ -24,7 +41,318 @@ from holon_actors.util.secret_types import secret_type
 if TYPE_CHECKING:
     from pydantic import TypeAdapter
 
+
+_DATE = re.compile(
+    r"(\d{4})(\d\d)(\d\d)(?:T?(\d\d)(\d\d)(\d\d)?(\.\d+)?(Z|[+-]\d\d(?::?\d\d)?)?)?", re.ASCII
+)
+_TIME = re.compile(r"(\d\d)(\d\d)(\d\d)?", re.ASCII)
+_FEW_DIGITS = re.compile(r"\d{4,8}(?:\.\d+)?", re.ASCII)
+_YEARS = range(1900, 2200)  # of dates that are saved as numbers
+_SPREADSHEET_START = datetime(1899, 12, 30)  # day 0
+_SPREADSHEET_DAYS = 20_000, 80_000  # from 1954 to 2119
+_MILLISECONDS_FROM = 2e10  # pydantic takes larger numbers for milliseconds
+
+_HOOK = "__get_pydantic_core_schema__"
+
 Check = Callable[[Any], Any]
+
+
+# Reads dates without separators, such as "20240301", as ISO 8601 does.
+#
+# pydantic takes a text of digits for seconds (or milliseconds) since 1970. This module puts a
+# function in front of each date in a pydantic schema. The function adds the separators to a text
+# that can be a date. It refuses a number that can be a date, because the number may also mean
+# seconds; all other numbers stay seconds.
+#
+# A text of four to eight other digits is refused, too. As seconds it would be a moment before 1974,
+# and files have it for years ("2024"), for other orders of day and month ("01032024"), and for the
+# days that spreadsheets count ("45352").
+#
+# A `timedelta` is also read from the spellings that options of commands take, such as "1h30m".
+
+
+def with_compact_dates(schema: Any) -> Any:
+    """Return a pydantic core schema that also reads compact dates. It is `schema` itself if there
+    are no dates in it.
+    """
+    reader = _READERS.get(schema["type"])
+    if reader is None:
+        return with_parts(schema, with_compact_dates)
+    function = {"type": "no-info", "function": reader}
+    return {"type": "function-before", "function": function, "schema": schema}
+
+
+def _read_date(value: Any, *, whole_days: bool) -> Any:
+    if type(value) is str:
+        date = _spelled(value)
+        if date is None and _FEW_DIGITS.fullmatch(value):
+            raise _ambiguous(float(value), _spreadsheet_date(float(value)), whole_days)
+        return date or value
+    if type(value) in (int, float) and 0 < value < 1e14 and value == value // 1:
+        date = _spelled(str(int(value)))
+        if date is not None and int(date[:4]) in _YEARS:
+            raise _ambiguous(int(value), date, whole_days)
+    return value
+
+
+def _spelled(text: str) -> str | None:
+    """Return a compact date with its separators, or None if `text` is none."""
+    found = _DATE.fullmatch(text)
+    if found is None:
+        return None
+    year, month, day, hour, minute, second, fraction, zone = found.groups()
+    if len(text) == 12 and int(year) not in _YEARS:
+        return None  # milliseconds since 1970, until 2001
+    try:
+        datetime(
+            int(year), int(month), int(day), int(hour or 0), int(minute or 0), int(second or 0)
+        )
+    except ValueError:
+        return None
+    if hour is None:
+        return f"{year}-{month}-{day}"
+    clock = f"{hour}:{minute}:{second or '00'}{fraction or ''}"
+    return f"{year}-{month}-{day}T{clock}{zone or ''}"
+
+
+def _spreadsheet_date(days: float) -> str:
+    """Return the date that a spreadsheet saves as this number, or the form of a date."""
+    first, last = _SPREADSHEET_DAYS
+    if not first <= days < last:
+        return "YYYY-MM-DD"
+    moment = _SPREADSHEET_START + timedelta(seconds=round(days * 86_400))
+    return f"{moment:%Y-%m-%d}" if days.is_integer() else f"{moment:%Y-%m-%dT%H:%M:%S}"
+
+
+def _ambiguous(number: float, date: str, whole_days: bool) -> Exception:
+    from pydantic_core import PydanticCustomError  # noqa: PLC0415
+
+    unit, seconds = "seconds", number
+    if number > _MILLISECONDS_FROM:
+        unit, seconds = "milliseconds", number / 1000
+    moment = datetime.fromtimestamp(seconds, UTC)
+    since_1970 = f"{moment:%Y-%m-%d}" if whole_days else f"{moment:%Y-%m-%dT%H:%M:%SZ}"
+    reason = f'ambiguous, a date or {unit} since 1970: write "{date}" or "{since_1970}"'
+    return PydanticCustomError("ambiguous_date", "{reason}", {"reason": reason})
+
+
+def _read_time(value: Any) -> Any:
+    found = _TIME.fullmatch(value) if type(value) is str else None
+    return ":".join(part for part in found.groups() if part) if found else value
+
+
+def _read_duration(value: Any) -> Any:
+    if type(value) is not str:
+        return value
+    try:
+        return f"PT{parse_duration(value):.6f}S"  # a text, so that `timedelta | str` stays one
+    except ConfigError:
+        return value  # pydantic may know it, or refuses it
+
+
+_READERS: dict[str, Callable[[Any], Any]] = {
+    "date": partial(_read_date, whole_days=True),
+    "datetime": partial(_read_date, whole_days=False),
+    "time": _read_time,
+    "timedelta": _read_duration,
+}
+
+
+# Lets a list stay a list under the hint `Iterable[...]`, of which pydantic makes an iterator.
+#
+# An iterator can be read only once, so it could not be stored, sent or passed to a retry. The items
+# of a built-in collection are therefore validated at once. Any other iterable, which may be
+# endless, is still validated while it is read.
+
+
+def with_collections(schema: Any, hint: Any, *, for_json: bool = False) -> Any:
+    """Return a pydantic core schema that makes no iterators of collections. It is `schema` itself
+    if there are no iterables in it, or if the hint asks for a `Generator`. With `for_json`, it is
+    for `validate_json`.
+    """
+    return schema if _has_generator(hint) else _eager(schema, for_json)
+
+
+def _has_generator(hint: Any) -> bool:
+    return (get_origin(hint) or hint) is Generator or any(map(_has_generator, get_args(hint)))
+
+
+def _eager(schema: dict[str, Any], for_json: bool) -> Any:
+    inner = with_parts(schema, partial(_eager, for_json=for_json))
+    if schema["type"] != "generator":
+        return inner
+    inner = dict(inner)
+    ref = {"ref": inner.pop("ref")} if "ref" in inner else {}
+    # Behind a function that wraps it, a schema would no longer see its input as JSON.
+    kind, call = ("function-after", list) if for_json else ("function-wrap", _iterable)
+    function = {"type": "no-info", "function": call}
+    return {"type": kind, "function": function, "schema": inner, **ref}
+
+
+def _iterable(value: Any, validate: Callable[[Any], Any]) -> Any:
+    lazy = validate(value)
+    if not isinstance(value, list | tuple | set | frozenset | deque | dict | MappingView):
+        return lazy
+    items = list(lazy)
+    if type(value) in (tuple, set, frozenset):  # as a list, a set would get an arbitrary order
+        with suppress(TypeError):  # the validated items are not hashable
+            return type(value)(items)
+    return items
+
+
+# Lets pydantic check `typing.TypedDict` on Python 3.11.
+#
+# Before Python 3.12, pydantic accepts only the `TypedDict` of `typing_extensions`. Each class made
+# with that of `typing` gets a *twin*: the same keys and types, made with `typing_extensions`. When
+# pydantic asks the class for its schema (`__get_pydantic_core_schema__`), it gets that of the twin,
+# so the class can be anywhere in another type. On Python 3.12 and later nothing here is used.
+
+
+class _SchemaOfTwin:
+    """The hook that pydantic calls. It is pickled without the twin, and makes another one."""
+
+    def __init__(self) -> None:
+        self._twin: Any = None
+
+    def __call__(self, source: Any, handler: Any) -> Any:
+        if self._twin is None:
+            self._twin = _twin_of(get_origin(source) or source)
+        arguments = get_args(source)
+        # In a recursive type this returns a reference to the schema that is being made.
+        return handler.generate_schema(self._twin[arguments] if arguments else self._twin)
+
+    def __reduce__(self) -> tuple[type[_SchemaOfTwin], tuple[()]]:
+        return _SchemaOfTwin, ()
+
+
+def make_checkable(hint: Any) -> None:
+    """Give each `typing.TypedDict` in `hint` the hook."""
+    for found in _typed_dicts_in(hint, set()):
+        if type(found).__module__ == "typing" and _HOOK not in vars(found):
+            setattr(found, _HOOK, _SchemaOfTwin())
+
+
+def _twin_of(original: Any) -> Any:
+    import typing_extensions  # noqa: PLC0415 - comes with pydantic
+
+    hints = resolved_hints(original)
+    required = original.__required_keys__
+    # Whether a key with an unresolved hint is required is not known: the hint may say it.
+    keys = {
+        key: _qualified(hints[key], key in required) if key in hints else NotRequired[Any]
+        for key in original.__annotations__
+    }
+    body = {
+        "__annotations__": keys,
+        "__doc__": original.__doc__,
+        "__module__": original.__module__,
+        "__qualname__": original.__qualname__,
+    }
+    config = getattr(original, "__pydantic_config__", None)
+    if config is not None:
+        body["__pydantic_config__"] = config
+    generic: Any = Generic
+    variables = getattr(original, "__parameters__", ())
+    bases = (typing_extensions.TypedDict, *([generic[variables]] if variables else []))
+    return types.new_class(original.__name__, bases, {}, lambda namespace: namespace.update(body))
+
+
+def _qualified(hint: Any, required: bool) -> Any:
+    if _is_qualified(hint):
+        return hint
+    return Required[hint] if required else NotRequired[hint]
+
+
+def _is_qualified(hint: Any) -> bool:
+    """Return whether the hint itself says that its key is required, or that it is not."""
+    origin = get_origin(hint)
+    if origin is Annotated:
+        return _is_qualified(get_args(hint)[0])
+    return origin is Required or origin is NotRequired
+
+
+def _typed_dicts_in(hint: Any, seen: set[int]) -> Iterator[Any]:
+    if id(hint) in seen:
+        return
+    seen.add(id(hint))
+    parts = [get_origin(hint), *get_args(hint)]
+    if is_typeddict(hint):
+        yield hint
+    if isinstance(hint, list):  # the parameters of a Callable
+        parts = hint
+    elif _has_fields(hint):
+        parts = list(resolved_hints(hint).values())
+    elif hasattr(hint, "__supertype__") or hasattr(hint, "__value__"):  # NewType, TypeAliasType
+        parts = [getattr(hint, "__supertype__", None) or hint.__value__]
+    for part in parts:
+        if part is not None:
+            yield from _typed_dicts_in(part, seen)
+
+
+def _has_fields(hint: Any) -> bool:
+    return isinstance(hint, type) and (
+        is_typeddict(hint) or is_dataclass(hint) or hasattr(hint, "_fields")
+    )
+
+
+# Lets a `TypedDict` keep the keys that it does not declare, which pydantic drops.
+#
+# To a type checker a dict with more keys is still that `TypedDict`, so a flow may hint the keys
+# that it reads and pass the whole row on. A `TypedDict` that sets pydantic's `extra` keeps its
+# setting, and so does everything inside a pydantic model.
+
+
+def with_undeclared_keys(schema: Any) -> Any:
+    """Return a pydantic core schema whose typed dicts keep all their keys, in the given order. It
+    is `schema` itself if there are no typed dicts in it.
+    """
+    if schema["type"] != "definitions":
+        return _keeping(schema, [])
+    used: list[str] = []  # the definitions that are referred to from outside of models
+    root = _keeping(schema["schema"], used)
+    given = {each["ref"]: each for each in schema["definitions"]}
+    changed: dict[str, Any] = {}
+    while used:
+        ref = used.pop()
+        if ref not in changed:
+            changed[ref] = _keeping(given[ref], used)
+    if root is schema["schema"] and all(each is given[ref] for ref, each in changed.items()):
+        return schema
+    return {**schema, "schema": root, "definitions": list((given | changed).values())}
+
+
+def _keeping(schema: dict[str, Any], used: list[str]) -> Any:
+    kind = schema["type"]
+    if kind == "model":
+        return schema
+    if kind == "definition-ref":
+        used.append(schema["schema_ref"])
+    inner = with_parts(schema, partial(_keeping, used=used))
+    if kind == "union" and inner is not schema:
+        inner["choices"] = list(map(_labelled, schema["choices"], inner["choices"]))
+    if not keeps_undeclared_keys(schema):
+        return inner
+    declared = record_of(schema, schema.get("config", {})).fields
+    function = {"type": "no-info", "function": partial(_validate_and_keep, declared)}
+    inner = dict(inner)
+    ref = {"ref": inner.pop("ref")} if "ref" in inner else {}
+    return {"type": "function-wrap", "function": function, "schema": inner, **ref}
+
+
+def _labelled(given: Any, choice: Any) -> Any:
+    """Let errors name a choice of a union by its class, not by the function around it."""
+    is_wrapped = isinstance(given, dict) and given["type"] == "typed-dict" and "cls" in given
+    return (choice, given["cls"].__name__) if is_wrapped else choice
+
+
+def _validate_and_keep(declared: Container[str], value: Any, validate: Callable[[Any], Any]) -> Any:
+    valid = validate(value)
+    if not isinstance(value, Mapping):
+        return valid
+    # A declared key that is not in `valid` is an alias.
+    kept = {key: item for key, item in value.items() if key in valid or key not in declared}
+    kept.update(valid)
+    return kept
 
 
 def check_of(hint: Any, *, keep_undeclared: bool = False, by_name: bool = False) -> Check:

@@ -8,7 +8,7 @@ import pytest
 
 from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.input.arguments import FlowInput
-from holon_actors.cli.input.named_values import read_values
+from holon_actors.cli.input.run_input import read_values
 from holon_actors.flows import FlowInputError, coerce_input, flow
 
 

@@ -9,8 +9,8 @@ import pytest
 
 from holon_actors import flow
 from holon_actors.distributed import JobDetails, JobInfo, JobTimeout, JobTrace, LogLine
-from holon_actors.distributed.client.log_reader import LogReader
-from holon_actors.distributed.coordinator.job_log import JobLog, lines_from
+from holon_actors.distributed.client.api import LogReader
+from holon_actors.distributed.coordinator.running_job import JobLog, lines_from
 from tests.distributed.kit import run_cluster
 
 

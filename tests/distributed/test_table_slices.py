@@ -13,7 +13,7 @@ from holon_transports import CodecError
 
 from holon_actors import flow
 from holon_actors.distributed import Coordinator, JobError
-from holon_actors.distributed.client.pieces import PIECE_BYTES_MAX, slice_size
+from holon_actors.distributed.client.feeder import PIECE_BYTES_MAX, slice_size
 from holon_actors.distributed.slices import check_partitionable, join, sliced
 from holon_actors.errors import HolonError
 from holon_actors.testing import Simulation

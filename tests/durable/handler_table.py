@@ -8,8 +8,12 @@
 import sys
 from contextlib import AsyncExitStack, asynccontextmanager, nullcontext, suppress
 
-from holon_actors.durable.replay.handlers import handler_depth, is_supported, running_depth
-from holon_actors.durable.replay.tasks import suspended_frames
+from holon_actors.durable.replay.tasks import (
+    handler_depth,
+    is_supported,
+    running_depth,
+    suspended_frames,
+)
 
 SHAPES = []
 _REPEATS = 50  # so that the interpreter specializes the code

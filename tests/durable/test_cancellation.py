@@ -11,7 +11,7 @@ import pytest
 
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine, JobCancelled, JobPaused, JobTimeout
-from holon_actors.durable.claiming import capacity
+from holon_actors.durable.claiming import claimer
 from holon_actors.testing import Simulation
 from tests.durable.bank import Account, Read, action
 from tests.durable.kit import World, durable, simulated
@@ -466,7 +466,7 @@ async def test_a_job_that_pauses_in_its_cleanup_stays_paused_and_cancelled(world
 @pytest.mark.timeout(900)
 def test_many_parents_stop_on_a_full_engine_while_other_jobs_run(monkeypatch):
     parents = 10_000 if SOAK else 60
-    monkeypatch.setattr(capacity, "_STOPPING_MAX", 1_000 if SOAK else 10)
+    monkeypatch.setattr(claimer, "_STOPPING_MAX", 1_000 if SOAK else 10)
 
     async def scenario(sim):
         world = World(sim)

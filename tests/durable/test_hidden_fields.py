@@ -17,7 +17,7 @@ from holon_actors.durable.codec import OutputCodec, values
 from holon_actors.durable.entities.states import EntityType, plain_state
 from holon_actors.durable.rows import Name
 from holon_actors.mesh.plain_results import without_classes
-from holon_actors.runtime.call_samples import input_text
+from holon_actors.runtime.call_log import input_text
 from holon_actors.typed_values.results import ResultEncoder
 from holon_actors.typed_values.to_json import dump_json
 

@@ -7,7 +7,7 @@ import pytest
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine
 from holon_actors.jobs import STATUSES
-from holon_actors.storage._postgres_view import CREATE_VIEW
+from holon_actors.storage.postgres_script import CREATE_VIEW
 
 pytestmark = pytest.mark.services("postgres")
 

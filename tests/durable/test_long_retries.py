@@ -8,7 +8,7 @@ import random
 import pytest
 
 from holon_actors import flow, flows
-from holon_actors.durable.admin.job_timeline import Window, read_timeline
+from holon_actors.durable.admin.job_views import Window, read_timeline
 from holon_actors.durable.client import StoreConnection, read_records
 from holon_actors.durable.replay import retries
 from tests.durable.kit import durable, simulated

@@ -19,7 +19,7 @@ from holon_actors.durable import (
 )
 from holon_actors.durable.client import schedule_reports
 from holon_actors.durable.rows import job_id_of, schedule_rows, time_of
-from holon_actors.durable.schedules import stored_scheduler
+from holon_actors.durable.schedules import scheduler
 from holon_actors.durable.schedules.planning import after_plan, plan, replacing
 from holon_actors.flows import FlowInputError
 from holon_actors.storage.store import StoreFailure
@@ -321,8 +321,8 @@ async def test_schedules_cost_nothing_until_they_are_due_for_a_flow_of_the_engin
 
 @simulated
 async def test_many_that_are_due_at_once_all_fire_in_batches_while_jobs_run(world, monkeypatch):
-    monkeypatch.setattr(stored_scheduler, "BATCH", 10)
-    monkeypatch.setattr(stored_scheduler, "_PAGE", 25)
+    monkeypatch.setattr(scheduler, "BATCH", 10)
+    monkeypatch.setattr(scheduler, "_PAGE", 25)
     clock, store = await Clock.of(world), world.sim.store()
     names = await put_many(world, 120, "tick", every=20, catchup="skip")
     node = await world.start(world.step("tick"), world.step("urgent"))
@@ -346,7 +346,7 @@ async def test_many_that_are_due_at_once_all_fire_in_batches_while_jobs_run(worl
 
 @simulated
 async def test_schedules_that_an_engine_cannot_read_hold_up_no_others(world, monkeypatch):
-    monkeypatch.setattr(stored_scheduler, "_PAGE", 2)
+    monkeypatch.setattr(scheduler, "_PAGE", 2)
     clock, table = await Clock.of(world), world.sim.store().table
     names = await put_many(world, 4, "tick", every=10)
     damaged, foreign = (schedule_rows.stored_key(name) for name in names[:2])

@@ -11,7 +11,7 @@ import pytest
 from holon_actors import ConfigError, current_call, flow, flows
 from holon_actors.durable import DurableEngine
 from holon_actors.durable.admin import check_jobs
-from holon_actors.durable.admin.job_timeline import Window, read_timeline
+from holon_actors.durable.admin.job_views import Window, read_timeline
 from holon_actors.durable.client import StoreConnection
 from holon_actors.flows import FlowInputError
 from holon_actors.serving import KeyReused

@@ -8,7 +8,7 @@ import pytest
 
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine
-from holon_actors.durable.host.time_slice import SLICE_S
+from holon_actors.durable.host.services import SLICE_S
 from tests.durable.bank import Account, action, log_of
 from tests.support.waiting import until
 

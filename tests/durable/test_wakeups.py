@@ -12,7 +12,7 @@ import sqlalchemy.orm
 
 from holon_actors import blocking, flow, flows
 from holon_actors.durable import DurableEngine, Entity, Schedule
-from holon_actors.durable.claiming import polling
+from holon_actors.durable.claiming import next_jobs
 from holon_actors.durable.claiming.plan import ClaimRate, own_share_first
 from holon_actors.durable.rows import topics
 from holon_actors.serving.errors import KeyReused
@@ -120,7 +120,7 @@ def test_only_jobs_that_finish_quickly_are_claimed_in_shares():
 
 @pytest.fixture
 def no_polls(monkeypatch):
-    monkeypatch.setattr(polling.Poller, "_delay_s", lambda *_: 3_600.0)
+    monkeypatch.setattr(next_jobs.Poller, "_delay_s", lambda *_: 3_600.0)
 
 
 @pytest.mark.system

@@ -18,7 +18,7 @@ from holon_actors.flows.inputs import NO_INPUT, Args
 from holon_actors.mesh import MeshNode, Router, ServiceNotFound, StaticDiscovery
 from holon_actors.mesh.messages import Answered, CallFlow, Offer
 from holon_actors.serving import Call
-from holon_actors.serving.hinted_classes import hints_digest
+from holon_actors.serving.catalog import hints_digest
 from holon_actors.testing import Simulation
 from tests.mesh.scripted import Listed, ScriptedNode, done, run
 

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from holon_actors.mesh.quantile import LatencyQuantile
+from holon_actors.mesh.service_table import LatencyQuantile
 
 
 @pytest.mark.parametrize(("share", "expected"), [(0.5, 0.0069), (0.95, 0.030)])

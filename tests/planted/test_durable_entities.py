@@ -6,10 +6,9 @@ import pytest
 
 from holon_actors.durable import CodecError
 from holon_actors.durable.entities import asks, host
-from holon_actors.durable.entities.activation import Activation
+from holon_actors.durable.entities.activation import Activation, CrashGuard
 from holon_actors.durable.entities.asks import Asks
 from holon_actors.durable.entities.commits import Commits
-from holon_actors.durable.entities.crash_guard import CrashGuard
 from holon_actors.durable.entities.inbox import Inbox
 from holon_actors.durable.entities.write_buffer import WriteBuffer
 from holon_actors.durable.rows.entity_layouts import Stored, delivery

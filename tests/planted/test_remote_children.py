@@ -7,7 +7,7 @@ import pytest
 
 from holon_actors import Directive, OneForAll, OneForOne, PerNode, Remote
 from holon_actors.actors.cluster.groups import ClusterGroups
-from holon_actors.actors.kernel import _backlog, _lifecycle
+from holon_actors.actors.kernel import _lifecycle, _node_pool
 from holon_actors.actors.kernel._enqueue import spill
 from holon_actors.actors.kernel._forwarding_cell import ForwardingCell
 from holon_actors.actors.kernel._guest_cell import GuestCell
@@ -256,10 +256,10 @@ def test_a_new_host_without_workers_is_found(wrap):
 
 
 def test_a_new_host_without_its_share_of_the_backlog_is_found(wrap):
-    wrap(_backlog, "level", lambda level, queues, more: level(queues[:1], more))
+    wrap(_node_pool, "level", lambda level, queues, more: level(queues[:1], more))
     assert_reported("takes only", "host_joins", pool)
 
 
 def test_a_backlog_that_is_lost_with_its_worker_is_found(monkeypatch):
-    monkeypatch.setattr(_backlog, "take_pooled", lambda queue: [])
+    monkeypatch.setattr(_node_pool, "take_pooled", lambda queue: [])
     assert_reported("a shutdown loses", "host_shuts_down", pool)

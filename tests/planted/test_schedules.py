@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from holon_actors.durable.rows import schedule_rows
-from holon_actors.durable.schedules import schedule_client, stored_scheduler
+from holon_actors.durable.schedules import schedule_client, scheduler
 from tests.durable.simulation.schedules import random_schedules
 from tests.planted.kit import assert_found
 
@@ -25,9 +25,9 @@ def test_a_replacement_that_forgets_due_times_is_found(monkeypatch):
 
 
 def test_a_time_that_stays_undecided_after_its_job_is_found(monkeypatch):
-    after_plan = stored_scheduler.after_plan
+    after_plan = scheduler.after_plan
     monkeypatch.setattr(
-        stored_scheduler,
+        scheduler,
         "after_plan",
         lambda old, *rest: replace(after_plan(old, *rest), decided=old.decided),
     )
@@ -35,7 +35,7 @@ def test_a_time_that_stays_undecided_after_its_job_is_found(monkeypatch):
 
 
 def test_an_unfinished_job_that_is_ignored_is_found(monkeypatch):
-    monkeypatch.setattr(stored_scheduler, "holds_up_schedule", lambda head: False)
+    monkeypatch.setattr(scheduler, "holds_up_schedule", lambda head: False)
     finds("overlaps")
 
 

@@ -8,7 +8,7 @@ import pytest
 from aiokafka import errors
 from aiokafka.consumer.fetcher import PartitionRecords
 
-from holon_actors.integrations.kafka.corrections import INVALID_RECORD, correct_aiokafka
+from holon_actors.integrations.kafka.clients import INVALID_RECORD, correct_aiokafka
 
 
 def test_an_empty_control_batch_is_no_abort_marker() -> None:

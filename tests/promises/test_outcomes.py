@@ -16,7 +16,7 @@ from holon_actors.integrations.grpc import GrpcClient, GrpcServer
 from holon_actors.integrations.http import HttpClient, HttpServer
 from holon_actors.mesh import StaticDiscovery
 from holon_actors.serving import Batch, Call, Catalog, Code, FlowServer
-from holon_actors.serving.answers import code_of_error
+from holon_actors.serving.call import code_of_error
 from tests.distributed.processes import Started
 from tests.mesh.processes import holon
 from tests.promises import ending_flows as ending

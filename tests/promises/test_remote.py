@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from holon_actors import LinkDown, NodeUnreachable, OneForOne, RemoteError
-from holon_actors.actors.remote._receive_window import ReceiveWindow
-from holon_actors.actors.remote.watches import Watches
+from holon_actors.actors.remote._windows import ReceiveWindow
+from holon_actors.actors.remote.conversation import Watches
 from holon_actors.testing import FaultPlan, LinkProfile, SimulationFailure, explore
 from tests.promises import checks
 from tests.promises.kit import SEEDS_REMOTE

@@ -8,7 +8,7 @@ import pytest
 
 from holon_actors.flows import flow
 from holon_actors.runtime import Engine, Execution, FlowExited
-from holon_actors.runtime.status import MOVES
+from holon_actors.runtime.execution import MOVES
 from tests.runtime.sample_flows import add, echo, fail
 
 

@@ -3,7 +3,7 @@ from __future__ import annotations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from holon_actors.runtime.executor_pool import ExecutorPool
+from holon_actors.runtime.engine_state import ExecutorPool
 from tests.support.soak import runs
 
 

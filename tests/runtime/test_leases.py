@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from holon_actors.runtime.leases import LeaseNotHeld, LeaseTable, SlotLease
+from holon_actors.runtime.planner import LeaseNotHeld, LeaseTable, SlotLease
 from tests.support.soak import runs
 
 

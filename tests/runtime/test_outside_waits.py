@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from holon_actors import flow
-from holon_actors.runtime import Engine, ErrorRecovery, ExecutionTimeout, outside_waits
-from holon_actors.runtime.outside_waits import without_slot
+from holon_actors.runtime import Engine, ErrorRecovery, ExecutionTimeout, execution
+from holon_actors.runtime.execution import without_slot
 from tests.runtime.patience import HOUR_S, LoopClock
 from tests.support.waiting import until
 
@@ -127,7 +127,7 @@ async def test_a_flow_waits_again_when_it_is_tried_again() -> None:
 
 
 async def test_flows_beyond_a_limit_keep_their_slots(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(outside_waits, "WAITING_MAX", 2)
+    monkeypatch.setattr(execution, "WAITING_MAX", 2)
     answer, asked = asyncio.Event(), list[int]()
 
     @flow

@@ -10,7 +10,7 @@ import pytest
 
 from holon_actors import flow
 from holon_actors.mesh import MeshNode
-from holon_actors.serving.signals import SIGNALS, wait_for_signal
+from holon_actors.serving.lifecycle import SIGNALS, wait_for_signal
 from tests.support.waiting import until
 
 

@@ -12,8 +12,8 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from holon_actors.storage import _direct_io as module
-from holon_actors.storage._direct_io import ALIGNED, PIECE, DirectWriter
+from holon_actors.storage import os_disk as module
+from holon_actors.storage.os_disk import ALIGNED, PIECE, DirectWriter
 from tests.support.soak import runs
 
 SIZES = st.one_of(

@@ -10,7 +10,7 @@ import pytest
 
 from holon_actors.distributed.consensus.storage import LogStore
 from holon_actors.storage import OsDisk, SyncFailed, _fsync
-from holon_actors.storage._new_folders import make_folder
+from holon_actors.storage.os_disk import make_folder
 
 
 class Device:

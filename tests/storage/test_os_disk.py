@@ -24,8 +24,8 @@ from holon_actors.storage import (
     SyncFailed,
 )
 from holon_actors.storage import os_disk as module
-from holon_actors.storage._direct_io import ALIGNED
 from holon_actors.storage._fsync import ThreadFlusher
+from holon_actors.storage.os_disk import ALIGNED
 from holon_actors.testing import eventually
 from tests.storage.conformance import DiskSuite
 

@@ -8,8 +8,7 @@ import pytest
 from pydantic import BaseModel
 
 from holon_actors.flows import FlowInputError, coerce_input, flow
-from holon_actors.typed_values.adapters import check_of
-from holon_actors.typed_values.compact_dates import with_compact_dates
+from holon_actors.typed_values.adapters import check_of, with_compact_dates
 
 MARCH = date(2024, 3, 1)
 

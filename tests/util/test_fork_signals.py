@@ -9,7 +9,7 @@ import pytest
 PROGRAM = """
 import asyncio, os, signal, time
 from holon_actors.cli.interrupts import run_interruptible
-from holon_actors.serving.signals import wait_for_signal
+from holon_actors.serving.lifecycle import wait_for_signal
 
 def fork_and_terminate():
     child = os.fork()

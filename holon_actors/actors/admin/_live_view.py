@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import logging
+import traceback
+from collections import deque
+from collections.abc import Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.admin import _control
 from holon_actors.actors.admin._actor_watch import ActorWatch
 from holon_actors.actors.admin._diagnostics import links_of, members_of
-from holon_actors.actors.admin._log_tail import LogTail
 from holon_actors.actors.admin._plain import plain
 from holon_actors.actors.admin._queries import QueryHandler, attempt, not_found
 from holon_actors.actors.admin.messages import Asked, LoopBlocked
@@ -18,14 +21,128 @@ from holon_actors.actors.admin.watch_messages import (
     GetActorChanges,
     GetNodes,
     GetSystemLog,
+    SystemLogLine,
+    SystemLogPage,
 )
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["LIVE", "LiveView"]
+__all__ = ["LIVE", "LiveView", "LogTail"]
+
+
+_KEPT = 500
+_TEXT_MAX = 4_000
 
 LIVE = (GetActorChanges, GetSystemLog, FindActors, GetNodes, AskActor)
+
+
+# Keeps the last lines that the program has logged, for clients that attach later.
+#
+# The lines are taken where `logging` makes its records. A handler would change the program: with
+# one at the root logger, `logging.basicConfig` does nothing, and warnings no longer go to stderr.
+
+
+class _Factory:
+    """Makes the records of this process, and shows them to each `LogTail`."""
+
+    def __init__(self, inner: Callable[..., logging.LogRecord]) -> None:
+        self.inner = inner
+        self.tails: tuple[LogTail, ...] = ()
+
+    def __call__(self, *args: Any, **fields: Any) -> logging.LogRecord:
+        record = self.inner(*args, **fields)
+        for tail in self.tails:
+            tail.keep(record)
+        return record
+
+
+class LogTail:
+    """The last lines of the process's log, from `open` to `close`."""
+
+    def __init__(self) -> None:
+        # A record as long as its text is not known yet, then a line.
+        self._kept: deque[tuple[int, logging.LogRecord | SystemLogLine]] = deque(maxlen=_KEPT)
+        self._count = 0
+        self._factory: _Factory | None = None
+
+    def open(self) -> None:
+        """Keep lines from now on."""
+        if self._factory is not None:
+            return
+        factory = logging.getLogRecordFactory()
+        if not isinstance(factory, _Factory):  # else another system of this process has begun
+            factory = _Factory(factory)
+            logging.setLogRecordFactory(factory)
+        factory.tails += (self,)
+        self._factory = factory
+
+    def close(self) -> None:
+        """Keep no more lines."""
+        factory, self._factory = self._factory, None
+        if factory is None:
+            return
+        factory.tails = tuple(tail for tail in factory.tails if tail is not self)
+        if not factory.tails and logging.getLogRecordFactory() is factory:
+            logging.setLogRecordFactory(factory.inner)
+
+    def keep(self, record: logging.LogRecord) -> None:
+        """Keep a record as text, so that it keeps no objects of the program alive.
+
+        Records of other processes are made empty, and get their fields afterwards: these have plain
+        values, and become text when somebody asks.
+        """
+        self._count += 1
+        empty: Any = record.name
+        self._kept.append((self._count, record if empty is None else _line(self._count, record)))
+
+    def page(self, after: int) -> SystemLogPage:
+        """Return the lines numbered above `after`, oldest first."""
+        found = [(number, each) for number, each in tuple(self._kept) if number > after]
+        lines = [
+            each if isinstance(each, SystemLogLine) else _line(number, each)
+            for number, each in found
+        ]
+        return SystemLogPage([line for line in lines if line.logger])
+
+
+def _line(number: int, record: logging.LogRecord) -> SystemLogLine:
+    try:
+        text = record.getMessage()
+    except Exception:  # noqa: BLE001  # the message may not fit its arguments
+        message = record.msg
+        text = (
+            message
+            if type(message) is str
+            else f"<a {type(message).__name__} that cannot be formatted>"
+        )
+    if record.exc_info and record.exc_info[0] is not None:
+        text += "\n" + "".join(traceback.format_exception(*record.exc_info)).rstrip()
+    elif record.exc_text:
+        text += "\n" + record.exc_text
+    return SystemLogLine(
+        number=number,
+        at=record.created,
+        level=record.levelname or "",
+        logger=record.name or "",
+        text=_encodable(text),
+        blocking_flow=_blocking_flow(record),
+    )
+
+
+def _blocking_flow(record: logging.LogRecord) -> str | None:
+    """Return the argument `blocking_flow` of one of Holon's warnings. It cannot be passed in
+    `extra`, which `logging` adds only after the record was made.
+    """
+    if type(record.args) is not dict or not str(record.name).startswith("holon_actors"):
+        return None
+    name = record.args.get("blocking_flow")
+    return _encodable(name) if isinstance(name, str) else None
+
+
+def _encodable(text: str) -> str:
+    """Escape surrogates, which file names may have: no page of lines could be sent with them."""
+    return text[:_TEXT_MAX].encode(errors="backslashreplace").decode()
 
 
 class LiveView:

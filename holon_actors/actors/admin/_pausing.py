@@ -28,8 +28,8 @@ from holon_actors.actors.kernel._holding import (
     mailboxes_of,
 )
 from holon_actors.actors.kernel._inspect import current_message, doing, unread_items
-from holon_actors.actors.kernel.envelopes import is_marker, opened
 from holon_actors.actors.kernel.events import ActorFailed
+from holon_actors.actors.kernel.mailbox import is_marker, opened
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem

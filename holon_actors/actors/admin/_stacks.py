@@ -31,8 +31,7 @@ from holon_actors.actors.kernel import (
 )
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._dispatcher import Dispatcher
-from holon_actors.actors.kernel._tasks import BeginsFirst
-from holon_actors.actors.kernel.context_steps import steps_in
+from holon_actors.actors.kernel._tasks import BeginsFirst, steps_in
 from holon_actors.actors.kernel.ref import ActorRef
 
 __all__ = [

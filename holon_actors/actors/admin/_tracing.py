@@ -20,8 +20,8 @@ from holon_actors.actors.admin._trace_buffer import Seen, TraceBuffer
 from holon_actors.actors.kernel._behaviours import Handler, observe
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._state import State
-from holon_actors.actors.kernel.envelopes import opened
 from holon_actors.actors.kernel.events import DeadLetter, Subscription
+from holon_actors.actors.kernel.mailbox import opened
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Signal
 

@@ -18,6 +18,7 @@ from holon_actors.actors.cluster.errors import (
     UnknownMember,
 )
 from holon_actors.actors.cluster.events import (
+    Member,
     MemberDown,
     MemberEvent,
     MemberJoined,
@@ -26,7 +27,6 @@ from holon_actors.actors.cluster.events import (
     MemberSuspected,
     SelfDown,
 )
-from holon_actors.actors.cluster.member import Member
 
 __all__ = [
     "Cluster",

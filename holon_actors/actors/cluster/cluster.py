@@ -14,30 +14,29 @@ import asyncio
 import contextlib
 import logging
 import math
-from collections.abc import Callable, Coroutine, Sequence
-from dataclasses import field
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import holon_actors
 from holon_actors.actors.cluster.effects import MembershipEffects, Split, SplitReason
-from holon_actors.actors.cluster.errors import InvalidGossip, UnknownMember
-from holon_actors.actors.cluster.events import event_of
+from holon_actors.actors.cluster.errors import ClusterUnreachable, InvalidGossip, UnknownMember
+from holon_actors.actors.cluster.events import Member, event_of, member_of
 from holon_actors.actors.cluster.group_table import GroupMessage
 from holon_actors.actors.cluster.groups import ClusterGroups
-from holon_actors.actors.cluster.join_attempt import JoinAttempt
-from holon_actors.actors.cluster.member import Member, member_of
 from holon_actors.actors.cluster.messages import Invite, Join, Message
 from holon_actors.actors.cluster.seeds import SeedIdentity
 from holon_actors.actors.cluster.settings import SwimSettings
 from holon_actors.actors.cluster.swim import Swim
 from holon_actors.actors.cluster.wire import pack, pack_versions, unpack
+from holon_actors.actors.errors import NodeUnreachable
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.groups import Groups
 from holon_actors.actors.kernel.message import DeadLetterSuppression, message
 from holon_actors.actors.kernel.ref import ActorRef
-from holon_actors.actors.remote.endpoints import endpoint_url
+from holon_actors.actors.remote.endpoints import endpoint_text, endpoint_url, named_peer
 from holon_actors.actors.remote.packets import INVITES, Greeting
 from holon_actors.errors import ConfigError
 from holon_actors.util.asyncio_private import quiet_shield
@@ -46,6 +45,7 @@ if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
 __all__ = ["Cluster"]
+
 
 T = TypeVar("T")
 
@@ -61,6 +61,86 @@ _SPLIT_REASONS: dict[SplitReason, str] = {
 }
 
 _logger = logging.getLogger("holon_actors.remote")
+
+
+@dataclass(slots=True)
+class _Seed:
+    url: str
+    endpoint: str
+    key_name: str  # the `peer` option of the URL, or ""
+    address: str  # the advertised endpoint, once the seed has responded
+    failure: str | None = None  # why the last connection has failed
+
+
+class JoinAttempt:
+    """The state of one join. Raises `InvalidAddress` if one of the `urls` is not an endpoint.
+
+    `connect` takes an endpoint and a key name, and returns the advertised endpoint or raises
+    `NodeUnreachable`. `ask_to_join` returns when the node at that endpoint has accepted this one.
+    """
+
+    def __init__(
+        self,
+        urls: list[str],
+        own_address: str,
+        connect: Callable[[str, str], Awaitable[str]],
+        ask_to_join: Callable[[str], Awaitable[None]],
+    ) -> None:
+        self.seeds = [
+            _Seed(url, endpoint_text(url), named_peer(url), address=endpoint_text(url))
+            for url in dict.fromkeys(urls)
+        ]
+        self._own_address = own_address
+        self._connect = connect
+        self._ask_to_join = ask_to_join
+        self._is_welcomed = False
+        self._finished = asyncio.Event()
+
+    async def run(self, timeout_s: float, backoff_s: float) -> bool:
+        """Return True once a seed has accepted this node, or False if this node is a seed itself
+        and no other one responds. Raises `ClusterUnreachable`.
+        """
+        if not self._others():
+            return False
+        try:
+            async with asyncio.timeout(timeout_s), asyncio.TaskGroup() as group:
+                tasks = [group.create_task(self._try(seed, backoff_s)) for seed in self._others()]
+                await self._finished.wait()
+                for task in tasks:
+                    task.cancel()
+        except TimeoutError:
+            if not self._is_welcomed and not self._is_own_seed():
+                urls = ", ".join(seed.url for seed in self.seeds)
+                reasons = dict.fromkeys(seed.failure or "no response" for seed in self.seeds)
+                raise ClusterUnreachable(urls, timeout_s, "; ".join(reasons)) from None
+        return self._is_welcomed
+
+    async def _try(self, seed: _Seed, backoff_s: float) -> None:
+        while True:
+            try:
+                seed.address = await self._connect(seed.endpoint, seed.key_name)
+                break
+            except NodeUnreachable as error:
+                seed.failure = error.reason
+            self._finish_if_alone()
+            await asyncio.sleep(backoff_s)
+        seed.failure = None
+        if seed.address == self._own_address:
+            self._finish_if_alone()
+            return
+        await self._ask_to_join(seed.address)
+        self._is_welcomed = True
+        self._finished.set()
+
+    def _finish_if_alone(self) -> None:
+        if self._is_own_seed() and all(seed.failure is not None for seed in self._others()):
+            self._finished.set()
+
+    def _is_own_seed(self) -> bool:
+        return any(seed.address == self._own_address for seed in self.seeds)
+
+    def _others(self) -> list[_Seed]:
+        return [seed for seed in self.seeds if seed.address != self._own_address]
 
 
 class Cluster:

@@ -24,7 +24,6 @@ from typing import Any
 
 from holon_actors.actors.errors import AskDeadlock
 from holon_actors.actors.kernel import _lifecycle
-from holon_actors.actors.kernel._backpressure import admit_senders, wait_for_room
 from holon_actors.actors.kernel._cell_base import CellBase
 from holon_actors.actors.kernel._enqueue import first_queue, refuse, spill
 from holon_actors.actors.kernel._gate import BUSY, CLOSED, CONTROL, SIGNALS, WAITING
@@ -36,15 +35,70 @@ from holon_actors.actors.kernel._state import ENDED, State
 from holon_actors.actors.kernel._termination import reject_late
 from holon_actors.actors.kernel._thread_asks import AskFuture, limit_ask, post_ask, wait_for_answer
 from holon_actors.actors.kernel.construction import release_loop
-from holon_actors.actors.kernel.envelopes import Envelope, OwnSource
 from holon_actors.actors.kernel.events import ActorFailed
-from holon_actors.actors.kernel.mailbox import QueueBase, put_marker, put_own
+from holon_actors.actors.kernel.mailbox import (
+    Envelope,
+    OwnSource,
+    QueueBase,
+    capacity_of,
+    put_marker,
+    put_own,
+)
 from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Drained, Signal, Terminated
 from holon_actors.actors.kernel.supervision import FailureDecision
 
-__all__ = ["Cell"]
+__all__ = ["Cell", "admit_senders", "wait_for_room"]
+
+
+# Backpressure: `send` waits here for room in a bounded mailbox.
+
+
+async def wait_for_room(cell: Cell, sender: object) -> None:
+    """Wait until a bounded mailbox has room, or until its actor begins to end."""
+    senders = cell._uncommon().senders
+    cell._attended = True
+    # Senders get room in the order in which they came. A new sender waits if others do. A sender
+    # that was woken, but whose room was taken by a `tell`, goes back to the front.
+    newcomer = True
+    caller = cell._dispatcher.current
+    while cell.is_alive and ((newcomer and senders) or _is_full(cell)):
+        if cell._gate & WAITING:
+            note_request(cell, sender)
+        turn: asyncio.Future[None] = cell.system.loop.create_future()
+        senders.insert(len(senders) if newcomer else 0, turn)
+        newcomer = False
+        if caller is not None:
+            caller._awaited = cell
+        try:
+            await turn
+        except asyncio.CancelledError:
+            admit_senders(cell)  # this sender may have been given room: the next one gets it
+            raise
+        finally:
+            if caller is not None:
+                caller._awaited = None
+
+
+def _is_full(cell: Cell) -> bool:
+    queue = cell._queue
+    capacity = capacity_of(queue)
+    return queue is not None and capacity is not None and len(queue) >= capacity
+
+
+def admit_senders(cell: Cell) -> None:
+    """Wake as many waiting senders as the mailbox has room for."""
+    rare, queue = cell._rare, cell._queue
+    capacity = capacity_of(queue)
+    if rare is None or queue is None or capacity is None:
+        return
+    room = capacity - len(queue)
+    while rare.senders and room > 0:
+        turn = rare.senders.pop(0)
+        if not turn.done():
+            turn.set_result(None)
+            room -= 1
 
 
 class Cell(CellBase):

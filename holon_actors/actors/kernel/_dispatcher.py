@@ -11,26 +11,37 @@ costs an empty turn.
 from __future__ import annotations
 
 import asyncio
+import sys
 import threading
 import time
 import types
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Awaitable, Callable, Generator
 from contextvars import Context
+from itertools import cycle
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from holon_actors.actors.kernel._enqueue import take_first
 from holon_actors.actors.kernel._gate import BATCH, BUSY, EXITS
 from holon_actors.actors.kernel._handling import conclude, deliver, failed
-from holon_actors.actors.kernel.envelopes import Envelope
+from holon_actors.actors.kernel.mailbox import Envelope, opened
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
-    from holon_actors.actors.kernel._meter import HandlerTimes
-    from holon_actors.actors.kernel._watchdog import Watchdog
+    from holon_actors.actors.kernel._log import KernelLog
     from holon_actors.telemetry.tracer import Tracer
 
-__all__ = ["RUN_NOW", "TURN_S", "Dispatcher"]
+__all__ = [
+    "BOUNDS_S",
+    "RUN_NOW",
+    "TURN_S",
+    "Dispatcher",
+    "HandlerTimes",
+    "MeteredDispatcher",
+    "Watchdog",
+]
+
 
 T = TypeVar("T")
 
@@ -43,6 +54,119 @@ RUN_NOW = 16
 
 # The numbers of the messages of a turn. To iterate over them is cheaper than to count and compare.
 _COUNTS = tuple(range(1, BATCH + 1))
+
+# The upper bounds of the classes of handler times. One more class has what takes longer.
+BOUNDS_S = tuple(float(f"{base}e{power}") for power in range(-6, 2) for base in (1, 2.5, 5))
+
+_EXACT_TURNS = 32  # that are all noted, of those in one callback of the event loop
+# The distances between the turns that are noted then. They differ, or of actors that take turns in
+# a fixed order some would never be seen.
+_GAPS = (7, 12, 3, 9, 14, 5, 10, 4)
+
+
+# A thread that reports handlers which are blocking the event loop right now.
+#
+# The dispatcher reports a slow handler after it has returned. For a handler that does not return,
+# this thread looks at the dispatcher every `period_s`. While no actor runs, the thread sleeps
+# without a time limit, so that an idle system has no wake-ups. The thread only reads, without a
+# lock, and may see old values. It therefore reports a handler only after seeing it twice.
+
+
+class Watchdog:
+    """Watches the event loop's thread for one dispatcher."""
+
+    __slots__ = (
+        "_condition",
+        "_dispatcher",
+        "_log",
+        "_loop_thread",
+        "_stopped",
+        "_thread",
+        "parked",
+        "period_s",
+    )
+
+    def __init__(self, log: KernelLog, *, period_s: float = 0.5) -> None:
+        self.period_s = period_s  # shorter: sooner reports, and more wake-ups while actors run
+        self._log = log
+        self._loop_thread = threading.get_ident()
+        self._dispatcher: Dispatcher | None = None
+        self._condition = threading.Condition()
+        self._thread: threading.Thread | None = None
+        self._stopped = False
+        self.parked = True  # read by the dispatcher each time it wakes
+
+    def unpark(self, dispatcher: Dispatcher) -> None:
+        """Resume the periodic checks, as actors run again. The first call starts the thread."""
+        with self._condition:
+            if self._stopped:
+                return
+            self.parked = False
+            if self._thread is None:
+                self._dispatcher = dispatcher
+                self._thread = threading.Thread(
+                    target=self._watch, name="holon-watchdog", daemon=True
+                )
+                self._thread.start()
+            else:
+                self._condition.notify()
+
+    def stop(self) -> None:
+        """End the thread, and wait for its end."""
+        with self._condition:
+            self._stopped = True
+            self.parked = False
+            self._condition.notify()
+        if self._thread is not None:
+            self._thread.join()
+
+    def _watch(self) -> None:
+        dispatcher = self._dispatcher
+        assert dispatcher is not None
+        seen: Any = None
+        seen_at = 0.0  # when the current step of the seen message began
+        seen_turns = -1
+        reported: Any = None
+        periods = 0
+        while self._pause():
+            cell = dispatcher.current
+            item = cell._current if cell is not None else None
+            if item is None:
+                seen = reported = None  # a message may be large
+                if dispatcher.turns == seen_turns:
+                    self._park()
+                seen_turns = dispatcher.turns
+            elif item is not seen or dispatcher.now != seen_at:
+                seen, seen_at, periods = item, dispatcher.now, 0
+            elif cell is not None:
+                periods += 1
+                if item is not reported:
+                    reported = item
+                    seconds, listener = periods * self.period_s, dispatcher.listener
+                    if listener is None:
+                        kind = type(opened(item)[0]).__name__
+                        self._log.stuck(cell.path, kind, seconds, self._where())
+                    else:
+                        self._log.stuck_listener(listener, seconds, self._where())
+
+    def _pause(self) -> bool:
+        """Wait for one period, or until unparked. Returns False when the thread is to end."""
+        with self._condition:
+            if not self._stopped:
+                self._condition.wait(None if self.parked else self.period_s)
+            return not self._stopped
+
+    def _park(self) -> None:
+        with self._condition:
+            self.parked = True
+
+    def _where(self) -> str:
+        """Return file, line and function that the event loop's thread is executing."""
+        frame = sys._current_frames().get(self._loop_thread)
+        if frame is None:
+            return "an unknown place"
+        code = frame.f_code
+        return f"{code.co_filename}:{frame.f_lineno} in {code.co_name}"
 
 
 class Dispatcher:
@@ -347,3 +471,102 @@ def _clock_of(loop: asyncio.AbstractEventLoop) -> Callable[[], float]:
     if type(loop).time is asyncio.BaseEventLoop.time:
         return time.monotonic
     return loop.time
+
+
+# Measures how long handlers take, once somebody wants to know.
+#
+# Until then nothing is measured. `_observed.measure` makes the dispatcher of a system a
+# `MeteredDispatcher`, which notes the time of an actor's turn, and not of each message: the
+# messages of one turn are counted with the mean of their times. The time of a handler that waits is
+# that until its end.
+#
+# To note a turn takes about as long as to handle a small message. If actors are busy, only some of
+# the turns are therefore noted, each for itself and those that were left out before it.
+#
+# Actors with a thread of their own are not measured, nor is anything in a simulation, where time
+# stands still while a handler runs. The time of a process actor includes the way there and back.
+
+
+class HandlerTimes:
+    """The times of the handlers since the first call of `measure`, by the class of the actors."""
+
+    __slots__ = ("counts", "seconds")
+
+    def __init__(self) -> None:
+        self.counts: dict[type, list[int]] = {}  # by class of times
+        self.seconds: dict[type, float] = {}  # of all messages together
+
+    def note(self, cls: type, messages: int, seconds: float, turns: int = 1) -> None:
+        """Count the messages of a turn, which took so many seconds together. The turn stands for
+        `turns` like it.
+        """
+        counts = self.counts.get(cls)
+        if counts is None:
+            counts = self.counts[cls] = [0] * (len(BOUNDS_S) + 1)
+            self.seconds[cls] = 0.0
+        counts[bisect_left(BOUNDS_S, seconds / messages)] += messages * turns
+        self.seconds[cls] += seconds * turns
+
+
+class MeteredDispatcher(Dispatcher):
+    """A dispatcher that measures handlers. A plain one turns into it, so it has no fields."""
+
+    __slots__ = ()
+
+    @property
+    def _times(self) -> HandlerTimes:
+        assert self.times is not None
+        return self.times
+
+    def _run_ready(self) -> None:
+        """Do what the base class does, and note the times of turns."""
+        self._run_now_left = RUN_NOW
+        ready, clock, run, note = self.ready, self.clock, self._run, self._times.note
+        slow_s = self._slow_s
+        gaps = cycle(_GAPS)
+        exact = left = _EXACT_TURNS
+        gap = 1  # turns that the next note stands for
+        now = self.now = clock()
+        end = now + TURN_S
+        while ready:
+            self.current = cell = ready.popleft()
+            if cell._gate:
+                messages = run(cell)
+            else:
+                context = cell._context
+                messages = (cell._next_context() if context is None else context).run(run, cell)
+            then = now
+            self.now = now = clock()
+            if now - then > slow_s and self._reported_at < then:
+                self._report_slow(cell, now - then, messages)
+            if cell._gate & BUSY:
+                messages -= 1  # the last handler still waits, and is counted by `watched`
+            else:
+                cell._current = None
+            left -= 1
+            if exact or not left:
+                if messages > 0:
+                    note(cell._cls, messages, now - then, gap)
+                if exact:
+                    exact -= 1
+                if not exact:
+                    left = gap = next(gaps)
+            if now > end:
+                break
+
+    def run_now(self, cell: Cell, envelope: Envelope) -> None:
+        """Handle one message of an idle actor now."""
+        began, before = self.clock(), cell._processed
+        super().run_now(cell, envelope)
+        if cell._processed > before and not cell._gate & BUSY:
+            self._times.note(cell._cls, 1, self.now - began)
+
+    @types.coroutine
+    def watched(self, cell: Cell, awaitable: Awaitable[T]) -> Generator[Any, Any, T]:
+        """Await on behalf of `cell`, and count the handler when it has ended."""
+        began = cell._began
+        try:
+            result: T = yield from super().watched(cell, awaitable)
+            return result
+        finally:
+            self._times.note(cell._cls, 1, self.clock() - began)

@@ -13,8 +13,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.actors.errors import MailboxFull
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._thread_asks import reject_anywhere
-from holon_actors.actors.kernel.envelopes import is_marker, opened
-from holon_actors.actors.kernel.mailbox import Queue, capacity_of
+from holon_actors.actors.kernel.mailbox import Queue, capacity_of, is_marker, opened
 from holon_actors.actors.kernel.reasons import MAILBOX_FULL, STOPPED
 
 if TYPE_CHECKING:

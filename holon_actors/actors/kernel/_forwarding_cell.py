@@ -21,7 +21,7 @@ from holon_actors.actors.kernel._proxy_cell import ProxyCell
 from holon_actors.actors.kernel._rare import Phase
 from holon_actors.actors.kernel._shutdown_limit import mark_abandoned
 from holon_actors.actors.kernel._state import State
-from holon_actors.actors.kernel.envelopes import Envelope, is_marker
+from holon_actors.actors.kernel.mailbox import Envelope, is_marker
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Drained
 from holon_actors.actors.kernel.supervision import Directive

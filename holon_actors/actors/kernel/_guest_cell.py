@@ -24,9 +24,14 @@ from holon_actors.actors.kernel._rare import Phase
 from holon_actors.actors.kernel._shutdown_limit import set_shutdown, set_timer
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.address import Address
-from holon_actors.actors.kernel.envelopes import Envelope, is_marker, is_own_message, opened
 from holon_actors.actors.kernel.events import ActorFailed
-from holon_actors.actors.kernel.mailbox import QueueBase
+from holon_actors.actors.kernel.mailbox import (
+    Envelope,
+    QueueBase,
+    is_marker,
+    is_own_message,
+    opened,
+)
 from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Drained, Signal, Terminated

@@ -16,7 +16,7 @@ from holon_actors.actors.kernel import _lifecycle
 from holon_actors.actors.kernel._gate import BUSY, CONTROL, EXITS
 from holon_actors.actors.kernel._reject import reject
 from holon_actors.actors.kernel._tasks import cancelled_from_outside
-from holon_actors.actors.kernel.envelopes import (
+from holon_actors.actors.kernel.mailbox import (
     Envelope,
     enveloped,
     is_marker,

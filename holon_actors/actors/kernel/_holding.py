@@ -14,7 +14,7 @@ from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._enqueue import spill
 from holon_actors.actors.kernel._gate import BUSY, CONTROL, HELD, PAUSED, SIGNALS, WAITING
 from holon_actors.actors.kernel._threads import ThreadCell
-from holon_actors.actors.kernel.envelopes import is_marker, is_own_message, is_pooled, opened
+from holon_actors.actors.kernel.mailbox import is_marker, is_own_message, is_pooled, opened
 from holon_actors.actors.kernel.pools import PoolRef
 
 __all__ = ["can_step", "handle_next", "hold", "is_held", "let_go", "mailboxes_of"]

@@ -14,8 +14,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from holon_actors.actors.kernel._gate import BUSY
 from holon_actors.actors.kernel._rare import Rare
 from holon_actors.actors.kernel._state import State
-from holon_actors.actors.kernel.envelopes import opened
-from holon_actors.actors.kernel.mailbox import QueueBase, Unbounded
+from holon_actors.actors.kernel.mailbox import QueueBase, Unbounded, opened
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell

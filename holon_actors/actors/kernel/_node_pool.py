@@ -13,33 +13,129 @@ that no worker has: while there is no host, and for a moment after a worker has 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Iterable
+import itertools
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from dataclasses import replace
 from functools import partial
-from itertools import count
+from operator import itemgetter
 from typing import Any, Protocol
 
 from holon_actors.actors.errors import NodeUnreachable
-from holon_actors.actors.kernel import _backlog, _lifecycle, _steps
-from holon_actors.actors.kernel._backpressure import admit_senders, wait_for_room
-from holon_actors.actors.kernel._cell import Cell
+from holon_actors.actors.kernel import _lifecycle, _steps
+from holon_actors.actors.kernel._cell import Cell, admit_senders, wait_for_room
 from holon_actors.actors.kernel._enqueue import spill
 from holon_actors.actors.kernel._forwarding_cell import ForwardingCell
 from holon_actors.actors.kernel._gate import BUSY, CLOSED, CONTROL, ELSEWHERE, SIGNALS
 from holon_actors.actors.kernel._thread_asks import AskFuture, gathered, reject_anywhere
-from holon_actors.actors.kernel.envelopes import Envelope, is_marker, is_pooled, opened
 from holon_actors.actors.kernel.events import ActorFailed
-from holon_actors.actors.kernel.mailbox import Queue, extract, in_any_order
+from holon_actors.actors.kernel.mailbox import (
+    Envelope,
+    Queue,
+    QueueBase,
+    extract,
+    in_any_order,
+    is_marker,
+    is_pooled,
+    opened,
+)
 from holon_actors.actors.kernel.pools import IDLE_CHECK_S, PerNode, PoolCell, Worker
 from holon_actors.actors.kernel.reasons import NODE_LOST, STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
-from holon_actors.actors.kernel.signals import Signal
+from holon_actors.actors.kernel.signals import Drained, Signal
 from holon_actors.actors.kernel.supervision import Directive
 from holon_actors.errors import ConfigError
 from holon_actors.trace_context import current_trace
 
-__all__ = ["Host", "NodePoolCell"]
+__all__ = ["Host", "NodePoolCell", "level", "merge", "take_pooled"]
+
+
+_arrival = itemgetter(4)
+
+
+# Moves the unread messages of a pool between the mailboxes of its workers.
+#
+# Only *pooled* items move (see `envelopes`). What was sent to a worker's own reference keeps its
+# place. Moved items were accepted before, so the capacity of a mailbox does not apply to them. Each
+# function passes over a queue once, and only the event loop's thread may call it.
+
+
+def take_pooled(queue: Queue) -> list[Any]:
+    """Remove and return the pooled items."""
+    return extract(queue, is_pooled)
+
+
+def by_arrival(items: Iterable[Any]) -> list[Any]:
+    """Return pooled items in the order in which the pool got them."""
+    return sorted(items, key=_arrival)
+
+
+def level(queues: Sequence[Queue], more: list[Any]) -> None:
+    """Give the queues equal shares of their pooled items and of `more`. A queue gives up only what
+    exceeds its share, and that evenly from its whole length, so no worker gets only the newest.
+    """
+    counts = [sum(map(is_pooled, in_any_order(queue))) for queue in queues]
+    share, rest = divmod(sum(counts) + len(more), len(queues))
+    fullest = set(sorted(range(len(queues)), key=counts.__getitem__, reverse=True)[:rest])
+    missing = [share + (n in fullest) - count for n, count in enumerate(counts)]
+    moving = list(more)
+    for queue, count, lack in zip(queues, counts, missing, strict=True):
+        if lack < 0:
+            moving += extract(queue, _evenly(-lack, count))
+    for queue, items in zip(queues, _dealt(by_arrival(moving), missing), strict=True):
+        merge(queue, items)
+
+
+def _evenly(wanted: int, count: int) -> Callable[[Any], bool]:
+    """Return a test that accepts `wanted` of the next `count` pooled items, at even distances."""
+    credit = 0
+
+    def accepts(item: Any) -> bool:
+        nonlocal credit
+        if not is_pooled(item):
+            return False
+        due, credit = divmod(credit + wanted, count)
+        return due > 0
+
+    return accepts
+
+
+def _dealt(items: list[Any], counts: list[int]) -> list[list[Any]]:
+    """Deal the items in turn, until each hand has its count."""
+    hands: list[list[Any]] = [[] for _ in counts]
+    start = dealt = 0
+    for count in sorted({count for count in counts if count > 0}):
+        takers = [hand for hand, most in zip(hands, counts, strict=True) if most >= count]
+        end = start + (count - dealt) * len(takers)
+        for n, hand in enumerate(takers):
+            hand += items[start + n : end : len(takers)]
+        start, dealt = end, count
+    return hands
+
+
+def merge(queue: Queue, items: list[Any]) -> None:
+    """Put pooled items, sorted `by_arrival`, where they would be had they come here at once. The
+    messages of one key thus stay in order.
+    """
+    if not items:
+        return
+    reorders = isinstance(queue, QueueBase) and queue.reorders
+    present = by_arrival(take_pooled(queue)) if reorders else extract(queue, lambda item: True)
+    queue.extendleft(reversed(list(_merged(present, items))))
+
+
+def _merged(present: list[Any], items: list[Any]) -> Iterator[Any]:
+    at = 0
+    for item in present:
+        if is_pooled(item):
+            while at < len(items) and _arrival(items[at]) < _arrival(item):
+                yield items[at]
+                at += 1
+        elif is_marker(item) and isinstance(item[0], Drained):
+            yield from items[at:]
+            at = len(items)
+        yield item
+    yield from items[at:]
 
 
 class Host(Protocol):
@@ -59,7 +155,7 @@ class NodePoolCell(PoolCell):
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
         self._gate = ELSEWHERE
-        self._arrivals = count()
+        self._arrivals = itertools.count()
         self._places: dict[Cell, tuple[Host, int]] = {}  # of all workers, until they have ended
         self._staffed: dict[Host, None] = {}  # the hosts that have got their workers
         self._ending: dict[Cell, Worker] = {}
@@ -217,7 +313,7 @@ class NodePoolCell(PoolCell):
             has_changed, self._routed = workers is not self._routed, workers
             if not workers or self._reason is not None or not (has_changed or self._queue):
                 return
-            items = _backlog.by_arrival(_backlog.take_pooled(_queue_of(self)))
+            items = by_arrival(take_pooled(_queue_of(self)))
             if self._is_shared:
                 self._level(workers, items)
             elif self._routing == "broadcast":
@@ -233,15 +329,15 @@ class NodePoolCell(PoolCell):
         takers = {worker.cell for worker in workers}
         for cell in (*self._ending, *self._unable):
             if cell not in takers:
-                items += _backlog.take_pooled(_queue_of(cell))
-        _backlog.level([_queue_of(worker.cell) for worker in workers], items)
+                items += take_pooled(_queue_of(cell))
+        level([_queue_of(worker.cell) for worker in workers], items)
 
     def _share_by_key(self, workers: tuple[Worker, ...], items: list[Any]) -> None:
         shares: dict[Cell, list[Any]] = {}
         for item in items:
             shares.setdefault(self._pick(workers, item[0])[0].cell, []).append(item)
         for cell, share in shares.items():
-            _backlog.merge(_queue_of(cell), share)
+            merge(_queue_of(cell), share)
 
     def take_back(self, cell: Cell) -> None:
         """Take the pool's messages from a worker that has just ended, and still has its mailbox."""
@@ -249,9 +345,7 @@ class NodePoolCell(PoolCell):
         with self._lock:
             self._ending.pop(cell, None)
             if self._reason is None and self._routing != "broadcast" and cell._queue:
-                _backlog.merge(
-                    _queue_of(self), _backlog.by_arrival(_backlog.take_pooled(cell._queue))
-                )
+                merge(_queue_of(self), by_arrival(take_pooled(cell._queue)))
             self._update_routing()
         if host.is_gone and not host.is_leaving and cell._queue:
             lost = NodeUnreachable(cell.address, f"the link to its host {host.node} is lost")
@@ -298,7 +392,7 @@ class NodePoolCell(PoolCell):
         if not hosts:
             return
         present = {self._places[cell]: cell for cell in (*self._removed, *self._members)}
-        names = (name for n in count(1) if self._child(name := f"worker-{n}") is None)
+        names = (name for n in itertools.count(1) if self._child(name := f"worker-{n}") is None)
         try:
             for host in hosts:
                 self._staffed[host] = None

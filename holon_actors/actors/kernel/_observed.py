@@ -9,11 +9,10 @@ import types
 from collections.abc import Awaitable, Generator
 from typing import TYPE_CHECKING, Any, TypeGuard, TypeVar
 
-from holon_actors.actors.kernel._dispatcher import Dispatcher
+from holon_actors.actors.kernel._dispatcher import Dispatcher, HandlerTimes, MeteredDispatcher
 from holon_actors.actors.kernel._gate import BATCH
-from holon_actors.actors.kernel._meter import HandlerTimes, MeteredDispatcher
 from holon_actors.actors.kernel._traced import TracedCell
-from holon_actors.actors.kernel.envelopes import Envelope
+from holon_actors.actors.kernel.mailbox import Envelope
 from holon_actors.telemetry.tracer import Tracer
 
 if TYPE_CHECKING:

@@ -27,7 +27,7 @@ from holon_actors.actors.kernel._shutdown_limit import (
 )
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._termination import finish
-from holon_actors.actors.kernel.envelopes import opened
+from holon_actors.actors.kernel.mailbox import opened
 from holon_actors.actors.kernel.reasons import FAILED, KILLED
 
 if TYPE_CHECKING:

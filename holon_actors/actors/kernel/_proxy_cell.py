@@ -18,7 +18,7 @@ from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._enqueue import refuse, spill
 from holon_actors.actors.kernel._gate import BUSY, SIGNALS, WAITING
 from holon_actors.actors.kernel._state import State
-from holon_actors.actors.kernel.envelopes import Envelope, is_own_message, opened
+from holon_actors.actors.kernel.mailbox import Envelope, is_own_message, opened
 from holon_actors.actors.kernel.supervision import Strategy
 
 __all__ = ["HostedCell", "ProxyCell"]

@@ -13,7 +13,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.kernel.envelopes import Envelope
+from holon_actors.actors.kernel.mailbox import Envelope
 from holon_actors.actors.kernel.signals import Signal, Terminated
 
 if TYPE_CHECKING:
@@ -21,10 +21,10 @@ if TYPE_CHECKING:
 
     from holon_actors.actors.kernel._cell import Cell
     from holon_actors.actors.kernel._ordering import OrderedRestart
+    from holon_actors.actors.kernel.actor import Cancellable, ReceiveTimer
     from holon_actors.actors.kernel.events import Subscription
     from holon_actors.actors.kernel.reply import DeferredReply
     from holon_actors.actors.kernel.supervision import Strategy
-    from holon_actors.actors.kernel.timers import Cancellable, ReceiveTimer
 
 __all__ = ["START_TIMEOUT_S", "LifecycleRecord", "LimitRecord", "OrderRecord", "Phase", "Rare"]
 

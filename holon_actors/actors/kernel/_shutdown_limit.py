@@ -21,7 +21,7 @@ from holon_actors.actors.kernel._gate import BUSY
 from holon_actors.actors.kernel._rare import Phase
 from holon_actors.actors.kernel._reject import reject
 from holon_actors.actors.kernel._state import State
-from holon_actors.actors.kernel.envelopes import opened
+from holon_actors.actors.kernel.mailbox import opened
 from holon_actors.actors.kernel.reasons import STOPPED
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from holon_actors.actors.kernel._enqueue import take_first
 from holon_actors.actors.kernel._gate import BUSY
 from holon_actors.actors.kernel._handling import call_handler, open_item
 from holon_actors.actors.kernel._state import State
-from holon_actors.actors.kernel.envelopes import Envelope
+from holon_actors.actors.kernel.mailbox import Envelope
 from holon_actors.actors.kernel.reasons import NODE_LOST
 from holon_actors.actors.kernel.signals import Terminated
 

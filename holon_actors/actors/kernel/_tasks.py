@@ -23,11 +23,40 @@ __all__ = [
     "SpareTasks",
     "TaskStarter",
     "cancelled_from_outside",
+    "steps_in",
 ]
+
 
 T = TypeVar("T")
 
 Work = Coroutine[Any, Any, None]
+
+
+@types.coroutine
+def steps_in(context: Context, work: Coroutine[Any, Any, T]) -> Generator[Any, Any, T]:
+    """Await `work`, each step of which runs in `context`.
+
+    asyncio binds a context to a task when it makes the task. A task that exists already, as those
+    of `_tasks.SpareTasks`, can run work of any context by this.
+    """
+    error: BaseException | None = None
+    while True:
+        try:
+            if error is None:
+                wanted = context.run(work.send, None)
+            else:
+                wanted = context.run(work.throw, error)
+        except StopIteration as stop:
+            result: T = stop.value
+            return result
+        error = None
+        try:
+            yield wanted
+        except GeneratorExit:
+            context.run(work.close)
+            raise
+        except BaseException as thrown:  # noqa: BLE001  # goes to the coroutine
+            error = thrown
 
 
 class HandlerTasks(Protocol):

@@ -13,9 +13,8 @@ from holon_actors.actors.kernel._ordering import leave_order
 from holon_actors.actors.kernel._shutdown_limit import clear_limit
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._thread_asks import reject_anywhere
-from holon_actors.actors.kernel.envelopes import Envelope, is_marker, is_own_message, opened
 from holon_actors.actors.kernel.events import ActorTerminated
-from holon_actors.actors.kernel.mailbox import Queue
+from holon_actors.actors.kernel.mailbox import Envelope, Queue, is_marker, is_own_message, opened
 from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.kernel.signals import Signal, Terminated
 

@@ -31,7 +31,7 @@ from holon_actors.actors.kernel._shutdown_limit import mark_abandoned
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._thread_asks import BlockedAsk
 from holon_actors.actors.kernel.construction import Construction
-from holon_actors.actors.kernel.envelopes import Envelope, is_marker, is_own_message, opened
+from holon_actors.actors.kernel.mailbox import Envelope, is_marker, is_own_message, opened
 
 __all__ = ["ThreadCell", "Threads"]
 

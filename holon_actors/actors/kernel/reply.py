@@ -9,7 +9,7 @@ from holon_actors.actors.kernel._reject import reject
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
-    from holon_actors.actors.kernel.envelopes import Envelope
+    from holon_actors.actors.kernel.mailbox import Envelope
 
 __all__ = ["DeferredReply"]
 

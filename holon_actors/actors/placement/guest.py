@@ -18,8 +18,8 @@ from holon_actors.actors.kernel._guest_cell import GuestCell
 from holon_actors.actors.kernel._ordering import is_ready, wait_until_ready
 from holon_actors.actors.kernel._reject import reject
 from holon_actors.actors.kernel.component import NEVER_RESTART
-from holon_actors.actors.kernel.envelopes import Envelope
 from holon_actors.actors.kernel.events import ActorFailed
+from holon_actors.actors.kernel.mailbox import Envelope
 from holon_actors.actors.kernel.reasons import CODEC, KILLED, STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Terminated

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any
 
@@ -12,13 +12,13 @@ from holon_transports import Buffer, CodecError
 from holon_actors.actors.kernel import _lifecycle
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._guest_cell import GuestCell
+from holon_actors.actors.kernel._node_pool import NodePoolCell
 from holon_actors.actors.placement import wire
 from holon_actors.actors.placement.cell import Pin, RemoteCell, check_remote
 from holon_actors.actors.placement.decisions import Loads
 from holon_actors.actors.placement.guests import Guests
 from holon_actors.actors.placement.host_link import HostLink
 from holon_actors.actors.placement.hosts import Hosts
-from holon_actors.actors.placement.pool import RemotePoolCell
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.actor import Actor
@@ -27,6 +27,35 @@ if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
 __all__ = ["Placement"]
+
+
+class RemotePoolCell(NodePoolCell):
+    """A pool whose workers of class `cls` are remote children, each tied to its host."""
+
+    def __init__(self, spec: Remote, cls: type[Actor], arguments: list[Any], *args: Any) -> None:
+        super().__init__(*args)
+        self._spec = spec
+        self._packed_arguments = arguments
+        self._hosts = self.system._placement.hosts(spec, cls, self)
+        self._hosts.listeners[self.note_hosts] = None
+
+    def _eligible_hosts(self) -> Collection[HostLink]:
+        if self.size:
+            return self._hosts.eligible().values()
+        if not self._hosts.is_settled:  # or the quickest would get all keys and broadcasts so far
+            return ()
+        hosts = self._hosts.eligible().values()
+        if not hosts:
+            self._hosts.warn_of_none()
+        return hosts
+
+    def _worker_kind(self, host: HostLink) -> Callable[..., Cell]:
+        pin = Pin(host, self.take_back, self._packed_arguments)
+        return self.system._placement.cell_kind(self._spec, pin)
+
+    def _release_dispatcher(self) -> None:
+        del self._hosts.listeners[self.note_hosts]
+        self._hosts.release(self)
 
 
 @cache

@@ -7,6 +7,7 @@ death at once. Everything awaited from the process then fails: a start, a messag
 from __future__ import annotations
 
 import asyncio
+import os
 import pickle
 import signal
 import socket
@@ -20,24 +21,46 @@ from holon_actors.actors.kernel import _lifecycle
 from holon_actors.actors.kernel._reject import reject
 from holon_actors.actors.kernel._shutdown_limit import GRACE_S
 from holon_actors.actors.kernel._termination import release_callers
-from holon_actors.actors.kernel.envelopes import OwnSource
+from holon_actors.actors.kernel.mailbox import OwnSource
 from holon_actors.actors.kernel.reasons import CODEC, KILLED
 from holon_actors.actors.kernel.signals import Terminated
 from holon_actors.actors.process import _protocol
-from holon_actors.actors.process.error_codec import packed_error, unpacked_error
 from holon_actors.actors.process.errors import ProcessDied, ProcessStartError
 from holon_actors.actors.process.forkserver import ForkServer
+from holon_actors.actors.process.pickling import packed_error, packed_event, unpacked_error
 from holon_actors.actors.process.pipe import Pipe
 from holon_actors.actors.process.rpc import RpcConnection
-from holon_actors.actors.process.start_settings import packed_settings
-from holon_actors.actors.process.system_calls import SystemCalls
 from holon_actors.interprocess.log_records import LevelWatch
+from holon_actors.interprocess.processes import import_path
 from holon_actors.trace_context import TraceContext, current_trace
 
 if TYPE_CHECKING:
+    from holon_actors.actors.kernel.events import ActorEvent, Subscription
     from holon_actors.actors.process.cell import ProcessCell
+    from holon_actors.actors.process.rpc import Handler
+    from holon_actors.interprocess.log_records import Levels
 
 __all__ = ["ActorProcess"]
+
+
+# Bits for the actors that one process spawns, and for the processes that an actor has had. With
+# more than that, uids could collide with those of other actors.
+_UIDS_BITS = 24
+_STARTS_BITS = 24
+# What an actor may read of its system. Keys stay in the system's process.
+_OF_SYSTEM = (
+    "name",
+    "endpoint",
+    "labels",
+    "bind",
+    "advertise",
+    "insecure",
+    "links",
+    "heartbeat",
+    "ask_timeout",
+    "slow_handler",
+    "max_actors",
+)
 
 # The time that a killed actor has for its last `finally` blocks and hooks, before TERM and then
 # KILL.
@@ -47,6 +70,68 @@ _TERM_S = 0.5
 _EXIT_S = 2.0
 
 _COUNTERS = Path("/proc/vmstat")
+
+
+def packed_settings(cell: ProcessCell, log_levels: Levels | None) -> bytes:
+    """Return the settings for another process of an actor, pickled."""
+    settings = {
+        "spawn_spec": cell.spawn_spec,
+        "variables": cell.next_variables(),
+        "address": str(cell.address),
+        "parent": str(cell._parent_ref().address),
+        "is_guest": cell.is_guest,
+        "uid_base": ((cell.uid << _STARTS_BITS) + cell.next_start()) << _UIDS_BITS,
+        "system": {name: getattr(cell.system, name) for name in _OF_SYSTEM},
+        "path": import_path(),
+        "environ": dict(os.environ),
+        "folder": _working_folder(),
+        "log_levels": log_levels,
+    }
+    return pickle.dumps(settings)
+
+
+def _working_folder() -> str | None:
+    try:
+        return str(Path.cwd())
+    except OSError:  # it has been removed
+        return None
+
+
+# Serves an actor's process: makes the calls of `self.system`, and sends events of the system.
+#
+# If the process belongs to an actor in another process, the calls are passed on from there.
+
+
+class SystemCalls:
+    """Answers the calls of one process, and sends it the events that it has subscribed to."""
+
+    def __init__(self, rpc: RpcConnection) -> None:
+        self._rpc = rpc
+        self._subscription: Subscription | None = None
+        self.handlers: dict[int, Handler] = {
+            _protocol.CALL: self._on_call,
+            _protocol.SUBSCRIBE: self._on_subscribe,
+        }
+
+    def close(self) -> None:
+        """End the subscription, as the process has ended."""
+        if self._subscription is not None:
+            self._subscription.cancel()
+            self._subscription = None
+
+    def _on_call(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        call = self._rpc.system._processes.call
+        self._rpc.serve(item[1], call(item[2], self._rpc.value(item, buffers)))
+
+    def _on_subscribe(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        types = pickle.loads(self._rpc.value(item, buffers))  # noqa: S301  # as above
+        self.close()
+        if types:
+            self._subscription = self._rpc.system.events.subscribe(types, self._send_event)
+
+    def _send_event(self, event: ActorEvent) -> None:
+        if not self._rpc.is_full:
+            self._rpc.send_item((_protocol.EVENT,), packed_event(event))
 
 
 class ActorProcess:

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any, Final
 from holon_actors.actors.errors import HandlerExited
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.ref import ActorRef
-from holon_actors.actors.process.call_codec import unpacked_arguments
 from holon_actors.actors.process.cell import ProcessCell
 from holon_actors.actors.process.forkserver import ForkServer
+from holon_actors.actors.process.pickling import unpacked_arguments
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem

@@ -25,13 +25,17 @@ from holon_actors.actors.kernel._ordering import is_in_vain, note_request
 from holon_actors.actors.kernel._running import is_of_holon
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.events import ActorEvent
-from holon_actors.actors.kernel.reasons import CODEC, LINK_FULL
+from holon_actors.actors.kernel.reasons import CODEC, KILLED, LINK_FULL
 from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.signals import Signal, Terminated
+from holon_actors.actors.kernel.watchers import Watcher
 from holon_actors.actors.process import _protocol
-from holon_actors.actors.process.asker_proxy import ProcessAskerProxy
-from holon_actors.actors.process.error_codec import packed_error, unpacked_error
-from holon_actors.actors.process.event_codec import packed_event, unpacked_event
-from holon_actors.actors.process.watches import ProcessWatches
+from holon_actors.actors.process.pickling import (
+    packed_error,
+    packed_event,
+    unpacked_error,
+    unpacked_event,
+)
 from holon_actors.trace_context import TraceContext, current_trace
 
 if TYPE_CHECKING:
@@ -39,7 +43,8 @@ if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
     from holon_actors.interprocess.log_records import LogSender
 
-__all__ = ["PendingReply", "RpcConnection"]
+__all__ = ["PendingReply", "ProcessAskerProxy", "RpcConnection"]
+
 
 # The limits are as large as memory allows, for one actor's traffic with a process of the same
 # machine.
@@ -49,6 +54,131 @@ LIMITS = Limits(frame_max=256 * 1024 * 1024, buffer_max=2**31 - 1)
 _UNSENT_MAX = 256 * 1024 * 1024
 
 Handler = Callable[[list[Any], Sequence[Buffer]], None]
+
+
+class _WatcherProxy(Watcher):
+    """A proxy for a watcher in the other process."""
+
+    __slots__ = ("_number", "_watches", "target")
+
+    def __init__(self, watches: ProcessWatches, number: int, target: ActorRef[Any]) -> None:
+        self._watches = watches
+        self._number = number
+        self.target = target
+
+    def _signal(self, signal: Signal, sender: ActorRef[Any] | None = None) -> None:
+        if isinstance(signal, Terminated):
+            self._watches.ended(self._number, signal.reason)
+
+
+class ProcessWatches:
+    """The watches between the actors of two processes, in both directions."""
+
+    def __init__(self, rpc: RpcConnection) -> None:
+        self._rpc = rpc
+        self._watched: dict[int, tuple[ActorRef[Any], Cell]] = {}
+        self._numbers: dict[tuple[ActorRef[Any], Cell], int] = {}
+        self._served: dict[int, _WatcherProxy] = {}
+        self.handlers: dict[int, Callable[[list[Any], Sequence[Buffer]], None]] = {
+            _protocol.WATCH: self._watch,
+            _protocol.UNWATCH: self._unwatch,
+            _protocol.ENDED: self._ended,
+        }
+
+    def add(self, ref: ActorRef[Any], watcher: Cell) -> None:
+        """Have `watcher`, of this process, notified of the end of `ref`, of the other process."""
+        if watcher is self._rpc.actor_cell:
+            # The process actor watches by its cell in the system that spawned it, as that cell
+            # outlives this process.
+            self._rpc.send_item((_protocol.WATCH, str(ref.address), 0))
+            return
+        if (ref, watcher) in self._numbers:
+            return
+        number = self._rpc.number()
+        self._watched[number] = (ref, watcher)
+        self._numbers[ref, watcher] = number
+        self._rpc.send_item((_protocol.WATCH, str(ref.address), number))
+
+    def remove(self, ref: ActorRef[Any], watcher: Cell) -> None:
+        """Undo `add`."""
+        if watcher is self._rpc.actor_cell:
+            self._rpc.send_item((_protocol.UNWATCH, 0, str(ref.address)))
+            return
+        number = self._numbers.pop((ref, watcher), None)
+        if number is not None:
+            del self._watched[number]
+            self._rpc.send_item((_protocol.UNWATCH, number, None))
+
+    def ended(self, number: int, reason: str) -> None:
+        """Notify the other process of the end of a watched actor."""
+        if self._served.pop(number, None) is not None:
+            self._rpc.send_item((_protocol.ENDED, number, reason))
+
+    def end(self) -> None:
+        """End all watches with the pipe. Watchers of the other process's actors get `Terminated`
+        with the reason "killed".
+        """
+        for ref, watcher in list(self._watched.values()):
+            watcher._signal(Terminated(ref, KILLED), ref)
+        self._watched.clear()
+        self._numbers.clear()
+        served, self._served = self._served, {}
+        for proxy in served.values():
+            proxy.target._remove_watcher(proxy)  # type: ignore[arg-type]  # see _Watcher
+
+    def _watch(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        target = self._rpc.ref_of(item[1])
+        proxy = self._served[item[2]] = _WatcherProxy(self, item[2], target)
+        target._add_watcher(proxy)  # type: ignore[arg-type]  # see _Watcher
+
+    def _unwatch(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        proxy = self._served.pop(item[1], None)
+        if proxy is not None:
+            proxy.target._remove_watcher(proxy)  # type: ignore[arg-type]  # see _Watcher
+
+    def _ended(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        ref, watcher = self._watched.pop(item[1], (None, None))
+        if ref is not None and watcher is not None:
+            del self._numbers[ref, watcher]
+            watcher._signal(Terminated(ref, item[2]), ref)
+
+
+class ProcessAskerProxy:
+    """A proxy for the future of an asker in the other process, with the methods that the kernel
+    uses.
+    """
+
+    __slots__ = ("_callbacks", "_done", "_number", "_rpc")
+
+    def __init__(self, rpc: RpcConnection, number: int) -> None:
+        self._rpc = rpc
+        self._number = number
+        self._done = False
+        self._callbacks: list[Callable[[Any], object]] = []
+
+    def done(self) -> bool:
+        """Return True if the reply was given, or the connection is over."""
+        return self._done or self._rpc.over
+
+    def set_result(self, value: Any) -> None:
+        """Send the reply."""
+        self._finish()
+        self._rpc.answer(self._number, value)
+
+    def set_exception(self, error: BaseException) -> None:
+        """Send an error as the reply."""
+        self._finish()
+        self._rpc.fail(self._number, error)
+
+    def add_done_callback(self, callback: Callable[[Any], object]) -> None:
+        """Call `callback` when the reply has been given."""
+        self._callbacks.append(callback)
+
+    def _finish(self) -> None:
+        self._done = True
+        callbacks, self._callbacks = self._callbacks, []
+        for callback in callbacks:
+            callback(self)
 
 
 class PendingReply(Protocol):

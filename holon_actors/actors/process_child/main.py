@@ -25,18 +25,15 @@ from holon_actors.actors.kernel._ordering import is_ready, wait_until_ready
 from holon_actors.actors.kernel._shutdown_limit import cancel_task
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.address import Address
-from holon_actors.actors.kernel.envelopes import Envelope
-from holon_actors.actors.kernel.mailbox import Unbounded
+from holon_actors.actors.kernel.mailbox import Envelope, Unbounded
 from holon_actors.actors.kernel.reasons import CODEC, STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Terminated
 from holon_actors.actors.kernel.supervision import Directive
 from holon_actors.actors.process import _protocol
-from holon_actors.actors.process.asker_proxy import ProcessAskerProxy
-from holon_actors.actors.process.error_codec import packed_error, unpacked_error
-from holon_actors.actors.process.event_codec import unpacked_event
+from holon_actors.actors.process.pickling import packed_error, unpacked_error, unpacked_event
 from holon_actors.actors.process.pipe import Pipe
-from holon_actors.actors.process.rpc import RpcConnection, text_of, text_or_none
+from holon_actors.actors.process.rpc import ProcessAskerProxy, RpcConnection, text_of, text_or_none
 from holon_actors.actors.process.spawn_spec import unpacked_spec
 from holon_actors.actors.process_child.parent_calls import ParentCalls
 from holon_actors.actors.process_child.system import (

@@ -28,9 +28,8 @@ from holon_actors.actors.kernel._proxy_cell import HostedCell
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.address import Address
-from holon_actors.actors.kernel.envelopes import OwnSource
 from holon_actors.actors.kernel.events import ActorFailed
-from holon_actors.actors.kernel.mailbox import Unbounded
+from holon_actors.actors.kernel.mailbox import OwnSource, Unbounded
 from holon_actors.actors.kernel.pools import PerNode, PoolRef
 from holon_actors.actors.kernel.reasons import CODEC
 from holon_actors.actors.kernel.ref import ActorRef, DeadRef

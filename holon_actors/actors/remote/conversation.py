@@ -13,7 +13,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from holon_transports import Buffer, Channel, CodecError
 from holon_transports.codec import Decoder
@@ -21,21 +21,23 @@ from holon_transports.codec import Decoder
 from holon_actors.actors.errors import MailboxFull, NodeUnreachable
 from holon_actors.actors.kernel._reject import reject
 from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.reasons import NODE_LOST
 from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.signals import Terminated
 from holon_actors.actors.remote import envelopes
-from holon_actors.actors.remote._send_window import Parcel
+from holon_actors.actors.remote._windows import Parcel
 from holon_actors.actors.remote.address_compression import DecompressionTable
 from holon_actors.actors.remote.datagrams import Datagrams
 from holon_actors.actors.remote.error_codec import describe
+from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.incoming_sends import IncomingSends
 from holon_actors.actors.remote.large_messages import Assembly, received_limits
 from holon_actors.actors.remote.outbound import Outbound
 from holon_actors.actors.remote.own_messages import is_own, mark_undelivered
 from holon_actors.actors.remote.packets import PARTS
-from holon_actors.actors.remote.proxies import AskerProxy
+from holon_actors.actors.remote.proxies import AskerProxy, WatcherProxy
 from holon_actors.actors.remote.session import Phase, Session
 from holon_actors.actors.remote.traced_messages import tell_of, with_trace
-from holon_actors.actors.remote.watches import Watches
 
 if TYPE_CHECKING:
     from holon_actors.actors.remote.link import Link
@@ -43,11 +45,108 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.packets import Greeting
     from holon_actors.actors.remote.remote_ref import RemoteRef
 
-__all__ = ["Conversation"]
+__all__ = ["Conversation", "Watches"]
+
 
 # With more own messages unacknowledged, replies count as users'. No protocol has that many in
 # flight: only a peer that keeps asking and does not acknowledge gets there.
 _OWN_MAX = 1_000_000
+
+
+class _Watched(NamedTuple):
+    ref: RemoteRef
+    watchers: dict[Any, None]
+
+
+class Watches:
+    """The watches of one session, numbered by the watching node. A single watch serves all actors
+    of the node with the same target.
+    """
+
+    __slots__ = ("_conversation", "_last", "_numbers", "served", "watched")
+
+    def __init__(self, conversation: Conversation) -> None:
+        self._conversation = conversation
+        self._last = 0
+        self._numbers: dict[RemoteRef, int] = {}
+        self.watched: dict[int, _Watched] = {}  # actors of the peer that are watched from here
+        self.served: dict[int, WatcherProxy] = {}  # actors here that the peer watches
+
+    def __len__(self) -> int:
+        return len(self.watched)
+
+    # --- watches of this node ---
+
+    def add(self, ref: RemoteRef, watcher: Any) -> None:
+        """Have `watcher` notified of the end of an actor of the peer."""
+        number = self._numbers.get(ref)
+        if number is None:
+            number = self._last = self._last + 1
+            self._numbers[ref] = number
+            self.watched[number] = _Watched(ref, {})
+            outbound = self._conversation.outbound
+            outbound.add((envelopes.WATCH, outbound.target(ref), number))
+        self.watched[number].watchers[watcher] = None
+
+    def remove(self, ref: RemoteRef, watcher: Any) -> None:
+        """Undo `add`."""
+        number = self._numbers.get(ref)
+        if number is None:
+            return
+        watchers = self.watched[number].watchers
+        watchers.pop(watcher, None)
+        if not watchers:
+            self._forget(number)
+            self._conversation.outbound.add((envelopes.UNWATCH, number))
+
+    def ended(self, number: int, reason: str) -> None:
+        """Notify the watchers of an actor of the peer that has ended."""
+        watched = self._forget(number)
+        if watched is not None:
+            watched.ref.note_end()
+            self._notify(watched, reason)
+
+    def _forget(self, number: int) -> _Watched | None:
+        watched = self.watched.pop(number, None)
+        if watched is not None:
+            del self._numbers[watched.ref]
+        return watched
+
+    # --- watches of the peer ---
+
+    def serve(self, number: Any, target: ActorRef[Any], most: int) -> None:
+        """Start a watch of the peer on `target`. Raises `RemoteProtocolError`."""
+        if type(number) is not int or number in self.served:
+            raise RemoteProtocolError(f"duplicate watch {number!r}")
+        if len(self.served) >= most:
+            raise RemoteProtocolError(f"more than {most} watches")
+        watch = self.served[number] = WatcherProxy(self._conversation, number, target)
+        target._add_watcher(watch)  # type: ignore[arg-type]  # see `proxies`
+
+    def unserve(self, number: int) -> None:
+        """End a watch of the peer."""
+        watch = self.served.pop(number, None)
+        if watch is not None:
+            watch.cancel()
+
+    # --- the end ---
+
+    def close(self) -> None:
+        """End all watches with the session. Watchers of the peer's actors get `Terminated` with the
+        reason "node-lost".
+        """
+        watches, self.watched = self.watched, {}
+        self._numbers.clear()
+        for watched in watches.values():
+            self._notify(watched, NODE_LOST)
+        served, self.served = self.served, {}
+        for watch in served.values():
+            watch.cancel()
+
+    def _notify(self, watched: _Watched, reason: str) -> None:
+        signal = Terminated(watched.ref, reason)
+        for watcher in list(watched.watchers):
+            self._conversation.incoming_sends.signal(watcher, signal)
 
 
 class Exchange(Protocol):

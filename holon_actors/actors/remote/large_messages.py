@@ -20,7 +20,7 @@ from holon_transports.codec import Limits
 from holon_transports.transport import Buffer
 
 from holon_actors.actors.remote import envelopes
-from holon_actors.actors.remote._send_window import Parcel
+from holon_actors.actors.remote._windows import Parcel
 from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.settings import LinkSettings
 

@@ -1,4 +1,4 @@
-"""The link to one peer: its present session, and the next session when the peer restarts.
+"""The links to peers, each with its present session, and the table that finds them by endpoint.
 
 A HELLO does not end a working session, as the HELLO may be an old packet that was delayed. A second
 conversation, the candidate, answers the HELLO. The candidate replaces the present conversation only
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation
     from holon_actors.actors.remote.packets import Greeting, Packet
 
-__all__ = ["Link"]
+__all__ = ["Link", "LinkTable"]
 
 
 class Link:
@@ -64,3 +64,83 @@ class Link:
         if peer is None and self.dialled is not None and name and self.expected not in ("", name):
             return f"{self.endpoint} is being dialled as the system {self.expected}, not {name}"
         return None
+
+
+# Finds the link for an endpoint.
+#
+# A peer can be dialled at several endpoints (`localhost:7400`, `127.0.0.1:7400`), while the
+# addresses of its actors carry only the advertised endpoint. Each dialled endpoint has its own
+# session, so that a second session does not replace the first. The listening node therefore files
+# an incoming link under the caller's endpoint *and* the dialled endpoint, unless the dialled
+# endpoint is the advertised one. If a peer has no link at its advertised endpoint, a link to
+# another of its endpoints is used.
+
+
+class LinkTable:
+    """The links of a node, by endpoint."""
+
+    __slots__ = ("_links",)
+
+    def __init__(self) -> None:
+        # Invariant: each link is filed under its key, and possibly under its peer's advertised
+        # endpoint.
+        self._links: dict[str, Link] = {}
+
+    def __len__(self) -> int:
+        return len(self._links)
+
+    def get(self, endpoint: str) -> Link | None:
+        """Return the link for messages to an endpoint, or None."""
+        return self._links.get(endpoint)
+
+    def link_to(self, endpoint: str) -> Link:
+        """Return the link for messages to an endpoint, created if missing."""
+        return self._links.get(endpoint) or self._new(Link(endpoint, endpoint))
+
+    def link_from(self, greeting: Greeting, own: str) -> Link:
+        """Return the link of the node that has sent `greeting`, created if missing. `own` is the
+        endpoint of this node.
+        """
+        key = _key(greeting, own)
+        link = self._links.get(key)
+        if link is None or link.key != key:
+            link = self._new(Link(key, greeting.endpoint))
+        return link
+
+    def knows(self, greeting: Greeting, own: str) -> bool:
+        """Return whether the node that has sent `greeting` has a link."""
+        return _key(greeting, own) in self._links
+
+    def add_endpoint(self, link: Link, endpoint: str) -> None:
+        """File a link under its peer's advertised endpoint as well, unless another link is in use
+        there.
+        """
+        other = self._links.get(endpoint)
+        if other is None or other.empty:
+            self._links[endpoint] = link
+
+    def forget(self, link: Link) -> None:
+        """Remove a link. Another link to the same peer replaces it at the advertised endpoint."""
+        for key in [key for key, other in self._links.items() if other is link]:
+            del self._links[key]
+        for other in list(self._links.values()):
+            peer = other.peer
+            if peer is not None and peer.endpoint == link.endpoint:
+                self._links.setdefault(peer.endpoint, other)
+
+    def is_dialled(self, channel: Channel) -> bool:
+        """Return whether this node has dialled a channel."""
+        return any(link.dialled is channel for link in self._links.values())
+
+    def clear(self) -> None:
+        """Remove all links."""
+        self._links.clear()
+
+    def _new(self, link: Link) -> Link:
+        self._links[link.key] = link
+        return link
+
+
+def _key(greeting: Greeting, own: str) -> str:
+    dialled = greeting.dialled_endpoint
+    return greeting.endpoint if dialled in ("", own) else f"{greeting.endpoint} at {dialled}"

@@ -9,46 +9,141 @@ from __future__ import annotations
 
 import asyncio
 import math
+from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
-from holon_transports import Channel, TransportError
+from holon_transports import Channel, Receiver, Transport, TransportError
 from holon_transports.transport import WatchedChannel
 
 from holon_actors.actors.errors import NodeUnreachable
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.events import LinkBusy, LinkDown, LinkResponsive, LinkUp
 from holon_actors.actors.kernel.reasons import NODE_LOST, UNREACHABLE
-from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.ref import ActorRef, DeadRef
 from holon_actors.actors.remote.address_checks import AddressChecks
-from holon_actors.actors.remote.address_resolver import AddressResolver
 from holon_actors.actors.remote.conversation import Conversation
 from holon_actors.actors.remote.endpoint_probes import EndpointProbes
 from holon_actors.actors.remote.endpoints import (
     CLIENT,
     endpoint_text,
+    endpoint_url,
     named_peer,
     reachable,
     scheme_of,
 )
 from holon_actors.actors.remote.flow_control import MESSAGE_LIMITS
 from holon_actors.actors.remote.inbound import Inbound
-from holon_actors.actors.remote.link import Link
+from holon_actors.actors.remote.link import Link, LinkTable
 from holon_actors.actors.remote.link_log import LinkLog
-from holon_actors.actors.remote.link_table import LinkTable
+from holon_actors.actors.remote.local import own_ref
 from holon_actors.actors.remote.packet_receiver import PacketReceiver
 from holon_actors.actors.remote.packets import CAPABILITIES, Greeting
 from holon_actors.actors.remote.peer import Peer
+from holon_actors.actors.remote.remote_ref import RemoteRef
 from holon_actors.actors.remote.session import Phase, Session
 from holon_actors.actors.remote.settings import LinkSettings
-from holon_actors.actors.remote.transports import Transports
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
 __all__ = ["Node"]
 
+
 _OVERDUE_MAX = 4_096
+
+
+class Transports:
+    """The transports of a node, by scheme. They pass received packets to `receiver`."""
+
+    __slots__ = ("_receiver", "_system", "_transports")
+
+    def __init__(self, system: ActorSystem, receiver: Receiver) -> None:
+        self._system = system
+        self._receiver = receiver
+        self._transports: dict[str, Transport] = {}
+
+    def bind(self, url: str) -> str:
+        """Listen at an endpoint. Returns the bound endpoint in the form that addresses carry.
+        Raises `TransportError`.
+        """
+        return endpoint_text(self._run(self._transport(url).bind, url))
+
+    def dial(self, endpoint: str, peer: str) -> Channel:
+        """Return a channel to an endpoint in the form that addresses carry. `peer` is the name of
+        the system there, or "". Raises `TransportError`.
+        """
+        url = endpoint_url(endpoint)
+        channel: Channel = self._run(self._transport(url).dial, url, peer=peer or None)
+        return channel
+
+    def close(self) -> None:
+        """Close all transports."""
+        for transport in self._transports.values():
+            transport.close()
+
+    def _transport(self, url: str) -> Transport:
+        scheme = url.partition("://")[0]
+        transport = self._transports.get(scheme)
+        if transport is None:
+            transport = self._system._platform.transport(self._system, url)
+            self._run(transport.start, self._receiver)
+            self._transports[scheme] = transport
+        return transport
+
+    def _run(self, function: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+        # Callbacks that a transport registers with the event loop run in the context of the
+        # registration. That must be the system's context, not the context of the first sender.
+        return self._system._context.copy().run(function, *args, **kwargs)
+
+
+class AddressResolver:
+    """The address resolver of one node."""
+
+    __slots__ = ("_client", "_node", "_system", "bound")
+
+    def __init__(self, node: Node) -> None:
+        self._node = node
+        self.bound: str | None = None  # where it listens; it may advertise another endpoint
+        self._system = node.system
+        # The endpoint in the addresses of a system that does not listen. Only its peers can use it.
+        self._client = f"{CLIENT}:{node.system.rng.getrandbits(64):016x}"
+
+    @property
+    def endpoint(self) -> str:
+        """The endpoint in the addresses of this node's actors, as other nodes see them."""
+        return self._system.endpoint or self._client
+
+    def text_of(self, ref: ActorRef[Any]) -> str:
+        """Return the address of a reference as other nodes know it."""
+        address = ref.address
+        if address.endpoint is None and ref.system is self._system:
+            address = Address(address.system, address.path, address.uid, self._client)
+        return str(address)
+
+    def resolve(self, text: str) -> ActorRef[Any]:
+        """Return the reference for an address that `text_of` has written, here or on another node.
+        Raises `InvalidAddress`.
+        """
+        return self.ref(Address.parse(text))
+
+    def ref(self, address: Address) -> ActorRef[Any]:
+        """Return the reference for an address of this node or another."""
+        if address.endpoint is None:
+            return DeadRef(self._system, address)
+        if address.endpoint not in (self._system.endpoint, self._client, self.bound):
+            return RemoteRef(self._node, address)
+        if address.system != self._system.name:
+            return DeadRef(self._system, address)
+        return self._system.ref(Address(address.system, address.path, address.uid))
+
+    def here(self, path: str) -> ActorRef[Any]:
+        """Return the reference for a local path, with or without uid, that a peer has used as a
+        target. Raises `InvalidAddress`.
+        """
+        address = Address.parse(f"holon://{self._system.name}{path}")
+        where = Address(address.system, address.path, address.uid, self._system.endpoint)
+        return own_ref(self._system, where)
 
 
 class Node:

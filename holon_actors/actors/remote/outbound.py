@@ -15,17 +15,16 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from holon_transports import Buffer, CodecError
-from holon_transports.codec import Encoder, RunKind
+from holon_transports.codec import Encoder, MessageRun, RunKind
 
 from holon_actors.actors.errors import MailboxFull
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel.reasons import CODEC, LINK_FULL
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote import envelopes, large_messages
-from holon_actors.actors.remote._send_window import Parcel
+from holon_actors.actors.remote._windows import Parcel
 from holon_actors.actors.remote.address_compression import CompressionTable
 from holon_actors.actors.remote.own_messages import Turns
-from holon_actors.actors.remote.tell_run import CLOSED, TellRun
 from holon_actors.actors.remote.traced_messages import outside_traces
 
 if TYPE_CHECKING:
@@ -33,7 +32,8 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.remote_ref import RemoteRef
     from holon_actors.actors.remote.session import Session
 
-__all__ = ["Outbound"]
+__all__ = ["CLOSED", "Outbound"]
+
 
 _TELL, _RUN = envelopes.TELL, envelopes.RUN
 # Messages, their sender, and their recipient.
@@ -44,6 +44,38 @@ Letters: TypeAlias = tuple[list[Any], ActorRef[Any] | None, "RemoteRef"]
 # largest packet, as a single message may exceed it.
 _ANSWERS = 4
 _MOST = 8
+
+
+class TellRun(MessageRun):
+    """An open batch of messages of one class, from one sender to one remote actor. The batch is
+    closed when anything else is sent to the peer, or when its packet is sent.
+
+    Invariant: while `ref.run` is this batch, the link has room for its messages, a flush is
+    scheduled, and the session is alive. `RemoteRef.tell` therefore appends to the batch without
+    checking any of the three.
+    """
+
+    __slots__ = ("cls", "ref", "sender", "source", "target")
+
+    def __init__(
+        self,
+        kind: RunKind,
+        room: int,
+        cls: type | None,
+        ref: RemoteRef,
+        sender: ActorRef[Any] | None,
+    ) -> None:
+        super().__init__(kind, room)
+        self.cls = cls  # the class of the messages
+        self.ref = ref
+        self.sender = sender
+        self.target = self.source = 0  # the numbers of `ref` and `sender`
+
+
+# Stands for "no open run". No message has the class None, so `RemoteRef.tell` looks at nothing else
+# of it.
+CLOSED = object.__new__(TellRun)
+CLOSED.cls = CLOSED.sender = None
 
 
 class Outbound:

@@ -15,8 +15,8 @@ from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Terminated
 from holon_actors.actors.remote import envelopes
 from holon_actors.actors.remote._reply_future import ReplyFuture
+from holon_actors.actors.remote.outbound import CLOSED
 from holon_actors.actors.remote.send_pipeline import NEVER_USED, SendPipeline
-from holon_actors.actors.remote.tell_run import CLOSED
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell

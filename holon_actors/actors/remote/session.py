@@ -31,8 +31,7 @@ from collections.abc import Callable
 from holon_transports.transport import Buffer
 
 from holon_actors.actors.remote import packets
-from holon_actors.actors.remote._receive_window import ReceiveWindow
-from holon_actors.actors.remote._send_window import Parcel, SendWindow
+from holon_actors.actors.remote._windows import Parcel, ReceiveWindow, SendWindow
 from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.packets import Greeting, Packet
 from holon_actors.actors.remote.settings import LinkSettings

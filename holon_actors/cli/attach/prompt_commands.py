@@ -9,19 +9,139 @@ from typing import Any
 
 import click
 
-from holon_actors.actors.admin import GetFacts, GetSystemEvents, SystemEventPage
+from holon_actors.actors.admin import (
+    GetFacts,
+    GetSystemEvents,
+    MailboxPage,
+    PauseActor,
+    ReadMailbox,
+    ResumeActor,
+    StepActor,
+    Stepped,
+    SystemEventPage,
+)
 from holon_actors.cli.attach.connection import Access, Attached
-from holon_actors.cli.attach.options import access_options, words_argument
-from holon_actors.cli.attach.pause_commands import PAUSE_VERBS
+from holon_actors.cli.attach.errors import Declined
+from holon_actors.cli.attach.options import access_options, is_chosen, words_argument
 from holon_actors.cli.attach.session import run_attached
-from holon_actors.cli.attach.targets import no_more, split_words
+from holon_actors.cli.attach.targets import Words, no_more, split_words
 from holon_actors.cli.attach.views import as_data, event_text
-from holon_actors.cli.output.reporting import note
+from holon_actors.cli.options.params import DURATION
+from holon_actors.cli.output.reporting import note, printable
 from holon_actors.cli.output.rows import rows_of
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import json_line
 
 __all__ = ["PROMPT_VERBS"]
+
+
+_TRANSIT_S = 2.0
+
+
+# The commands of `holon attach` that pause an actor and step through its messages.
+
+
+def _actor_in(words: tuple[str, ...]) -> tuple[Words, str]:
+    given = split_words(words)
+    if given.path is None:
+        raise click.UsageError("missing PATH of an actor, such as /user/ada")
+    no_more(given)
+    return given, given.path
+
+
+def _show_mailbox(page: MailboxPage, as_json: bool) -> None:
+    if as_json:
+        click.echo(json_line(as_data(page)))
+        return
+    state = "paused" if page.paused else "running"
+    at = "" if page.current is None else f", handling {page.current}"
+    click.echo(printable(f"{page.path} is {state}{at}: {page.total} unread"))
+    for unread in page.messages:
+        click.echo(printable(f"{unread.verb} {unread.text} from {unread.sender}"))
+
+
+@click.command(name="pause")
+@words_argument("[ENDPOINT] PATH")
+@click.option(
+    "--for",
+    "for_s",
+    type=DURATION,
+    default=600.0,
+    metavar="DURATION",
+    help="Resume automatically after this long without a command for the actor.  [default: 10min]",
+)
+@access_options
+def _pause(words: tuple[str, ...], for_s: float, access: Access, as_json: bool) -> None:
+    """Pause an actor and show its mailbox."""
+    given, path = _actor_in(words)
+
+    async def pause(system: Attached) -> None:
+        _show_mailbox(await system.ask(PauseActor(path, for_s)), as_json)
+
+    run_attached(given, access, pause)
+
+
+@click.command(name="mailbox")
+@words_argument("[ENDPOINT] PATH")
+@click.option(
+    "--count",
+    type=click.IntRange(min=0, max=1_000),
+    default=20,
+    show_default=True,
+    metavar="N",
+    help="Show the first N messages.",
+)
+@access_options
+def _mailbox(words: tuple[str, ...], count: int, access: Access, as_json: bool) -> None:
+    """Show an actor's unread messages (in full with --json)."""
+    given, path = _actor_in(words)
+    is_count_chosen = is_chosen("count")
+
+    async def read(system: Attached) -> None:
+        page: MailboxPage = await system.ask(ReadMailbox(path, count, as_json))
+        _show_mailbox(page, as_json)
+        if page.total > count and not is_count_chosen:
+            raise Declined("failed", "", f"{count} of {page.total} messages; --count shows more")
+
+    run_attached(given, access, read)
+
+
+@click.command(name="step")
+@words_argument("[ENDPOINT] PATH")
+@access_options
+def _step(words: tuple[str, ...], access: Access, as_json: bool) -> None:
+    """Let a paused actor handle one message."""
+    given, path = _actor_in(words)
+
+    async def step(system: Attached) -> None:
+        limit_s = access.timeout_s
+        done: Stepped = await system.ask(StepActor(path, limit_s), limit_s + _TRANSIT_S)
+        if as_json:
+            click.echo(json_line(as_data(done)))
+        elif done.message is None:
+            click.echo("no unread messages")
+        else:
+            click.echo(printable(f"{done.message}: {done.outcome}, {done.left} left"))
+
+    run_attached(given, access, step)
+
+
+@click.command(name="resume")
+@words_argument("[ENDPOINT] PATH")
+@access_options
+def _resume(words: tuple[str, ...], access: Access, as_json: bool) -> None:
+    """Resume a paused actor."""
+    given, path = _actor_in(words)
+
+    async def resume(system: Attached) -> None:
+        await system.ask(ResumeActor(path))
+
+    run_attached(given, access, resume)
+    if as_json:
+        click.echo(json_line({"resumed": path}))
+
+
+PAUSE_VERBS = {"pause": _pause, "mailbox": _mailbox, "step": _step, "resume": _resume}
 
 
 def _facts_command(name: str, help_text: str) -> click.Command:

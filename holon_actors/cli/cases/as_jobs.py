@@ -5,22 +5,62 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Any
 
 from holon_actors.cli.cases.case import Case, judge_error, judge_result
-from holon_actors.cli.cases.crashes import JobEnd, JobTrial
 from holon_actors.cli.cases.difference import MISSING, Difference
 from holon_actors.cli.cases.outcomes import Outcome
 from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.errors import FlowTimedOut, InputRejected, ResultNotJson
 from holon_actors.cli.input.loading import input_when_none_given
+from holon_actors.durable.testing import CaseEngine, Crash
 from holon_actors.flows import Flow
 from holon_actors.runtime import Engine
 from holon_actors.typed_values.to_json import plain
 
 __all__ = ["try_as_job"]
+
+
+_JOB = "test"
+
+
+# Runs a test case as a durable job on a store in memory, with or without a crash.
+
+
+@dataclass(frozen=True)
+class JobEnd:
+    """How a job has ended. `stuck` says why it cannot, such as a pause."""
+
+    result: Any = None
+    error: Exception | None = None
+    stuck: str = ""
+
+
+class JobTrial:
+    """One run of a case as a job, with its steps on `steps`. With `commits`, the engine crashes
+    after that many. `crash` stays None if the job has ended before.
+    """
+
+    def __init__(self, steps: Engine, flow: Flow[Any, Any], commits: int | None) -> None:
+        self.crash: Crash | None = None
+        self._steps, self._flow, self._commits = steps, flow, commits
+
+    async def run(self, case: Case, value: Any) -> JobEnd:
+        """Submit the job, send the events of the case, and run the job to its end."""
+        flow = self._flow
+        name = "flow" if flow.meta.name == flow.body.kind else flow.meta.name
+        try:
+            async with CaseEngine({name: flow}, self._steps) as engine:
+                job = await engine.submit(flow, value, id=_JOB)
+                for event in case.events:
+                    await engine.send_event(_JOB, *event)
+                stuck = await engine.run_job(_JOB, self._commits)
+                self.crash = engine.crash
+                return JobEnd(stuck=stuck) if stuck else JobEnd(await job)
+        except Exception as error:  # noqa: BLE001  # the case may expect it
+            return JobEnd(error=error)
 
 
 @contextmanager

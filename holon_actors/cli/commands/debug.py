@@ -7,7 +7,7 @@ import click
 from holon_actors.cli.deadline import load_limit
 from holon_actors.cli.debugging.live import LiveRun
 from holon_actors.cli.debugging.prompt import DebugPrompt
-from holon_actors.cli.debugging.recorded import RecordedFlow
+from holon_actors.cli.debugging.stops import RecordedFlow
 from holon_actors.cli.errors import InputMissing
 from holon_actors.cli.formats import Format
 from holon_actors.cli.input.loading import autouse_resources, load_one
@@ -26,7 +26,7 @@ from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.settings import Settings
 from holon_actors.cli.streamed_run import with_item_list
 from holon_actors.flows.shape import is_generator
-from holon_actors.runtime.common_resources import without_engine
+from holon_actors.runtime.workload import without_engine
 from holon_actors.viz import Recording
 
 __all__ = ["command"]

@@ -11,8 +11,7 @@ from typing import Any
 import click
 
 from holon_actors.cli.debugging.live import LiveRun
-from holon_actors.cli.debugging.recorded import RecordedFlow
-from holon_actors.cli.debugging.stops import Stop, run_line
+from holon_actors.cli.debugging.stops import RecordedFlow, Stop, run_line
 from holon_actors.cli.errors import CaseFileError
 from holon_actors.cli.output.writing import check_writable, json_line, write_file
 from holon_actors.typed_values.json_values import exact_json, exact_value, with_marks

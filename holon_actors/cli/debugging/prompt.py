@@ -16,7 +16,7 @@ import click
 
 from holon_actors.cli.debugging.commands import HELP, LEAVE, Answer, Commands, stop_answer, verb_of
 from holon_actors.cli.debugging.live import LiveRun
-from holon_actors.cli.debugging.recorded import RecordedFlow
+from holon_actors.cli.debugging.stops import RecordedFlow
 from holon_actors.cli.execution import RunOptions, error_from
 from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.input.prompt_lines import typed_lines

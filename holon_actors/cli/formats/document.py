@@ -86,7 +86,7 @@ def parse_text(text: str, where: str, form: Format, *, exact: bool = False) -> D
 
                 return Document(*parse_yaml(text, where, exact=exact))
             case "toml":
-                from holon_actors.cli.formats.toml_text import parse_toml  # noqa: PLC0415
+                from holon_actors.cli.formats.json_text import parse_toml  # noqa: PLC0415
 
                 return _with_only_list(parse_toml(text, where, exact=exact))
     except RecursionError:

@@ -1,4 +1,4 @@
-"""Parses JSON and JSON Lines, and makes numbers for all formats.
+"""Parses JSON, JSON Lines and TOML, and makes numbers for all formats.
 
 With `exact`, numbers keep all their digits, and texts that stand for bytes are marked, until
 `InputTypes.fit` has fitted the value to a flow.
@@ -8,13 +8,16 @@ from __future__ import annotations
 
 import json
 import math
+import tomllib
 from collections.abc import Callable
+from datetime import date, time
 from typing import Any, NoReturn
 
 from holon_actors.cli.errors import InputRejected
 from holon_actors.typed_values.json_values import mark_bytes, read_float
 
-__all__ = ["number_reader", "parse_json", "parse_json_lines"]
+__all__ = ["number_reader", "parse_json", "parse_json_lines", "parse_toml"]
+
 
 # What people and other programs write that is not JSON, and what to tell them.
 _HINTS = {
@@ -101,3 +104,21 @@ def _shortened(text: str) -> str:
 
 def _refuse_constant(name: str) -> NoReturn:
     raise ValueError(f"{name} is not a JSON number")
+
+
+def parse_toml(text: str, where: str, *, exact: bool = False) -> Any:
+    """Return the tables of TOML text. Raises InputRejected that names `where`, line and column."""
+    if "\n" not in text:
+        text = text.replace("\r", "\n")
+    try:
+        return _plain(tomllib.loads(text, parse_float=number_reader(exact=exact)))
+    except ValueError as error:
+        raise InputRejected(where, f"not TOML: {error}") from error
+
+
+def _plain(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {key: _plain(item) for key, item in value.items()}
+    if isinstance(value, list):
+        return [_plain(item) for item in value]
+    return value.isoformat() if isinstance(value, date | time) else value

@@ -2,22 +2,205 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from difflib import get_close_matches
 from typing import Any
 
 import click
 
-from holon_actors.cli.formats import Format
-from holon_actors.cli.input.arguments import FlowInput
-from holon_actors.cli.input.items import read_items
+from holon_actors.cli.errors import InputRejected
+from holon_actors.cli.formats import Document, Format, too_large
+from holon_actors.cli.input.arguments import FlowInput, data_of, inline_document
+from holon_actors.cli.input.documents import is_file, read_bytes, read_document, read_file
 from holon_actors.cli.input.loading import input_when_none_given
-from holon_actors.cli.input.named_values import UntypedInput, read_untyped, read_values
-from holon_actors.cli.output.reporting import note
+from holon_actors.cli.output.reporting import note, shortened
 from holon_actors.cli.output.writing import json_line
-from holon_actors.flows import Flow
-from holon_actors.flows.json_input import UnknownKey
+from holon_actors.flows import Flow, FlowInputError
+from holon_actors.flows.inputs import NO_INPUT
+from holon_actors.flows.json_input import FittedInput, UnknownKey
+from holon_actors.flows.named_texts import PADDING, read_named_texts
 
-__all__ = ["input_of", "untyped_input_of"]
+__all__ = ["input_of", "read_values", "untyped_input_of"]
+
+
+_EXPECTED = "pass a JSON list, JSON Lines or CSV as --input"
+_ONE_ITEM = "the list is one item of JSON Lines; for its elements, pass --input-format json"
+
+_NAMED = re.compile(r"([^\W\d]\w*)=(.*)", re.DOTALL)
+_BASE64 = re.compile(r"(?:[A-Za-z\d]{4})*(?:[A-Za-z\d]{2}==|[A-Za-z\d]{3}=)", re.ASCII)
+
+
+def read_items(
+    flow: Flow[Any, Any], sources: Sequence[str], limit: int, form: Format | None
+) -> tuple[FittedInput, tuple[str, ...]]:
+    """Return the list of items, each as input of the flow, and notes on how it was read. Items that
+    do not fit are in it, too: the flow refuses them one by one.
+
+    Raises InputMissing, and InputRejected if the input is no list.
+    """
+    if len(sources) != 1:
+        raise InputRejected("--each", f"needs exactly one input: {_EXPECTED}")
+    one, rows = FlowInput(flow, limit), FlowInput(flow.map(), limit)
+    document = _document(sources[0], limit, form, exact=one.types.exact)
+    document = _reading(document, one)
+    if type(document.value) is not list:
+        raise InputRejected("--each", f"the input is not a list: {_EXPECTED}")
+    items: list[Any] = []
+    unknown: dict[str, UnknownKey] = {}
+    for value in document.value:
+        fitted = _row(value, one, rows) if document.cells else one.types.fit(value)
+        items.append(fitted.value)
+        unknown.update((key.path, key) for key in fitted.unknown_keys)
+    return FittedInput(items, tuple(unknown.values())), document.notes
+
+
+def _document(source: str, limit: int, form: Format | None, *, exact: bool) -> Document:
+    if source == "-":
+        return _of_stdin(limit, form, exact=exact)
+    inline = None if is_file(source) else inline_document(source, "inline input", exact=exact)
+    return inline or read_file(source, "input file", limit, form=form, exact=exact)
+
+
+def _of_stdin(limit: int, form: Format | None, *, exact: bool) -> Document:
+    """Return a JSON list, or else JSON Lines, unless the format is given."""
+    content, where = read_bytes("-", "input", limit), "input on stdin"
+    if form is not None:
+        return read_document(content, where, limit, form=form, exact=exact)
+    try:
+        found = read_document(content, where, limit, name="stdin.jsonl", exact=exact)
+    except InputRejected as error:
+        reason = f"{error.reason}; for another format, pass --input-format"
+        raise InputRejected(where, reason) from error
+    return replace(found, other=None) if type(found.value) is list else found
+
+
+def _reading(document: Document, one: FlowInput) -> Document:
+    """Return the reading that has the items: the only list of TOML, or the only line of JSON Lines.
+    A line that is a list is one item if the flow accepts it.
+    """
+    if document.other is None or not document.other.records:
+        return document
+    if type(document.value) is not list:
+        return document.other
+    if one.misfit(document.value) is not None:
+        return document
+    return replace(document.other, notes=(_ONE_ITEM,))
+
+
+def _row(row: dict[str, str], one: FlowInput, rows: FlowInput) -> FittedInput:
+    """Return a row of CSV as input. A flow whose only parameter takes no object gets the cell of
+    the column with that name. Columns that no parameter takes are ignored.
+    """
+    names = one.parameters.inputs
+    if one.parameters.shape == "one" and names[0] in row and one.misfit(row) is not None:
+        cell = row[names[0]]
+        fits = one.misfit(cell) is None
+        if not cell and not fits and one.misfit(None) is None:
+            return FittedInput(None)
+        if fits or len(row) == 1 or not one.types.field_names():
+            return one.types.fit(cell)
+    ignored: list[UnknownKey] = []
+    if one.parameters.shape == "many" and not one.parameters.takes_any_keyword:
+        free = {name.lower(): name for name in names if name not in row}
+        for column in row:
+            if column not in one.parameters.names:
+                close = get_close_matches(column.lower(), free, n=1)
+                ignored.append(UnknownKey(f"$.{column}", free[close[0]] if close else None))
+        row = {column: cell for column, cell in row.items() if column in one.parameters.names}
+    if "" not in row.values():
+        fitted = one.types.fit(row)
+        return FittedInput(fitted.value, (*ignored, *fitted.unknown_keys))
+    fitted, _ = rows.fit(Document([row], records=True, cells=True))
+    keys = (replace(key, path=key.path.replace("$[0]", "$", 1)) for key in fitted.unknown_keys)
+    return FittedInput(fitted.value[0], (*ignored, *keys))
+
+
+# Makes the input of a flow from the values of `--input`, which may be several `NAME=VALUE`.
+#
+# `flows.named_texts` has the rules for those.
+
+
+@dataclass(frozen=True)
+class UntypedInput:
+    """The input of a flow of which only the name is known."""
+
+    value: Any
+    is_named: bool = False  # `value` is a dict for `read_named_texts`
+
+
+def read_values(
+    flow_input: FlowInput, sources: Sequence[str]
+) -> tuple[FittedInput, tuple[str, ...]]:
+    """Return the input, and notes on what could be read in two ways. Values that do not fit are in
+    it, too: the flow refuses them.
+
+    Raises the errors of `FlowInput.read`, and InputRejected for a name that is unknown or comes
+    twice.
+    """
+    last = sources[-1]
+    if _is_named(last, flow_input) and not is_file(last):
+        try:
+            return read_named_texts(flow_input.flow, _texts_by_name(sources)), ()
+        except FlowInputError as error:
+            where = "input" if error.parameter is None else f"input {error.parameter!r}"
+            raise InputRejected(where, error.reason) from error
+    fitted, notes = flow_input.read(last)
+    return fitted, (*notes, *_note_on_unused(sources))
+
+
+def read_untyped(
+    sources: Sequence[str], limit: int, form: Format | None
+) -> tuple[UntypedInput, tuple[str, ...]]:
+    """Like `read_values`, for a flow whose code is not loaded.
+
+    Raises InputMissing and InputRejected.
+    """
+    if not sources:
+        return UntypedInput(NO_INPUT), ()
+    last, notes = sources[-1], _note_on_unused(sources)
+    if last == "-" or is_file(last):
+        return UntypedInput(data_of(last, limit, form)), notes
+    if len(last) > limit:
+        raise too_large("inline input", limit)
+    named = _NAMED.fullmatch(last)
+    if named is None:
+        return UntypedInput(data_of(last, limit, form)), notes
+    if len(sources) == 1 and _BASE64.fullmatch(last):
+        # As a named value, base64 would not reach a flow on a worker or node of 0.2.0.
+        hint = f"""to set a parameter, write {shortened(named[1])}='"{named[2]}"'"""
+        return UntypedInput(last), (f"{shortened(last)!r} is read as text; {hint}",)
+    return UntypedInput(_texts_by_name(sources), is_named=True), ()
+
+
+def _note_on_unused(sources: Sequence[str]) -> tuple[str, ...]:
+    if len(sources) == 1:
+        return ()
+    return (f"only the last --input is used: {shortened(sources[-1])!r}",)
+
+
+def _is_named(source: str, flow_input: FlowInput) -> bool:
+    found = _NAMED.fullmatch(source)
+    return found is not None and (
+        found[2] not in PADDING or found[1] in flow_input.parameters.names
+    )
+
+
+def _texts_by_name(sources: Sequence[str]) -> dict[str, str]:
+    texts: dict[str, str] = {}
+    for source in sources:
+        found = _NAMED.fullmatch(source)
+        if found is None:
+            raise InputRejected(
+                f"input {shortened(source)!r}", "not NAME=VALUE, but the last --input is"
+            )
+        name, text = found.groups()
+        if name in texts:
+            raise InputRejected(f"input {name!r}", "specified twice")
+        inline_document(text, f"input {name!r}", exact=True)  # rejects malformed JSON
+        texts[name] = text
+    return texts
 
 
 def input_of(

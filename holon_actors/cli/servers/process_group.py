@@ -7,35 +7,49 @@ sums of the metrics. Each of them runs the same command line (see `served_proces
 from __future__ import annotations
 
 import asyncio
+import errno
+import fcntl
 import logging
+import os
 import signal
 import socket
 import sys
+import termios
 from asyncio.subprocess import DEVNULL, Process
+from collections import deque
 from collections.abc import Coroutine
 from contextlib import ExitStack, suppress
 from dataclasses import astuple, dataclass, field
 from functools import partial
+from pathlib import Path
 from typing import Any, NoReturn
 
 import click
+from holon_transports import EndpointInUse
 
 from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.options.durable import hide_store
 from holon_actors.cli.servers.logs import notice
 from holon_actors.cli.servers.process_link import VARIABLE, ProcessLink
 from holon_actors.cli.servers.process_metrics import ProcessMetrics
-from holon_actors.cli.servers.process_ports import Address, Distributor, bound, reserved
 from holon_actors.cli.servers.process_watch import ProcessWatch, send_signal
-from holon_actors.cli.servers.release_directory import linked_directory, pinned_store
 from holon_actors.cli.servers.serving import Announcement
 from holon_actors.serving import MemoryStore
 from holon_actors.serving.lifecycle import DRAINING, STARTING, Startable
 from holon_actors.serving.shield import whole
+from holon_actors.storage.addresses import store_at
 from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.backoff import backoff_s
 
 __all__ = ["GroupSettings", "ProcessGroup"]
+
+
+Address = tuple[str, int]
+
+_BACKLOG = 2048
+_ACCEPTS_MAX = 128  # in one turn of the event loop
+_RETRY_S = 0.05
+_BLOCKED_S = 0.5
 
 _HOLON = sys.executable, "-m", "holon_actors.cli"
 _METRICS_WAIT_S = 0.5  # a process that is busy for longer counts with its last readings
@@ -44,6 +58,140 @@ _RESTART_S, _RESTART_MAX_S = 0.1, 10.0
 _STABLE_S = 10.0  # a process that dies later is replaced without a delay
 
 _log = logging.getLogger("holon_actors")
+
+
+# The ports of `holon serve --processes`, which stay open while processes come and go.
+
+
+def bound(address: Address, *, shared: bool = False) -> socket.socket:
+    """Return a socket with an address. Raises `EndpointInUse`."""
+    host, port = address
+    made = None
+    try:
+        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+        family, kind, *_, where = min(found, key=lambda each: each[0])  # IPv4 first
+        made = socket.socket(family, kind)
+        made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if shared:
+            made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+        made.bind(where)
+    except OSError as error:
+        if made is not None:
+            made.close()
+        raise EndpointInUse(f"{host}:{port}", str(error.strerror)) from error
+    return made
+
+
+def reserved(address: Address) -> socket.socket:
+    """Return a socket that keeps a free port for gRPC servers, which each listen by themselves."""
+    with bound(address) as alone:
+        port = alone.getsockname()[1]
+    return bound((address[0], port), shared=True)
+
+
+class Distributor:
+    """Accepts connections, and passes them to processes in turn.
+
+    If the processes shared the listening socket, the quickest would take most connections. If each
+    had its own, those waiting at the socket of a process that ends would be lost.
+    """
+
+    def __init__(self, listener: socket.socket) -> None:
+        listener.listen(_BACKLOG)
+        listener.setblocking(False)
+        self._listener = listener
+        self._loop = asyncio.get_running_loop()
+        self._channels: deque[socket.socket] = deque()
+        self._empty_at: dict[socket.socket, float] = {}  # when each had last been read to its end
+        self._held: socket.socket | None = None  # no process has had room for it
+        self._timer: asyncio.TimerHandle | None = None
+        self._loop.add_reader(listener, self._accept)
+
+    def add(self, channel: socket.socket) -> None:
+        """Pass connections to the process at the other end of a Unix socket."""
+        channel.setblocking(False)
+        self._channels.append(channel)
+
+    def remove(self, channel: socket.socket) -> None:
+        """Pass it no more."""
+        if channel in self._channels:
+            self._channels.remove(channel)
+            self._empty_at.pop(channel, None)
+
+    def close(self) -> None:
+        """Stop accepting connections."""
+        self._loop.remove_reader(self._listener)
+        if self._timer is not None:
+            self._timer.cancel()
+        if self._held is not None:
+            self._held.close()
+
+    def _accept(self) -> None:
+        for _ in range(_ACCEPTS_MAX):
+            try:
+                self._held = self._held or self._listener.accept()[0]
+            except (BlockingIOError, ConnectionError):
+                return
+            except OSError as error:
+                if error.errno in (errno.EMFILE, errno.ENFILE):
+                    _log.warning("no connection can be accepted: %s", error.strerror)
+            if self._held is None or not self._pass_on(self._held):
+                # The others wait in the backlog meanwhile.
+                self._loop.remove_reader(self._listener)
+                self._timer = self._loop.call_later(_RETRY_S, self._resume)
+                return
+            self._held.close()
+            self._held = None
+
+    def _resume(self) -> None:
+        self._loop.add_reader(self._listener, self._accept)
+        self._accept()
+
+    def _pass_on(self, connection: socket.socket) -> bool:
+        for even_if_blocked in (False, True):
+            for _ in range(len(self._channels)):
+                self._channels.rotate(-1)
+                channel = self._channels[-1]
+                if even_if_blocked or not self._is_blocked(channel):
+                    with suppress(OSError):  # the channel is full, or its process has ended
+                        socket.send_fds(channel, [b"c"], [connection.fileno()])
+                        return True
+        return False
+
+    def _is_blocked(self, channel: socket.socket) -> bool:
+        """Return whether a process has left a connection unread for a while."""
+        now = self._loop.time()
+        try:
+            has_unread = any(fcntl.ioctl(channel, termios.TIOCOUTQ, bytes(4)))
+        except OSError:  # not Linux
+            has_unread = False
+        if not has_unread:
+            self._empty_at[channel] = now
+        return now - self._empty_at.setdefault(channel, now) > _BLOCKED_S
+
+
+# The directory in which `holon serve --processes` starts its processes.
+#
+# A deploy may switch a link, such as `/srv/current`, to the directory of a new release. The kernel
+# knows only the directory that the link has led to, but a shell leaves the link in `PWD`.
+
+
+def linked_directory() -> str | None:
+    """Return the path of the working directory, if it was reached through a link."""
+    path = Path(os.environ.get("PWD", ""))
+    with suppress(OSError):
+        if path.is_absolute() and path != Path.cwd() and path.samefile("."):
+            return str(path)
+    return None
+
+
+def pinned_store(address: str) -> str:
+    """Return an address of the same store that does not depend on the working directory, so that
+    new processes take over the jobs of the old ones. Raises `ConfigError`.
+    """
+    if address.startswith(("postgres:", "postgresql:")):
+        return address
+    return os.path.realpath(store_at(address).name)
 
 
 @dataclass(frozen=True, kw_only=True)

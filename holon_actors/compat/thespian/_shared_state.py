@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import ActorRef, ActorSystem, DeadLetter
-from holon_actors.compat.thespian._parcel import Parcel, unpacked
+from holon_actors.compat.thespian._worker import Parcel, unpacked
 from holon_actors.compat.thespian.address import address_of
 from holon_actors.compat.thespian.errors import NoCompatibleSystemForActor
 from holon_actors.compat.thespian.messages import (

@@ -22,6 +22,7 @@ from holon_actors.distributed.backends.cluster import (
     Status,
     Task,
     WorkerDied,
+    reply_of,
 )
 from holon_actors.distributed.backends.dask_moves import (
     GiveUp,
@@ -30,7 +31,6 @@ from holon_actors.distributed.backends.dask_moves import (
     WorkerLoad,
     next_step,
 )
-from holon_actors.distributed.backends.replies import reply_of
 from holon_actors.distributed.packed import Packed
 from holon_actors.util.asyncio_private import quiet_shield
 

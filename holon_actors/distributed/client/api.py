@@ -5,8 +5,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Iterable
 from contextlib import aclosing
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from functools import lru_cache
 from typing import Any
+
+from holon_transports import CodecError
 
 from holon_actors.distributed.client.client_actor import FIND_S, SPARE_S, Contact
 from holon_actors.distributed.client.feeder import Feeder
@@ -16,32 +19,123 @@ from holon_actors.distributed.client.input_check import (
     check_reduce,
     check_wait,
 )
-from holon_actors.distributed.client.input_digests import digests_of
+from holon_actors.distributed.client.input_digests import check_not_reused, digests_of
 from holon_actors.distributed.client.job import Job, cancel_job, describe_job
-from holon_actors.distributed.client.log_reader import LogReader
 from holon_actors.distributed.client.open_job import OpenedJob
 from holon_actors.distributed.client.opening import send_job
 from holon_actors.distributed.client.reducers import Reduce, name_of
 from holon_actors.distributed.client.results import result_of
-from holon_actors.distributed.client.reused_ids import check_not_reused
 from holon_actors.distributed.client.sources import source_of
-from holon_actors.distributed.client.targets import target_of
 from holon_actors.distributed.messages import EACH, PROTOCOL, OpenJob
 from holon_actors.distributed.nested_jobs import current_nesting
+from holon_actors.distributed.packed import Packed, pack
 from holon_actors.distributed.reports import DescribeJobs, JobDetails, LogLine
-from holon_actors.flows import current_context
+from holon_actors.distributed.worker.offers import code_of
+from holon_actors.flows import Flow, current_context, flow
+from holon_actors.flows.as_data import composition_of
 from holon_actors.flows.inputs import NO_INPUT
+from holon_actors.flows.requirements import labels_of
 from holon_actors.flows.running import current_caller
 from holon_actors.interprocess.task_output import current_output
 from holon_actors.jobs import STATUSES, JobInfo, JobNotFound, Progress
+from holon_actors.serving.catalog import allow_hinted_classes
 from holon_actors.serving.errors import KeyReused
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_one_of
 
-__all__ = ["JobApi"]
+__all__ = ["JobApi", "LogReader"]
+
 
 FOLLOW_S = 0.2  # between two requests for new lines of a log
 LISTED_MAX = 100_000  # jobs that a client fetches to filter them itself
+
+
+class LogReader:
+    """Knows which lines were seen."""
+
+    def __init__(self) -> None:
+        self._seen = 0
+        self._last: LogLine | None = None
+
+    @property
+    def wanted(self) -> int:
+        """The number of the first line to ask for: the last one that was seen. If that has changed,
+        another coordinator has begun a new log.
+        """
+        return max(0, self._seen - 1)
+
+    def new_lines(self, details: JobDetails) -> list[LogLine]:
+        """Return the lines that were not seen, after one that says how many are missing."""
+        lines = details.log
+        first = details.logged - len(lines)
+        if self._last is None:
+            fresh = lines
+        elif not details.logged and self._last in lines:  # an older release sends all, uncounted
+            fresh = lines[lines.index(self._last) + 1 :]
+        elif lines[:1] == [self._last]:
+            fresh = lines[1:]
+        elif first > self.wanted:
+            missed = first - self._seen
+            text = f"lines skipped because tasks wrote them too quickly: {missed:,}"
+            fresh = [LogLine(lines[0].at, "WARNING", "holon_actors", text)] * (missed > 0) + lines
+        elif first > 0:
+            self._seen, self._last = 0, None  # to ask for the new log from its beginning
+            return [] if details.info.status == "running" else lines
+        else:
+            fresh = lines
+        self._seen, self._last = details.logged, lines[-1] if lines else None
+        return fresh
+
+
+# What a client knows of the flow of a job.
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """The fields of `OpenJob` that depend on the flow only."""
+
+    name: str
+    version: str | None = None
+    repeatable: bool = True
+    check: InputCheck | None = None
+    requires: list[str] | None = None
+    code: str = ""
+    composition: Packed | None = None
+    leaves: list[tuple[str, str | None]] | None = None
+
+
+def target_of(served: Any, *, sends_code: bool) -> Target:
+    """Return the target for a flow, a function or the name of a flow. Raises `ConfigError` for a
+    composition that cannot travel, unless the workers are sent its code.
+    """
+    if isinstance(served, str):
+        return Target(served)
+    if type(served).__hash__ is None:
+        return _target_of.__wrapped__(served, sends_code)
+    return _target_of(served, sends_code)
+
+
+@lru_cache(maxsize=256)
+def _target_of(served: Any, sends_code: bool) -> Target:
+    made = served if isinstance(served, Flow) else flow(served)
+    meta = made.meta
+    allow_hinted_classes(made)
+    requires = sorted(labels_of(made)) or None
+    # An invalid item of such a flow is a result like any other error.
+    check = None if made.body.kind == "result" == meta.name else InputCheck(made)
+    composition = None if sends_code else composition_of(made)
+    if composition is None:
+        code = "" if sends_code else code_of(made)
+        return Target(meta.name, meta.version, not meta.at_most_once, check, requires, code)
+    try:
+        tree = pack(composition.tree)
+    except CodecError as error:
+        error.add_note(f"an argument in the composition {composition.text}")
+        raise
+    leaves = {(leaf.meta.name, leaf.meta.version): leaf for leaf in composition.leaves}
+    code = ",".join(map(code_of, leaves.values()))
+    repeatable = not composition.at_most_once
+    return Target(composition.text, None, repeatable, check, requires, code, tree, list(leaves))
 
 
 class JobApi:

@@ -7,11 +7,15 @@ from dataclasses import replace
 from typing import Any
 
 from holon_actors.distributed.client.client_actor import Contact
-from holon_actors.distributed.client.feeder import BYTES_AHEAD
+from holon_actors.distributed.client.feeder import (
+    BYTES_AHEAD,
+    packed_items,
+    packed_others,
+    slice_size,
+)
 from holon_actors.distributed.client.input_check import InputCheck
 from holon_actors.distributed.client.open_job import OpenedJob
-from holon_actors.distributed.client.pieces import packed_items, packed_others, slice_size
-from holon_actors.distributed.client.snapshots import snapshot
+from holon_actors.distributed.client.sources import snapshot
 from holon_actors.distributed.packed import Packed, detached
 from holon_actors.distributed.slices import check_partitionable, sliced
 from holon_actors.distributed.table_slices import library_of

@@ -9,20 +9,77 @@ from itertools import islice
 from operator import attrgetter, itemgetter
 from typing import Any, NamedTuple
 
-from holon_actors.actors.remote.error_codec import rebuild, remote_traceback
-from holon_actors.distributed.coordinator.job_log import JobLog, lines_from
+from holon_actors.actors.remote.error_codec import describe, rebuild, remote_traceback
 from holon_actors.distributed.coordinator.job_store import JobStore
 from holon_actors.distributed.coordinator.job_table import StoredJob
-from holon_actors.distributed.coordinator.job_times import JobTimes
-from holon_actors.distributed.coordinator.running_job import RunningJob
+from holon_actors.distributed.coordinator.running_job import (
+    JobLog,
+    JobTimes,
+    RunningJob,
+    lines_from,
+)
+from holon_actors.distributed.errors import PoisonTask
 from holon_actors.distributed.messages import JobEnded
 from holon_actors.distributed.reports import JobDetails, JobPage, JobTrace
+from holon_actors.distributed.scheduling import Lost, Needs
 from holon_actors.jobs import JobInfo
+from holon_actors.serving import OutcomeUnknown
 
-__all__ = ["JobReports"]
+__all__ = ["JobReports", "changed_code", "described", "error_of_lost", "other_code"]
+
 
 _RECENT_MAX = 100  # of the failed jobs that were not submitted, and as many of the others
 _SEARCHED_MAX = 5_000  # jobs at a time, which take about 2 ms
+
+
+# Says how the code that runs a job differs from the code that was expected.
+#
+# A code is `MODULE:FINGERPRINT` for each flow of the job, joined by commas.
+
+
+def other_code(needs: Needs, own: str, theirs: str) -> str | None:
+    """Return a warning if the workers' code is not that of the client."""
+    if not own or not theirs or own == theirs:
+        return None
+    codes = zip(needs.flows, own.split(","), theirs.split(","), strict=False)
+    name, mine, other = next(((f[0], a, b) for f, a, b in codes if a != b), ("", "", ""))
+    (my_module, _, my_print), (module, _, fingerprint) = mine.rpartition(":"), other.rpartition(":")
+    if my_module and module and my_module != module:
+        return (
+            f"flow {name!r} is from module {my_module!r} here, but the workers run the flow of"
+            f" that name from module {module!r}"
+        )
+    return (
+        f"the workers run different code for flow {name!r} (fingerprint {fingerprint}, here"
+        f" {my_print}): restart them to load the current code, such as with `holon cluster restart`"
+    )
+
+
+def changed_code(job: str, before: str, now: str) -> str:
+    """Return the warning of a job whose remaining tasks run with other code."""
+    return (
+        f"job {job!r} continues with different code ({now or 'unknown'}, before"
+        f" {before or 'unknown'}), because no worker has the earlier code any more"
+    )
+
+
+# The errors with which a coordinator fails jobs, in the form in which they are sent.
+
+
+def described(error: BaseException) -> list[Any]:
+    """Return an error for the wire. One that was not raised has no traceback to show."""
+    *facts, trace = describe(error)
+    return [*facts, trace if error.__traceback__ is not None else ""]
+
+
+def error_of_lost(lost: Lost, flow: str) -> list[Any]:
+    """Return the error of a task that died with its worker and is not tried again."""
+    if not lost.is_poison:
+        return described(OutcomeUnknown(flow))
+    text = (
+        f"task {lost.span[0]} of flow {flow!r} has ended several workers, the last: {lost.worker}"
+    )
+    return described(PoisonTask(text))
 
 
 class _Ended(NamedTuple):

@@ -14,10 +14,13 @@ from typing import Any
 from holon_transports import CodecError
 
 from holon_actors.actors import ActorRef
-from holon_actors.distributed.coordinator.code_warnings import changed_code, other_code
-from holon_actors.distributed.coordinator.deadlocks import Deadlocks, deadlock_text
-from holon_actors.distributed.coordinator.job_errors import described, error_of_lost
-from holon_actors.distributed.coordinator.job_reports import JobReports
+from holon_actors.distributed.coordinator.job_reports import (
+    JobReports,
+    changed_code,
+    described,
+    error_of_lost,
+    other_code,
+)
 from holon_actors.distributed.coordinator.job_store import JobStore
 from holon_actors.distributed.coordinator.job_table import (
     JobAccepted,
@@ -27,11 +30,14 @@ from holon_actors.distributed.coordinator.job_table import (
     TasksBegun,
     TasksDone,
 )
-from holon_actors.distributed.coordinator.job_times import JobTimes
-from holon_actors.distributed.coordinator.job_watch import JobWatch
+from holon_actors.distributed.coordinator.job_watch import (
+    Deadlocks,
+    JobWatch,
+    Retention,
+    deadlock_text,
+)
 from holon_actors.distributed.coordinator.kept_reads import KeptReads
-from holon_actors.distributed.coordinator.retention import Retention
-from holon_actors.distributed.coordinator.running_job import RunningJob
+from holon_actors.distributed.coordinator.running_job import JobTimes, RunningJob
 from holon_actors.distributed.coordinator.worker_registry import WorkerRegistry
 from holon_actors.distributed.errors import JobNotKept
 from holon_actors.distributed.messages import (

@@ -2,22 +2,143 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from bisect import bisect_right, insort
+from collections import deque
+from collections.abc import Iterable, Iterator
 from math import inf
+from operator import attrgetter
 from typing import Any
 
 from holon_actors.actors import ActorRef
-from holon_actors.distributed.coordinator.job_input import JobInput
-from holon_actors.distributed.coordinator.job_log import JobLog
-from holon_actors.distributed.coordinator.job_times import JobTimes
-from holon_actors.distributed.messages import PROTOCOL, JobEnded, OpenJob, RunBatch
-from holon_actors.distributed.reports import LogLine
-from holon_actors.distributed.scheduling import JobPlan, JobTasks, Lease, Needs
+from holon_actors.distributed.messages import (
+    PROTOCOL,
+    AddInput,
+    InputPiece,
+    JobEnded,
+    OpenJob,
+    RunBatch,
+)
+from holon_actors.distributed.packed import size_of
+from holon_actors.distributed.reports import JobTrace, LogLine, WorkerShare
+from holon_actors.distributed.scheduling import JobPlan, JobTasks, Lease, Needs, Spans
 
-__all__ = ["RunningJob"]
+__all__ = ["JobLog", "JobTimes", "RunningJob", "lines_from"]
+
+
+_start = attrgetter("start")
+
+_LINES_MAX = 1_000
+_TEXT_MAX = 200_000  # characters: a Raft group stores the log as one entry
 
 SPARE_S = 5.0
 _NO_LABELS: frozenset[str] = frozenset()
+
+
+class JobInput:
+    """Input that is kept until its tasks are done."""
+
+    __slots__ = ("_pieces", "size", "total")
+
+    def __init__(self) -> None:
+        self._pieces: list[AddInput] = []
+        self.size = 0  # in bytes
+        self.total: int | None = None  # the number of tasks, once it is known
+
+    def add(self, piece: AddInput) -> None:
+        """Keep a piece. Pieces do not overlap."""
+        if piece.value is not None:
+            insort(self._pieces, piece, key=_start)
+            self.size += size_of(piece.value)
+        if piece.complete:
+            self.total = piece.stop
+
+    def between(self, start: int, stop: int) -> list[InputPiece]:
+        """Return the input of some tasks."""
+        pieces = []
+        at = bisect_right(self._pieces, start, key=_start) - 1
+        while start < stop:
+            piece = self._pieces[at]
+            end = min(stop, piece.stop)
+            assert piece.value is not None
+            pieces.append(InputPiece(piece.value, start - piece.start, end - piece.start))
+            start = end
+            at += 1
+        return pieces
+
+    def drop(self, start: int, stop: int, done: Spans) -> None:
+        """Forget pieces that nobody needs, as the tasks from `start` to `stop` are done now."""
+        at = max(0, bisect_right(self._pieces, start, key=_start) - 1)
+        while at < len(self._pieces) and self._pieces[at].start < stop:
+            piece = self._pieces[at]
+            if done.missing(piece.start, piece.stop):
+                at += 1
+            else:
+                assert piece.value is not None
+                self.size -= size_of(piece.value)
+                del self._pieces[at]
+
+    def __iter__(self) -> Iterator[AddInput]:
+        return iter(self._pieces)
+
+
+# What the tasks of a job log and print.
+
+
+class JobLog:
+    """The last lines of a job."""
+
+    __slots__ = ("_size", "count", "lines")
+
+    def __init__(self) -> None:
+        self.lines: deque[LogLine] = deque()
+        self.count = 0  # also those that are gone
+        self._size = 0
+
+    def add(self, worker: str, lines: Iterable[LogLine]) -> None:
+        """Keep lines of a worker."""
+        kept = self.lines
+        for line in lines:
+            kept.append(LogLine(line.at, line.level, line.logger, line.text, worker))
+            self.count += 1
+            self._size += len(line.text)
+        while len(kept) > _LINES_MAX or self._size > _TEXT_MAX:
+            self._size -= len(kept.popleft().text)
+
+
+def lines_from(first: int, lines: Iterable[LogLine], count: int) -> list[LogLine]:
+    """Return the lines from number `first` on. `lines` are the last ones of `count`."""
+    kept = list(lines)
+    return kept[max(0, first - (count - len(kept))) :]
+
+
+class JobTimes:
+    """Sums over the batches of a job. It is made when the first one is sent, so that jobs that wait
+    take no room.
+    """
+
+    __slots__ = ("_shares", "_transfer_s", "began_at", "retries")
+
+    def __init__(self, now: float) -> None:
+        self.began_at = now
+        self.retries = 0  # tasks that were lost with a worker
+        self._transfer_s = 0.0
+        self._shares: dict[str, tuple[int, float]] = {}  # by worker: tasks, and seconds
+
+    def note_batch(self, worker: str, tasks: int, held_s: float, took_s: float) -> None:
+        """Count a batch. `held_s` is the time from when it was sent until its last result came, and
+        `took_s` how much of it was at the worker.
+        """
+        self._transfer_s += max(0.0, held_s - took_s)
+        known, seconds = self._shares.get(worker, (0, 0.0))
+        self._shares[worker] = known + tasks, seconds + took_s
+
+    def trace(self, opened_at: float) -> JobTrace:
+        """Return the sums."""
+        shares = [WorkerShare(name, *share) for name, share in self._shares.items()]
+        shares.sort(key=lambda share: share.running_s / share.tasks, reverse=True)
+        running_s = sum(share.running_s for share in shares)
+        queued_s = self.began_at - opened_at
+        return JobTrace(queued_s, running_s, self._transfer_s, self.retries, shares)
 
 
 class RunningJob:

@@ -6,7 +6,8 @@ import asyncio
 import math
 import os
 import socket
-from collections.abc import Iterable, Sequence
+from asyncio import Future
+from collections.abc import Callable, Container, Iterable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
@@ -17,11 +18,10 @@ from holon_actors.actors.system import is_simulated
 from holon_actors.distributed.kept import KeptResults
 from holon_actors.distributed.messages import WorkerLeaving
 from holon_actors.distributed.peer_link import checked_urls, is_protected
-from holon_actors.distributed.worker.admission import Admission
 from holon_actors.distributed.worker.gil_watch import GilWatch
-from holon_actors.distributed.worker.task_limit import TaskLimitServer, count_tasks
 from holon_actors.distributed.worker.worker_actor import (
     ACTOR_NAME,
+    Admission,
     FlowsChanged,
     Leave,
     WorkerActor,
@@ -30,19 +30,94 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows import ISOLATIONS, Isolation
 from holon_actors.flows.requirements import labels_of
 from holon_actors.runtime import Engine, WrongIsolation
-from holon_actors.serving import Catalog, FlowServer
+from holon_actors.serving import Answer, Batch, Call, Catalog, Code, FlowServer, Part
 from holon_actors.serving.catalog import Flows, ServedFlow
+from holon_actors.serving.errors import ServerDraining
 from holon_actors.serving.last_notice import give_last_notice
 from holon_actors.serving.lifecycle import FlowHost, flow_server
+from holon_actors.serving.server import DRAIN_RETRY_S
 from holon_actors.typed_values.setting_checks import check_integer, check_one_of, require
 from holon_actors.util.cgroups import available_cores
+from holon_actors.util.loop_clock import precise_clock
 
 if TYPE_CHECKING:
     from holon_transports.security import Curve
 
-__all__ = ["Worker"]
+__all__ = ["TaskLimitServer", "Worker"]
+
 
 _QUEUED_PER_SLOT = 80  # a coordinator sends up to 64 short batches ahead for each slot
+
+
+# Keeps a process from running more than so many tasks, so that what they leak is freed.
+#
+# The engine replaces a worker process before a batch that would take it past the limit. Tasks that
+# run in the worker's own process are counted here, and the worker restarts after the last one.
+
+
+def count_tasks(value: Any) -> int:
+    """Return the number of tasks in the input of an execution, or in its result."""
+    if isinstance(value, Batch):
+        return len(value.inputs)
+    if isinstance(value, Part):
+        return len(value.results) + (value.error is not None)
+    return 1
+
+
+class TaskLimitServer(FlowServer):
+    """Shortens each batch to the tasks that its process may run. The caller sends the rest again.
+
+    With `on_reached`, the tasks of flows that are not `isolated` count for this process. It is
+    called when the last one has been accepted, and further ones are rejected.
+    """
+
+    def __init__(
+        self,
+        catalog: Catalog,
+        engine: Engine,
+        max_tasks: int,
+        isolated: Container[str],
+        on_reached: Callable[[], None] | None,
+    ) -> None:
+        clock, rng = precise_clock(engine.system.loop), engine.system.rng
+        super().__init__(catalog, engine, clock=clock, rng=rng, timeout=math.inf)
+        self._max_tasks = max_tasks
+        self._isolated = isolated
+        self._on_reached = on_reached
+        self._left = max_tasks  # Invariant: once it is 0, it stays 0
+
+    def begin(self, call: Call, answered: Callable[[Answer], None]) -> Future[Any] | None:
+        """Run as many tasks of a call as the limit allows."""
+        if self._on_reached is None or call.flow in self._isolated:
+            _shorten(call, self._max_tasks)
+            return super().begin(call, answered)
+        if not self._left:
+            error = ServerDraining(DRAIN_RETRY_S)
+            answered(Answer(Code.DRAINING, error=error, retry_after=DRAIN_RETRY_S))
+            return None
+        accepted = _shorten(call, self._left)
+        self._left -= accepted
+        if not self._left:
+            self._on_reached()
+
+        def end(answer: Answer) -> None:
+            if self._left:  # a slow batch returns before all its tasks have run
+                self._left += accepted - _tasks_run(answer, accepted)
+            answered(answer)
+
+        return super().begin(call, end)
+
+
+def _shorten(call: Call, most: int) -> int:
+    if call.each:
+        call.input.inputs = call.input.inputs[:most]
+    return count_tasks(call.input)
+
+
+def _tasks_run(answer: Answer, accepted: int) -> int:
+    if answer.code is Code.OK:
+        return count_tasks(answer.value)
+    return 0 if answer.code.has_not_begun else accepted
 
 
 class Worker(FlowHost):

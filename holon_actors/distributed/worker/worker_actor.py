@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -25,7 +25,6 @@ from holon_actors.distributed.messages import (
 from holon_actors.distributed.packed import owned, size_of
 from holon_actors.distributed.peer_link import Linked, NotLinked, PeerLink
 from holon_actors.distributed.reports import DescribeJobs, NotLeading
-from holon_actors.distributed.worker.admission import Admission
 from holon_actors.distributed.worker.batch_runner import BatchAnswer, BatchRunner
 from holon_actors.distributed.worker.offers import Offers
 from holon_actors.distributed.worker.task_log import LogCapture, TaskLog
@@ -33,7 +32,10 @@ from holon_actors.errors import HolonError
 from holon_actors.serving import FlowNotServed, FlowServer
 from holon_actors.serving.last_notice import ListPeers
 
-__all__ = ["ACTOR_NAME", "FlowsChanged", "Leave", "WorkerActor"]
+__all__ = ["ACTOR_NAME", "Admission", "FlowsChanged", "Leave", "WorkerActor"]
+
+
+_NO_RESPONSE = "no response yet"
 
 ACTOR_NAME = "worker"
 COORDINATOR = "coordinator"
@@ -43,6 +45,44 @@ _AS_LEASED = SlotsChanged(0, 0)
 # A coordinator does not confirm `WorkerReady`. But those of all releases answer this, leader or
 # not, and only after they have handled what was sent before it.
 _ANY_QUESTION = DescribeJobs(0)
+
+
+class Admission:
+    """Written by the worker's actor, and read by its readiness check. `join` has the addresses
+    that the worker dials. Without any, it only waits to be dialled, and is always ready.
+    """
+
+    def __init__(self, join: Sequence[str] = ()) -> None:
+        self._reasons = {_without_options(url): _NO_RESPONSE for url in join}
+        self._coordinators: set[Hashable] = set()
+
+    @property
+    def why_not_ready(self) -> str | None:
+        """None while a coordinator has the worker, or else what is wrong at each address."""
+        if self._coordinators or not self._reasons:
+            return None
+        reasons = "; ".join(f"{url}: {why}" for url, why in self._reasons.items())
+        return f"no coordinator has accepted this worker: {reasons}"
+
+    def note_link(self, url: str, failure: str | None) -> None:
+        """Note that the link to an address is up, or why it is not."""
+        self._reasons[_without_options(url)] = failure or _NO_RESPONSE
+
+    def add(self, coordinator: Hashable) -> None:
+        """Note that a coordinator has responded."""
+        self._coordinators.add(coordinator)
+
+    def discard(self, coordinator: Hashable) -> None:
+        """Note that a coordinator is gone."""
+        self._coordinators.discard(coordinator)
+
+    def clear(self) -> None:
+        """Forget all coordinators."""
+        self._coordinators.clear()
+
+
+def _without_options(url: str) -> str:
+    return url.partition("?")[0]
 
 
 class Leave:

@@ -11,22 +11,29 @@ from holon_actors.durable.admin.entity_queries import (
     StateReport,
     TypeInfo,
 )
-from holon_actors.durable.admin.history_checks import check_histories
-from holon_actors.durable.admin.job_checks import CheckReport, JobProblem, check_jobs
-from holon_actors.durable.admin.job_search import Search, find_jobs
-from holon_actors.durable.admin.job_selections import (
+from holon_actors.durable.admin.job_checks import (
+    CheckReport,
+    JobProblem,
+    check_histories,
+    check_jobs,
+)
+from holon_actors.durable.admin.job_search import (
     Resumed,
+    Search,
     check_resumable,
+    find_jobs,
     resume_selected,
     selected_by,
 )
-from holon_actors.durable.admin.job_timeline import FILTERS, Window, read_timeline
 from holon_actors.durable.admin.job_views import (
     COUNT_MAX,
+    FILTERS,
+    Window,
     json_text,
     plain_input,
     plain_progress,
     plain_value,
+    read_timeline,
 )
 from holon_actors.durable.admin.message_drops import Dropped, MessageNotFound, drop_messages
 from holon_actors.durable.admin.plain_values import Plain, plain_result, shown_result

@@ -9,18 +9,30 @@ short, and otherwise tests a limited number of ids for each page.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 
-from holon_actors.durable.client import JobFilter, JobStore, position_of
+from holon_actors.durable.client import JobFilter, JobStore, plan_resume, position_of
 from holon_actors.durable.rows import Head, keys, unpack
+from holon_actors.errors import ConfigError
 from holon_actors.jobs import STATUSES
 from holon_actors.storage.store import Range
 
-__all__ = ["Found", "Search", "find_jobs"]
+__all__ = [
+    "Found",
+    "Resumed",
+    "Search",
+    "check_resumable",
+    "find_jobs",
+    "resume_selected",
+    "selected_by",
+]
+
 
 LISTED_MAX = 2_000  # rows of lists that a search by id reads
 TESTED_MAX = 400  # jobs that it tests for one page, if the lists are longer
 _SHORT = 64  # bytes at the start of an id that its part of a key always has
+
+_PAGE = 1_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,3 +135,49 @@ async def _heads(jobs: JobStore, ids: Sequence[str], search: Search) -> list[Hea
     rows = await jobs.connection.get([keys.head(each) for each in ids])
     heads = (Head.of(row.value) for row in rows if row is not None)
     return [head for head in heads if search.matches(head)]
+
+
+# Resumes or cancels the jobs that an operator has selected: by their ids, or by a search.
+
+
+@dataclass(slots=True)
+class Resumed:
+    """The ids of the resumed jobs, and the `id` and `message` of each job that needs `force`."""
+
+    resumed: list[str] = field(default_factory=list)
+    refused: list[dict[str, str]] = field(default_factory=list)
+
+
+async def resume_selected(
+    jobs: JobStore, selected: JobFilter, *, force: bool = False, dry_run: bool = False
+) -> Resumed:
+    """Resume the failed and paused jobs of a selection, oldest first."""
+    found = Resumed()
+
+    def report(job_id: str, refusal: ConfigError | None) -> None:
+        if refusal is None:
+            found.resumed.append(job_id)
+        else:
+            found.refused.append({"id": job_id, "message": str(refusal)})
+
+    await jobs.selections.resume_all(selected, force=force, dry_run=dry_run, report=report)
+    return found
+
+
+async def check_resumable(jobs: JobStore, job_id: str, *, force: bool) -> None:
+    """Raise what `resume` would raise, and change nothing."""
+    await plan_resume(jobs.connection, await jobs.find(job_id), force=force)
+
+
+async def selected_by(jobs: JobStore, search: Search) -> JobFilter:
+    """Return the filter for the jobs on all pages of a search."""
+    if not search.prefix:
+        return search.filter
+    ids = set[str]()
+    after: bytes | None = b""
+    while after is not None:
+        async with jobs.connection.time_limit():
+            page = await find_jobs(jobs, replace(search, after=after, limit=_PAGE))
+        ids.update(head.id for head in page.heads)
+        after = page.next
+    return replace(search.filter, ids=frozenset(ids))

@@ -1,11 +1,9 @@
 """Decides which jobs an engine owns: its lease, takeovers, timers, the next jobs, and limits."""
 
-from holon_actors.durable.claiming.capacity import Capacity
-from holon_actors.durable.claiming.claimer import Claimer, OwnedJob
+from holon_actors.durable.claiming.claimer import Capacity, Claimer, OwnedJob
 from holon_actors.durable.claiming.leases import Leases, is_gone
 from holon_actors.durable.claiming.limits import PATIENCE_S, Limits, Reservations
-from holon_actors.durable.claiming.next_jobs import NextJobs
-from holon_actors.durable.claiming.polling import IDLE_POLL_S, Poller
+from holon_actors.durable.claiming.next_jobs import IDLE_POLL_S, NextJobs, Poller
 from holon_actors.durable.claiming.queues import FlowRanges, HeldJobs
 from holon_actors.durable.claiming.slots import (
     CRASHES_TO_ISOLATE,

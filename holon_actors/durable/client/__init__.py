@@ -5,8 +5,8 @@ from holon_actors.durable.client.drivers import Driver, open_driver, set_open_dr
 from holon_actors.durable.client.forks import fork_job
 from holon_actors.durable.client.history_format import History, history_text
 from holon_actors.durable.client.job_client import CANCEL_WAIT_S, DurableJob, JobClient
-from holon_actors.durable.client.job_lists import JobFilter, position_of
-from holon_actors.durable.client.job_store import JobStore
+from holon_actors.durable.client.job_lists import JobFilter, Unreadable, measure_queue, position_of
+from holon_actors.durable.client.job_store import JobStore, suspended_flows
 from holon_actors.durable.client.job_streams import (
     Output,
     StreamPosition,
@@ -15,24 +15,27 @@ from holon_actors.durable.client.job_streams import (
 )
 from holon_actors.durable.client.job_trees import plan_resume, renew_places, resume_tree
 from holon_actors.durable.client.keyed_jobs import why_held
-from holon_actors.durable.client.keywords import (
+from holon_actors.durable.client.new_jobs import (
+    ID_MAX,
     JobFilters,
     JobOptions,
     ManyJobOptions,
-    many_inputs,
-    reject_connection,
-)
-from holon_actors.durable.client.new_jobs import (
     NewJob,
+    SubmitOptions,
     cancelled_child,
     check_can_be_job,
+    check_flow_name,
+    check_id,
+    check_tags,
     child_job,
+    many_inputs,
     new_job,
+    reject_connection,
+    timestamp_of,
+    with_origin_tags,
 )
-from holon_actors.durable.client.outcomes import FinalState
-from holon_actors.durable.client.output_polls import Version, version_range
-from holon_actors.durable.client.paused_children import with_paused_children
-from holon_actors.durable.client.queue_sizes import measure_queue
+from holon_actors.durable.client.outcomes import FinalState, with_paused_children
+from holon_actors.durable.client.output_pages import Version, version_range
 from holon_actors.durable.client.records import read_job, read_records, records_to_stop
 from holon_actors.durable.client.reports import (
     DurableJobDetails,
@@ -49,18 +52,7 @@ from holon_actors.durable.client.saved_histories import (
 )
 from holon_actors.durable.client.schedule_reports import ScheduleInfo, read_schedules
 from holon_actors.durable.client.staged_calls import StagedCalls
-from holon_actors.durable.client.submit_options import (
-    ID_MAX,
-    SubmitOptions,
-    check_flow_name,
-    check_id,
-    check_tags,
-    timestamp_of,
-    with_origin_tags,
-)
-from holon_actors.durable.client.suspensions import suspended_flows
 from holon_actors.durable.client.transactions import AfterCommit, BlockingCall
-from holon_actors.durable.client.unreadable import Unreadable
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import needs_force
 

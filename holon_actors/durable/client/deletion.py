@@ -12,7 +12,7 @@ import asyncio
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 
-from holon_actors.durable.client.unreadable import Unreadable
+from holon_actors.durable.client.job_lists import Unreadable
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import Head, JobRows, Record, child_nonce, expiry_of, keys, unpack
 from holon_actors.jobs import FINISHED

@@ -8,8 +8,7 @@ import time
 from functools import partial
 
 from holon_actors.durable.client.keyed_jobs import last_in_queue, time_in
-from holon_actors.durable.client.new_jobs import NewJob
-from holon_actors.durable.client.submit_options import SubmitOptions
+from holon_actors.durable.client.new_jobs import NewJob, SubmitOptions
 from holon_actors.durable.connection import StoreClock
 from holon_actors.durable.rows import Head, schedule_of, topics
 from holon_actors.storage.store import BlockingConnection, Store

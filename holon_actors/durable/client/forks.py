@@ -12,11 +12,10 @@ from hashlib import blake2b
 
 from holon_actors.durable.client.job_store import JobStore
 from holon_actors.durable.client.job_trees import children_of
-from holon_actors.durable.client.new_jobs import NewJob
+from holon_actors.durable.client.new_jobs import NewJob, SubmitOptions, check_id
 from holon_actors.durable.client.records import read_records
 from holon_actors.durable.client.reports import STEP_KINDS
 from holon_actors.durable.client.saved_histories import read_history
-from holon_actors.durable.client.submit_options import SubmitOptions, check_id
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.replay import is_submission
 from holon_actors.durable.rows import Head, JobInput, Record, keys, only_with_force, pack

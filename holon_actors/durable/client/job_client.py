@@ -17,31 +17,29 @@ from holon_actors.durable.client.forks import fork_job
 from holon_actors.durable.client.job_lists import position_of
 from holon_actors.durable.client.job_store import JobStore
 from holon_actors.durable.client.job_streams import Output, StreamPosition
-from holon_actors.durable.client.keywords import (
+from holon_actors.durable.client.many_submits import distinct_jobs
+from holon_actors.durable.client.new_jobs import (
+    IfQueued,
     JobFilters,
     JobOptions,
     ManyInputs,
     ManyJobOptions,
     SubmitFilters,
+    SubmitOptions,
+    Tags,
+    check_flow_name,
+    check_id,
     filter_of,
+    flow_and_name,
     job_for,
     jobs_for,
     many_inputs,
     name_of,
     reject_connection,
 )
-from holon_actors.durable.client.many_submits import distinct_jobs
-from holon_actors.durable.client.new_jobs import flow_and_name
 from holon_actors.durable.client.outcomes import FinalState
 from holon_actors.durable.client.reports import DurableJobDetails, allow_imported, info_of
 from holon_actors.durable.client.saved_histories import export_job
-from holon_actors.durable.client.submit_options import (
-    IfQueued,
-    SubmitOptions,
-    Tags,
-    check_flow_name,
-    check_id,
-)
 from holon_actors.durable.client.transactions import BlockingCall, Transactions, staged_submit
 from holon_actors.durable.codec import load_error, values
 from holon_actors.durable.errors import JobPaused
@@ -51,7 +49,7 @@ from holon_actors.flows import Flow
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.jobs import FINISHED, JobInfo, JobStatus, Progress
-from holon_actors.runtime.options import PriorityLevel
+from holon_actors.runtime.submission import PriorityLevel
 from holon_actors.storage.store import Store
 from holon_actors.typed_values.setting_checks import check_integer, require
 from holon_actors.util.loop_states import LoopStates

@@ -6,21 +6,74 @@ with each key, and of those with each tag. A filter reads only the lists that it
 
 from __future__ import annotations
 
+import logging
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 from heapq import merge
 from itertools import islice
 
-from holon_actors.durable.client.unreadable import Unreadable
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import Head, keys, unpack
+from holon_actors.durable.rows import Head, JobRows, keys, unpack
 from holon_actors.jobs import STATUSES
-from holon_actors.storage.store import Range
+from holon_actors.storage.store import Range, Row
 
-__all__ = ["JobFilter", "JobLists", "position_of"]
+__all__ = ["JobFilter", "JobLists", "Unreadable", "measure_queue", "position_of"]
+
+
+_OLDEST = 200  # jobs that are read
 
 _PAGE = 1_000  # jobs
 _FIRST_COUNT = 1_000  # rows, up to which the lists of a key and a tag are compared at first
+
+_log = logging.getLogger("holon_actors.durable")
+
+
+class Unreadable:
+    """Decodes the rows of jobs, and logs each one that cannot be read once."""
+
+    def __init__(self) -> None:
+        self.keys: set[bytes] = set()
+
+    def job_of(self, row: Row | None) -> JobRows | None:
+        """Return the job in a row, or None if there is no row or it cannot be read."""
+        if row is None:
+            return None
+        try:
+            return JobRows.of(row)
+        except Exception as error:  # noqa: BLE001  # it must not stop other jobs
+            if row.key not in self.keys:
+                self.keys.add(row.key)
+                name = row.key[1:-2].decode(errors="replace")
+                _log.error("job %r is skipped, as its row cannot be read: %r", name, error)
+            return None
+
+
+async def measure_queue(connection: StoreConnection, flow: str) -> tuple[int, float]:
+    """Return the number of jobs that are due and wait in the store, and the longest wait among the
+    oldest of those that are held back.
+    """
+    lanes = keys.LANES + keys.text(flow)
+    held: list[Range] = [keys.under(keys.backlog(flow))]
+    start = lanes
+    while True:
+        wanted = Range(start, keys.after(lanes), 1)
+        (rows,) = (await connection.read([wanted])).rows
+        if not rows:
+            break
+        lane = keys.lane_of(rows[0].key)
+        held += [] if keys.has_turns(lane) else [keys.under(lane)]
+        start = keys.after(lane)
+    snapshot = await connection.read(
+        [keys.under(keys.listed("queued", flow), _OLDEST), keys.under(keys.backlog(flow), _OLDEST)],
+        [keys.under(keys.queue(flow)), *held],
+    )
+    oldest = snapshot.rows[0] if any(snapshot.counts[1:]) else ()
+    wanted_heads = [keys.head(unpack(row.value)[0]) for row in oldest]
+    found = await connection.get(wanted_heads)
+    heads = [job.head for job in map(Unreadable().job_of, found) if job is not None]
+    times = [head.held_at if head.held_by else head.ready_at for head in heads]
+    times += [unpack(row.value)[2] for row in snapshot.rows[1]]  # also of jobs that are "waiting"
+    return sum(snapshot.counts), snapshot.now - min(filter(None, times), default=snapshot.now)
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any, Protocol, TypeVar
 
 from holon_actors.durable.client.deletion import Deletion
-from holon_actors.durable.client.job_lists import JobLists
+from holon_actors.durable.client.job_lists import JobLists, Unreadable
 from holon_actors.durable.client.job_streams import JobStreams
 from holon_actors.durable.client.job_trees import (
     cancel_job,
@@ -19,9 +19,13 @@ from holon_actors.durable.client.job_trees import (
 )
 from holon_actors.durable.client.keyed_jobs import KeyedSubmits, why_held
 from holon_actors.durable.client.many_submits import ManySubmits
-from holon_actors.durable.client.new_jobs import NewJob
-from holon_actors.durable.client.outcomes import FinalState, Outcomes, not_found
-from holon_actors.durable.client.paused_children import with_paused_children
+from holon_actors.durable.client.new_jobs import NewJob, SubmitOptions
+from holon_actors.durable.client.outcomes import (
+    FinalState,
+    Outcomes,
+    not_found,
+    with_paused_children,
+)
 from holon_actors.durable.client.records import read_records
 from holon_actors.durable.client.reports import (
     DurableJobDetails,
@@ -33,11 +37,8 @@ from holon_actors.durable.client.reports import (
 )
 from holon_actors.durable.client.selections import Selections
 from holon_actors.durable.client.staged_calls import StagedCalls
-from holon_actors.durable.client.submit_options import SubmitOptions
-from holon_actors.durable.client.suspensions import set_suspended, suspended_flows
-from holon_actors.durable.client.unreadable import Unreadable
 from holon_actors.durable.codec import error_traceback, values
-from holon_actors.durable.connection import connect
+from holon_actors.durable.connection import StoreConnection, connect
 from holon_actors.durable.rows import (
     Event,
     Head,
@@ -47,21 +48,46 @@ from holon_actors.durable.rows import (
     Peers,
     event_write,
     keys,
+    pack,
     schedule_key,
     schedule_of,
     schedule_rows,
     unpack,
 )
 from holon_actors.jobs import FINISHED, STATUSES
-from holon_actors.runtime.outside_waits import without_slot
-from holon_actors.storage.store import Row, Store, Write
+from holon_actors.runtime.execution import without_slot
+from holon_actors.storage.store import ABSENT, Row, Store, Write
 
-__all__ = ["JobStore"]
+__all__ = ["JobStore", "suspended_flows"]
+
 
 T = TypeVar("T")
 
 _NO_OPTIONS = SubmitOptions()
 _INVALID_EVENTS_SHOWN = 100
+
+
+# Reads and changes which flows are suspended. Engines follow that in `claiming.capacity`.
+
+
+def suspended_flows(rows: Sequence[Row]) -> list[str]:
+    """Return the names in the rows under `keys.SUSPENDED`, sorted."""
+    return sorted(unpack(row.value)[0] for row in rows)
+
+
+async def set_suspended(connection: StoreConnection, flow: str, *, is_suspended: bool) -> bool:
+    """Suspend a flow, or end that. Returns False if it was in that state already."""
+    key = keys.SUSPENDED + keys.text(flow)
+    has_tried = False
+    while True:
+        (row,) = await connection.get([key])
+        if (row is not None) == is_suspended:
+            return has_tried
+        has_tried = True
+        version = connection.new_row_version()
+        expected, value = (ABSENT, pack(flow)) if row is None else (row.stamp, None)
+        if await connection.write(Write(key, expected, version, value)):
+            return True
 
 
 class LocalRunner(Protocol):

@@ -13,8 +13,13 @@ from typing import Any, NamedTuple
 from holon_transports.errors import CodecError
 
 from holon_actors.durable.client.outcomes import not_found
-from holon_actors.durable.client.output_pages import CHUNKS_MIN, OutputPages, Page
-from holon_actors.durable.client.output_polls import OutputPolls, Version
+from holon_actors.durable.client.output_pages import (
+    CHUNKS_MIN,
+    OutputPages,
+    OutputPolls,
+    Page,
+    Version,
+)
 from holon_actors.durable.codec import values
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import Head, output_rows, unpack

@@ -8,8 +8,7 @@ from dataclasses import dataclass, field
 from itertools import takewhile
 from weakref import WeakValueDictionary
 
-from holon_actors.durable.client.new_jobs import NewJob
-from holon_actors.durable.client.submit_options import SubmitOptions
+from holon_actors.durable.client.new_jobs import NewJob, SubmitOptions
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import Head, JobRows, QueueState, keys, life_cycle, pack, unpack
 from holon_actors.storage.store import ABSENT, Range, Row, Write

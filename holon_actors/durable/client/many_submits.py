@@ -7,8 +7,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from itertools import chain, groupby
 
 from holon_actors.durable.client.keyed_jobs import KeyedSubmits
-from holon_actors.durable.client.new_jobs import NewJob
-from holon_actors.durable.client.submit_options import SubmitOptions
+from holon_actors.durable.client.new_jobs import NewJob, SubmitOptions
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import Head, keys, schedule_of
 from holon_actors.storage.store import Write

@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 from hashlib import blake2b
-from typing import Any
+from typing import Any, Literal, NamedTuple, TypedDict
 
 from holon_transports import CodecError
+from holon_transports.codec.django_values import without_django_values
 
 from holon_actors.durable.client.drivers import open_driver
-from holon_actors.durable.client.submit_options import SubmitOptions
+from holon_actors.durable.client.job_lists import JobFilter
 from holon_actors.durable.codec import encode_input, value_digest, values
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.replay import compiled
+from holon_actors.durable.replay import Registry, compiled
 from holon_actors.durable.rows import (
     Head,
     JobInput,
@@ -26,24 +30,192 @@ from holon_actors.durable.rows import (
     keys,
     pack,
 )
+from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, current_context
+from holon_actors.flows.decorator import to_flow
+from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.running import current_caller
+from holon_actors.jobs import STATUSES
+from holon_actors.runtime.submission import PriorityLevel, level_of
 from holon_actors.serving.catalog import Catalog, module_of
 from holon_actors.serving.errors import KeyReused
 from holon_actors.storage.store import Range, Write
 from holon_actors.trace_context import current_trace
-from holon_actors.typed_values.setting_checks import require
+from holon_actors.typed_values.setting_checks import check_one_of, require
+from holon_actors.util.user_errors import add_note
 
 __all__ = [
+    "ID_MAX",
+    "IfQueued",
+    "JobFilters",
+    "JobOptions",
+    "ManyInputs",
+    "ManyJobOptions",
     "NewJob",
+    "SubmitFilters",
+    "SubmitOptions",
+    "Tags",
     "cancelled_child",
     "check_can_be_job",
+    "check_flow_name",
+    "check_id",
+    "check_tags",
     "child_job",
+    "filter_of",
     "flow_and_name",
+    "is_origin_tag",
+    "job_for",
+    "jobs_for",
+    "many_inputs",
+    "name_of",
     "new_job",
+    "reject_connection",
+    "timestamp_of",
+    "with_origin_tags",
 ]
 
+
+IfQueued = Literal["append", "skip", "replace"]
+Tags = str | Iterable[str]
+
+ID_MAX = 512
+_IF_QUEUED = ("append", "skip", "replace")
+_TAGS_MAX = 16
+_TAG_MAX = 128  # characters
+_SECONDS_MAX = 1e300  # so that the sum of a job's times is finite
+_FLOW_NAME_MAX = 1_024
+_ORIGIN = "holon.from:"  # before a tag of the job that has called `flows.submit`
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
 _RANK_KEPT_S = 5.0  # after its due time
+
+_ENCODED_AT_ONCE = 100  # inputs, after which other tasks get their turn
+
+_log = logging.getLogger("holon_actors.durable")
+
+
+# The options of a submit, after they have been checked.
+
+
+@dataclass(frozen=True, slots=True)
+class SubmitOptions:
+    """How a job is stored. It has a `delay_s` or a `start_at`, but not both."""
+
+    timeout_s: float | None = None
+    priority: int = 0
+    delay_s: float = 0.0
+    start_at: float | None = None
+    key: str | None = None
+    tags: list[str] | None = None
+    if_queued: IfQueued = "append"
+
+    @classmethod
+    def checked(
+        cls,
+        where: str,
+        *,
+        id: str | None = None,  # noqa: A002  # the name of the option
+        timeout: Duration | None = None,
+        priority: PriorityLevel = 0,
+        delay: Duration | datetime = 0,
+        key: str | None = None,
+        tags: Tags | None = None,
+        if_queued: IfQueued = "append",
+    ) -> SubmitOptions:
+        """Return the options of the function `where`. Raises `ConfigError`."""
+        if id is not None:
+            check_id(f"{where}(id)", id)
+        if key is not None:
+            check_id(f"{where}(key)", key)
+        check_one_of(f"{where}(if_queued)", if_queued, _IF_QUEUED)
+        is_possible = if_queued == "append" or (key is not None and id is None)
+        require(f"{where}(if_queued)", if_queued, is_possible, "a key= and no id= with it")
+        if isinstance(delay, datetime):
+            delay_s, start_at = 0.0, timestamp_of(f"{where}(delay)", delay)
+        else:
+            delay_s, start_at = seconds_of(f"{where}(delay)", delay, zero=True), None
+        timeout_s = None if timeout is None else seconds_of(f"{where}(timeout)", timeout)
+        return cls(
+            timeout_s=timeout_s and min(timeout_s, _SECONDS_MAX),
+            priority=level_of(priority),
+            delay_s=min(delay_s, _SECONDS_MAX),
+            start_at=start_at,
+            key=None if key is None else str.__str__(key),  # such as a member of a `StrEnum`
+            tags=check_tags(f"{where}(tags)", tags),
+            if_queued=if_queued,
+        )
+
+    def apply_to(self, head: Head) -> None:
+        """Give a new job the options that do not depend on the time."""
+        head.priority = self.priority
+        head.key = self.key
+        head.tags = self.tags
+
+    def delay_from(self, now: float) -> float:
+        """Return the seconds from the store's time `now` until the job is due."""
+        return self.delay_s if self.start_at is None else max(self.start_at - now, 0.0)
+
+
+def check_id(setting: str, text: object) -> None:
+    """Raise `ConfigError` unless this is a string of 1 to 512 characters."""
+    _check_text(setting, text, ID_MAX)
+
+
+def check_flow_name(setting: str, name: str) -> None:
+    """Raise `ConfigError` unless a name is short enough to be stored. Stored ones may be longer."""
+    require(setting, name, len(name) <= _FLOW_NAME_MAX, f"at most {_FLOW_NAME_MAX:,} characters")
+
+
+def check_tag(setting: str, text: object) -> None:
+    """Raise `ConfigError` unless this is a string of 1 to 128 characters, or its origin tag."""
+    is_origin = isinstance(text, str) and is_origin_tag(text)
+    _check_text(setting, text, _TAG_MAX + len(_ORIGIN) * is_origin)
+
+
+def is_origin_tag(tag: str) -> bool:
+    """Return whether a tag is one that `with_origin_tags` adds."""
+    return tag.startswith(_ORIGIN)
+
+
+def with_origin_tags(own: list[str] | None, submitter: Head) -> list[str] | None:
+    """Return the tags for a job of `flows.submit`. A filter by its submitter's tags must not select
+    it, so it gets them with a prefix. In a chain of such jobs, the earliest ones are kept.
+    """
+    given = submitter.tags or []
+    origins = [*filter(is_origin_tag, given)]
+    origins += [_ORIGIN + tag for tag in given if not is_origin_tag(tag)]
+    kept = [*dict.fromkeys(origins)][: 2 * _TAGS_MAX]
+    return [*dict.fromkeys([*(own or ()), *kept])] or None
+
+
+def _check_text(setting: str, text: object, longest: int) -> None:
+    is_valid = isinstance(text, str) and 0 < len(text) <= longest
+    shown = f"{text[:40]}..." if isinstance(text, str) and len(text) > longest else text
+    require(setting, shown, is_valid, f"a string of 1 to {longest} characters")
+
+
+def check_tags(setting: str, tags: Any) -> list[str] | None:
+    """Return each tag once, or None if there is none. Raises `ConfigError`."""
+    if tags is None:
+        return None
+    given = [tags] if isinstance(tags, str) else tags
+    is_list = isinstance(given, Iterable) and not isinstance(given, Mapping | bytes)
+    require(setting, tags, is_list, "a list of strings")
+    found: dict[str, None] = {}
+    for tag in given:
+        check_tag(setting, tag)
+        found[str.__str__(tag)] = None
+        if len(found) > _TAGS_MAX:
+            require(setting, [*found], False, f"at most {_TAGS_MAX} tags")
+    return (sorted(found) if isinstance(given, set | frozenset) else [*found]) or None
+
+
+def timestamp_of(setting: str, time: Any) -> float:
+    """Return the seconds since 1970. Raises `ConfigError` unless the time has a time zone."""
+    is_aware = isinstance(time, datetime) and time.utcoffset() is not None
+    require(setting, time, is_aware, "a datetime with a time zone, such as datetime.now(UTC)")
+    seconds: float = (time - _EPOCH).total_seconds()
+    return seconds
 
 
 class NewJob(JobRows):
@@ -227,3 +399,188 @@ def cancelled_child(parent: Head, record: Record, now: float, retention_s: float
 def check_can_be_job(flow: Flow[Any, Any]) -> None:
     """Raise `ConfigError` for a flow that cannot run as a job, such as a generator."""
     compiled(flow)
+
+
+# The keyword arguments of the methods that submit or select jobs.
+
+
+class _SharedOptions(TypedDict, total=False):
+    timeout: Duration | None
+    priority: PriorityLevel
+    delay: Duration | datetime
+    if_queued: IfQueued
+    connection: Any
+
+
+class JobOptions(_SharedOptions, total=False):
+    """The keyword arguments of `submit` and `execute`."""
+
+    id: str | None
+    key: str | None
+    tags: Tags | None
+
+
+class ManyJobOptions(_SharedOptions, total=False):
+    """The keyword arguments of `submit_many`."""
+
+    id: Callable[[Any], str] | None
+    key: Callable[[Any], str | None] | str | None
+    tags: Callable[[Any], Tags | None] | Tags | None
+
+
+class SubmitFilters(TypedDict, total=False):
+    """The filters for the options and the time of a job's submit."""
+
+    key: str | None
+    tag: str | None
+    since: datetime | None
+    until: datetime | None
+
+
+class JobFilters(SubmitFilters, total=False):
+    """The filters of `jobs`, `count`, `cancel_all`, `resume_all` and `delete_all`."""
+
+    status: str | None
+    flow: Any
+
+
+class ManyInputs(NamedTuple):
+    """The checked arguments of `submit_many`."""
+
+    shared: SubmitOptions
+    jobs: list[tuple[Any, str | None, SubmitOptions]]  # the input, id and options of each
+    has_own_ids: bool
+
+
+def reject_connection(options: Mapping[str, Any]) -> None:
+    """Raise `ConfigError` if the options of `execute` have a connection."""
+    if options.get("connection") is not None:
+        raise ConfigError(
+            "execute(connection): the job would not start before the commit: use submit, and wait"
+            " for the job after the transaction"
+        )
+
+
+def many_inputs(inputs: Any, options: Mapping[str, Any]) -> ManyInputs:
+    """Read the inputs, and call the functions among the options. Raises `ConfigError`."""
+    is_list = isinstance(inputs, Iterable) and not isinstance(inputs, str | bytes | Mapping)
+    require("submit_many(inputs)", inputs, is_list, "a list with the input of each job")
+    _check_names("submit_many", options, ManyJobOptions)
+    functions = {
+        name: each for name in ("id", "key", "tags") if callable(each := options.get(name))
+    }
+    is_function = "id" in functions or options.get("id") is None
+    require("submit_many(id)", options.get("id"), is_function, "a function from an input to its id")
+    placeholders = {name: name for name in functions}
+    shared = SubmitOptions.checked("submit_many", **{**options, **placeholders})
+    jobs = []
+    for at, data in enumerate(inputs):
+        try:
+            jobs.append((without_django_values(data), *_options_of(data, shared, functions)))
+        except Exception as error:
+            _note_index(error, at)
+            raise
+    return ManyInputs(shared, jobs, "id" in functions)
+
+
+def job_for(
+    target: Any,
+    name: str | None,
+    data: Any,
+    job_id: str | None,
+    options: SubmitOptions,
+    random_bytes: Callable[[int], bytes],
+) -> NewJob:
+    """Return the job of a `submit`. Raises what `new_job` raises."""
+    nonce = random_bytes(16)
+    job_id = random_bytes(16).hex() if job_id is None else job_id
+    job = new_job(job_id, nonce, target, data, name=name)
+    check_flow_name("submit(flow)", job.head.flow)
+    options.apply_to(job.head)
+    return job
+
+
+async def jobs_for(
+    flow: Flow[Any, Any] | None,
+    name: str,
+    many: ManyInputs,
+    random_bytes: Callable[[int], bytes],
+    *,
+    may_wait: bool = True,
+) -> list[NewJob]:
+    """Return the jobs of a `submit_many`."""
+    jobs = []
+    for at, (data, job_id, options) in enumerate(many.jobs):
+        try:
+            jobs.append(job_for(flow or name, name, data, job_id, options, random_bytes))
+        except Exception as error:
+            _note_index(error, at)
+            raise
+        if may_wait and len(jobs) % _ENCODED_AT_ONCE == 0:
+            await asyncio.sleep(0)
+    return jobs
+
+
+def _options_of(
+    data: Any, options: SubmitOptions, functions: Mapping[str, Callable[[Any], Any]]
+) -> tuple[str | None, SubmitOptions]:
+    job_id = None
+    if "id" in functions:
+        job_id = functions["id"](data)
+        check_id("submit_many(id)", job_id)
+    if "key" in functions:
+        key = functions["key"](data)
+        if key is not None or options.if_queued != "append":
+            check_id("submit_many(key)", key)
+        options = replace(options, key=key and str.__str__(key))
+    if "tags" in functions:
+        options = replace(options, tags=check_tags("submit_many(tags)", functions["tags"](data)))
+    return job_id, options
+
+
+def _note_index(error: Exception, index: int) -> None:
+    add_note(error, f"at inputs[{index}] of submit_many: no job was stored")
+
+
+def filter_of(
+    where: str, filters: JobFilters, registry: Registry, *, is_required: bool = False
+) -> JobFilter:
+    """Return the filter for the arguments of the method `where`. Raises `ConfigError`."""
+    _check_names(where, filters, JobFilters)
+    if is_required and all(value is None for value in filters.values()):
+        raise ConfigError(f"{where}() needs a filter: status, flow, key, tag, since or until")
+    for name, value in filters.items():
+        if is_required and value is None and name in ("key", "tag"):
+            text = "%s(%s=None) selects all jobs, whatever their %s: omit it if you mean that"
+            _log.warning(text, where, name, name)
+    if (status := filters.get("status")) is not None:
+        check_one_of(f"{where}(status)", status, STATUSES)
+    if (key := filters.get("key")) is not None:
+        check_id(f"{where}(key)", key)
+    if (tag := filters.get("tag")) is not None:
+        check_tag(f"{where}(tag)", tag)
+    flow, since, until = filters.get("flow"), filters.get("since"), filters.get("until")
+    return JobFilter(
+        statuses=STATUSES if status is None else [status],
+        flow=None if flow is None else name_of(f"{where}(flow)", flow, registry),
+        key=key,
+        tag=tag,
+        since=None if since is None else timestamp_of(f"{where}(since)", since),
+        until=None if until is None else timestamp_of(f"{where}(until)", until),
+    )
+
+
+def name_of(setting: str, flow: object, registry: Registry) -> str:
+    """Return the name that the jobs of a flow have. Raises `ConfigError`."""
+    if isinstance(flow, str):
+        return str.__str__(flow)
+    require(setting, flow, callable(flow), "a flow or the name of one")
+    made = to_flow(flow)
+    return registry.registered_name(made) or str(made.meta.name)
+
+
+def _check_names(where: str, given: Iterable[str], known: type) -> None:
+    """Raise the `TypeError` of a call with an unknown keyword."""
+    for name in given:
+        if name not in known.__annotations__:
+            raise TypeError(f"{where}() got an unexpected keyword argument {name!r}")

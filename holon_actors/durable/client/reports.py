@@ -9,7 +9,7 @@ from functools import lru_cache
 from types import ModuleType
 from typing import Any
 
-from holon_actors.durable.client.submit_options import is_origin_tag
+from holon_actors.durable.client.new_jobs import is_origin_tag
 from holon_actors.durable.codec import values
 from holon_actors.durable.rows import Event, Head, Record, keys
 from holon_actors.flows import Flow

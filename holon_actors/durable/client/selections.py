@@ -14,10 +14,9 @@ from functools import partial
 from typing import NamedTuple
 
 from holon_actors.durable.client.deletion import Deletion
-from holon_actors.durable.client.job_lists import JobFilter, JobLists
+from holon_actors.durable.client.job_lists import JobFilter, JobLists, Unreadable
 from holon_actors.durable.client.job_trees import cancel_job, plan_resume, read_peers, write_resumes
 from holon_actors.durable.client.outcomes import not_found
-from holon_actors.durable.client.unreadable import Unreadable
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import Head, JobRows, KeyQueue, keys, life_cycle, needs_force
 from holon_actors.errors import ConfigError

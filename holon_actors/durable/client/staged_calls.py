@@ -14,8 +14,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from holon_actors.durable.client.keyed_jobs import KeyedSubmits
-from holon_actors.durable.client.new_jobs import NewJob
-from holon_actors.durable.client.submit_options import SubmitOptions
+from holon_actors.durable.client.new_jobs import NewJob, SubmitOptions
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import (
     Event,

@@ -1,18 +1,17 @@
 """Converts values, errors and inputs to the bytes in a store, and computes their digests."""
 
 from holon_actors.durable.codec import values
-from holon_actors.durable.codec.code_names import globals_named, names_in
-from holon_actors.durable.codec.digests import input_digest, value_digest
+from holon_actors.durable.codec.digests import globals_named, input_digest, names_in, value_digest
 from holon_actors.durable.codec.histories import Histories
 from holon_actors.durable.codec.job_input import encode_input, plain_form
 from holon_actors.durable.codec.output_values import OutputCodec
-from holon_actors.durable.codec.stored_errors import (
+from holon_actors.durable.codec.values import (
+    ValueTooLarge,
     dump_error,
     error_text,
     error_traceback,
     load_error,
 )
-from holon_actors.durable.codec.values import ValueTooLarge
 
 __all__ = [
     "Histories",

@@ -13,32 +13,28 @@ import datetime as dt
 import math
 import re
 import sys
+import types
 from collections import Counter, OrderedDict, defaultdict, deque
-from collections.abc import Callable, Iterator, Mapping, ValuesView
+from collections.abc import Callable, Iterable, Iterator, Mapping, ValuesView
 from collections.abc import Set as AbstractSet
+from contextlib import suppress
 from contextvars import Context, ContextVar
+from dataclasses import dataclass
 from decimal import Decimal
 from enum import Enum, Flag
 from functools import lru_cache, partial
+from hashlib import blake2b
 from inspect import isroutine
 from pathlib import PurePath
-from types import FunctionType, SimpleNamespace
+from types import CodeType, FunctionType, SimpleNamespace
 from typing import Any, get_origin
 from uuid import UUID
 
 from holon_transports import CodecError
 from holon_transports.codec.adapters import adapter_for
+from msgpack import ExtType, Packer
 
-from holon_actors.durable.codec.code_names import names_in
-from holon_actors.durable.codec.histories import ITEMS_MIN, Histories, ItemReader
-from holon_actors.durable.codec.packing import (
-    PackedList,
-    digest_of,
-    hash_of,
-    packed,
-    packed_items,
-    tagged,
-)
+from holon_actors.durable.codec.histories import ITEMS_MIN, Histories, ItemReader, Piece
 from holon_actors.flows import Flow, FlowInputError
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.inputs import CallArguments, NoInput, Parameters, bind_input
@@ -47,7 +43,12 @@ from holon_actors.flows.shape import entry_of
 from holon_actors.interprocess.error_parts import error_text
 from holon_actors.util.lazy_items import with_lists
 
-__all__ = ["input_digest", "value_digest"]
+__all__ = ["globals_named", "input_digest", "names_in", "value_digest"]
+
+
+_SIZE = 16
+
+_LAZY_IMPORT = getattr(types, "LazyImportType", None)  # of Python 3.15
 
 _DEPTH_MAX = 128
 _INLINE_BYTES_MAX = 256  # longer bytes are replaced by their digest
@@ -82,6 +83,115 @@ _CONSTANT_CLASSES = (
 Reducer = Callable[[Any, int], Any]
 
 _histories: ContextVar[Histories | None] = ContextVar("histories", default=None)  # in a digest
+
+
+# Packs and hashes the content of a value, which `digests` defines. The bytes must never change.
+
+
+@dataclass(frozen=True, eq=False)
+class PackedList:
+    """The content of a list whose items are packed already."""
+
+    size: int
+    pieces: list[Piece]
+
+    __hash__ = None  # type: ignore[assignment]
+
+    def __eq__(self, other: object) -> bool:
+        return type(other) is list and len(other) == self.size and packed(other) == packed(self)
+
+
+class _HasPackedList(Exception):
+    """Msgpack cannot insert bytes that are packed already."""
+
+
+def tagged(name: str, *parts: Any) -> list[Any]:
+    """Return the content of a value whose type msgpack lacks."""
+    return [_tag(name), *parts]
+
+
+def hash_of(data: Any) -> bytes:
+    """Return the hash of bytes."""
+    return blake2b(data, digest_size=_SIZE).digest()
+
+
+def digest_of(content: Any) -> bytes:
+    """Return the hash of `packed(content)`."""
+    try:
+        return blake2b(_packer().pack(content), digest_size=_SIZE).digest()
+    except _HasPackedList:
+        hasher = blake2b(digest_size=_SIZE)
+    for part in _parts(content):
+        hasher.update(part)
+    return hasher.digest()
+
+
+def packed(content: Any) -> bytes:
+    """Return the bytes of a content."""
+    try:
+        data: bytes = _packer().pack(content)
+    except _HasPackedList:
+        return b"".join(_parts(content))
+    return data
+
+
+def packed_items(contents: list[Any]) -> bytes:
+    """Return the bytes of a list without its header. It must not contain a `PackedList`."""
+    return b"".join(map(_packer().pack, contents))
+
+
+def _parts(content: Any) -> Iterator[bytes | memoryview]:
+    packer = _packer()
+    if type(content) is PackedList:
+        yield packer.pack_array_header(content.size)
+        yield from (memoryview(data)[:size] for data, size in content.pieces)
+        return
+    try:
+        yield packer.pack(content)
+    except _HasPackedList:
+        is_map = type(content) is dict
+        yield (packer.pack_map_header if is_map else packer.pack_array_header)(len(content))
+        for item in [each for pair in content.items() for each in pair] if is_map else content:
+            yield from _parts(item)
+
+
+def _packer() -> Any:
+    return Packer(default=_packable, unicode_errors="surrogatepass", buf_size=1024)
+
+
+def _packable(value: int | PackedList) -> Any:
+    if isinstance(value, PackedList):
+        raise _HasPackedList
+    return tagged("int", value.to_bytes(value.bit_length() // 8 + 1, "big", signed=True))
+
+
+@lru_cache(128)
+def _tag(name: str) -> ExtType:
+    return ExtType(1, name.encode())
+
+
+# Finds the names that the code of a function uses, and their values.
+
+
+def names_in(code: CodeType) -> Iterator[str]:
+    """Yield the global names and attributes that code uses, also in its nested functions."""
+    yield from code.co_names
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from names_in(constant)
+
+
+def globals_named(names: Iterable[str], namespace: Mapping[str, Any]) -> list[Any]:
+    """Return the values of those names that a module has. A lazy import is carried out."""
+    found = []
+    for name in names:
+        value: Any = namespace.get(name)
+        if type(value) is _LAZY_IMPORT:
+            with suppress(Exception):  # the code that uses the name gets this error too
+                found.append(value.resolve())
+        elif value is not None:
+            found.append(value)
+    return found
 
 
 def value_digest(value: object) -> bytes:

@@ -6,12 +6,14 @@ The first byte is the format number, the second has flags, and the rest is writt
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import lru_cache
+from textwrap import indent
 from typing import Any
 
 from holon_transports import CodecError
+from holon_transports.codec import dumps, loads
 from holon_transports.codec.registry import allowed_classes
 from holon_transports.codec.stored import (
     Classes,
@@ -23,19 +25,13 @@ from holon_transports.codec.stored import (
     is_classless,
 )
 
-from holon_actors.durable.codec.stored_errors import (
-    FORMAT,
-    check_format,
-    dump_error,
-    error_text,
-    load_error,
-)
+from holon_actors.actors.remote.error_records import Record, record_of, restored
 from holon_actors.flows import Err, Flow, FlowInputError
 from holon_actors.flows.inputs import NO_INPUT, Args, CallArguments, NamedInput, without_flow
 from holon_actors.flows.json_input import InputTypes
 from holon_actors.flows.named_texts import read_named_texts
 from holon_actors.flows.schema import ExternalInput, coerce_input, invalid_input
-from holon_actors.serving.hinted_classes import allow_classes, allow_hinted_classes
+from holon_actors.serving.catalog import allow_classes, allow_hinted_classes
 from holon_actors.typed_values.adapters import adapter_of, check_of, has_secrets
 from holon_actors.typed_values.json_fitting import MISFIT, Fitting
 from holon_actors.typed_values.json_values import (
@@ -57,11 +53,15 @@ __all__ = [
     "allow_type",
     "classes_defined",
     "dump",
+    "dump_error",
     "dump_input",
+    "error_text",
+    "error_traceback",
     "has_classes",
     "is_validated",
     "load",
     "load_as",
+    "load_error",
     "load_exact",
     "load_for_caller",
     "load_for_operator",
@@ -70,6 +70,15 @@ __all__ = [
     "load_untyped",
     "plain_of_dumped",
 ]
+
+
+# The first byte of every stored value and exception.
+FORMAT = 1
+
+_LINKS = {
+    "cause": "The above exception was the direct cause of the following exception:",
+    "context": "During handling of the above exception, another exception occurred:",
+}
 
 VALUE_BYTES_MAX = 16 * 1024 * 1024
 
@@ -80,6 +89,73 @@ _EXACT_JSON = 2  # the value is a JSON string with more digits than a float has,
 _NO_INPUT = 4
 
 _INPUT_TYPES = "_stored_input_types"
+
+
+# Converts exceptions to the bytes in a store, and back. Their form is that of `error_records`.
+
+
+def check_format(data: bytes) -> None:
+    """Raise `CodecError` unless this release can read the stored bytes."""
+    if len(data) < 2 or data[0] == 0:
+        raise CodecError("the bytes are not a stored value")
+    if data[0] > FORMAT:
+        raise CodecError(
+            f"the value is stored in format {data[0]}, and this release reads format {FORMAT}:"
+            " upgrade to a newer Holon"
+        )
+
+
+def dump_error(error: BaseException) -> bytes:
+    """Return the bytes of any exception. Details beyond about 1 MB are left out."""
+    return _bytes_of(record_of(error))
+
+
+def load_error(data: bytes) -> Exception:
+    """Return a stored exception, with its traceback as a note.
+
+    If its class is not loaded, or is not an `Exception`, it gets a class of the same name that is
+    derived from the nearest base that is. Raises `CodecError` for bytes of another format.
+    """
+    return restored(_record_in(data))
+
+
+def error_text(data: bytes) -> str:
+    """Return the class and message of a stored exception, such as "ValueError: no such order"."""
+    return _headline(_record_in(data))
+
+
+def error_traceback(data: bytes) -> str:
+    """Return the traceback of a stored exception, with its notes, causes and members."""
+    return "".join(_lines(_record_in(data)))
+
+
+def _bytes_of(record: Record) -> bytes:
+    return bytes((FORMAT,)) + dumps(record)
+
+
+def _record_in(data: bytes) -> Record:
+    check_format(data)
+    record = loads(data[1:])
+    if type(record) is not dict or not {"classes", "text"} <= record.keys():
+        raise CodecError("the bytes are not a stored exception")
+    return record
+
+
+def _headline(record: Record) -> str:
+    name = record["classes"][0][1].rpartition(".")[2]
+    return f"{name}: {record['text']}" if record["text"] else str(name)
+
+
+def _lines(record: Record) -> Iterator[str]:
+    for link, sentence in _LINKS.items():
+        if link in record:
+            yield from _lines(record[link])
+            yield f"\n{sentence}\n\n"
+    if "frames" in record:
+        yield f"Traceback (most recent call last):\n{record['frames']}"
+    yield from (f"{line}\n" for line in (_headline(record), *record.get("notes", ())))
+    for number, member in enumerate(record.get("members", ()), 1):
+        yield f"  +---- {number} ----\n{indent(''.join(_lines(member)), '  | ')}"
 
 
 @wire_named("holon.ValueTooLarge")

@@ -3,7 +3,6 @@
 from typing import TYPE_CHECKING
 
 from holon_actors.durable.connection import idling
-from holon_actors.durable.connection.background_tasks import BackgroundTasks, SharedReads
 from holon_actors.durable.connection.current import current_engine, shared_system
 from holon_actors.durable.connection.idling import (
     Cancellable,
@@ -13,14 +12,19 @@ from holon_actors.durable.connection.idling import (
     renewed_lease,
     wake_times,
 )
-from holon_actors.durable.connection.store_clock import StoreClock
+from holon_actors.durable.connection.periodic_tasks import (
+    BackgroundTasks,
+    SharedReads,
+    Sleeper,
+    Subscription,
+)
 from holon_actors.durable.connection.store_connection import (
     POLL_S,
     UNAVAILABLE_S,
+    StoreClock,
     StoreConnection,
     connect,
 )
-from holon_actors.durable.connection.wakeups import Sleeper, Subscription
 from holon_actors.util.lazy_names import on_first_use
 
 if TYPE_CHECKING:

@@ -1,4 +1,5 @@
-"""The actors of a durable engine: a supervisor, and a child for each periodic task.
+"""The background work of a durable engine: its periodic tasks, what wakes them, and its asyncio
+tasks.
 
     durable -+- lease       renews the engine's lease
              +- poller      takes over from dead engines, wakes jobs and claims them
@@ -10,16 +11,213 @@ Jobs are kept outside of the actors, so a child that fails and is restarted lose
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+import asyncio
+import logging
+import math
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from contextvars import Context, copy_context
 from functools import partial
 from typing import Any
 
 from holon_actors.actors import Actor, ActorRef, Child, OneForOne, Supervisor
 from holon_actors.durable.connection.idling import Cancellable, Idle, park
 from holon_actors.durable.connection.store_connection import POLL_S, StoreConnection
-from holon_actors.durable.connection.wakeups import Subscription
+from holon_actors.durable.rows import topics
+from holon_actors.storage.notifications import MISSED, can_notify
+from holon_actors.storage.store import Range, Snapshot
 
-__all__ = ["DurableSupervisor", "PeriodicTask"]
+__all__ = [
+    "BackgroundTasks",
+    "DurableSupervisor",
+    "PeriodicTask",
+    "SharedReads",
+    "Sleeper",
+    "Subscription",
+]
+
+
+_BUSY_POLL_S = 0.01
+
+_log = logging.getLogger("holon_actors.durable")
+
+
+# Wakes the pollers of an event loop when any process has committed something for them.
+
+
+class Subscription:
+    """Calls `wake` on the event loop for the notifications of some topics, until `close`. While
+    there are many, it is called at a fixed interval instead.
+    """
+
+    def __init__(self, connection: StoreConnection, wanted: int, wake: Callable[[], None]) -> None:
+        self._connection = connection
+        self._signals = wanted | topics.busy(wanted) | MISSED
+        self._busy = topics.busy(wanted)
+        self._wake: Callable[[], None] | None = wake
+        self._context = copy_context()
+        self._pace = topics.Pace()
+        self._busy_at = -math.inf
+        self._timer: asyncio.TimerHandle | None = None
+        store = connection.store
+        self._stop = store.listen(self._receive) if can_notify(store) else None
+
+    def close(self) -> None:
+        """Make no further call."""
+        self._wake = None
+        if self._stop is not None:
+            self._stop()
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _receive(self, signals: int) -> None:
+        if signals & self._signals:
+            with suppress(RuntimeError):  # the loop is closed
+                loop = self._connection.loop
+                loop.call_soon_threadsafe(self._take, signals, context=self._context)
+
+    def _take(self, signals: int) -> None:
+        now = self._connection.local_time()
+        if self._pace.is_exceeded_by_event(now) or signals & self._busy:
+            self._busy_at = now
+        if self._timer is None:
+            self._call()
+
+    def _call(self) -> None:
+        self._timer = None
+        if self._wake is not None:
+            if 0 <= self._connection.local_time() - self._busy_at < topics.BUSY_S:
+                self._timer = self._connection.loop.call_later(_BUSY_POLL_S, self._call)
+            self._wake()
+
+
+class Sleeper:
+    """The waits between the polls of a task. A wake-up during a poll ends the next wait."""
+
+    def __init__(self, connection: StoreConnection, wanted: int) -> None:
+        self._connection = connection
+        self._is_due = asyncio.Event()
+        self._topics = wanted
+        self._subscription: Subscription | None = None
+        self._users = 0
+        self.wakeups = 0
+
+    @contextmanager
+    def listening(self) -> Iterator[None]:
+        """Let notifications end the waits within a block. Blocks may overlap."""
+        if self._subscription is None:
+            self._subscription = Subscription(self._connection, self._topics, self.wake)
+        subscription = self._subscription
+        self._users += 1
+        try:
+            yield
+        finally:
+            self._users -= 1
+            if not self._users:
+                self._subscription = None
+                subscription.close()
+
+    def wake(self) -> None:
+        """End the current wait, or the next one."""
+        self.wakeups += 1
+        self._is_due.set()
+
+    async def sleep(self, at_least_s: float, delay_s: float, took_s: float) -> None:
+        """Wait for the next poll. See `idling.park` for `took_s`."""
+        connection = self._connection
+        timer = park(connection.store, Idle(max(delay_s, at_least_s)), took_s, self.wake)
+        timer = timer or connection.loop.call_later(delay_s, self.wake)
+        try:
+            if at_least_s >= _BUSY_POLL_S / 10:
+                await asyncio.sleep(at_least_s)
+            await self._is_due.wait()
+        finally:
+            timer.cancel()
+        self._is_due.clear()
+
+
+# The asyncio tasks of an engine, which stop with it at the latest, and their shared reads.
+
+
+class BackgroundTasks:
+    """Starts tasks in an engine's `context`, and logs their errors."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, context: Context, engine_id: str) -> None:
+        self.context = context
+        self._loop = loop
+        self._engine_id = engine_id
+        self._tasks: dict[asyncio.Task[None], None] = {}
+
+    def spawn(
+        self, work: Coroutine[Any, Any, None], context: Context | None = None
+    ) -> asyncio.Task[None]:
+        """Start a task, by default in a copy of the engine's context."""
+        context = context or self.context.copy()
+        if self._loop.get_task_factory() is None:
+            task = self._loop.create_task(work, context=context)
+        else:  # an eager task could finish before its caller has stored it
+            task = asyncio.Task(work, loop=self._loop, context=context)
+        self._tasks[task] = None
+        task.add_done_callback(self._task_finished, context=self.context)
+        return task
+
+    def _task_finished(self, task: asyncio.Task[None]) -> None:
+        del self._tasks[task]
+        if not task.cancelled() and (error := task.exception()) is not None:
+            _log.error("engine %s: internal error", self._engine_id, exc_info=error)
+
+    def cancel(self) -> None:
+        """Cancel all tasks."""
+        for task in self._tasks:
+            task.cancel()
+
+    async def wait(self, timeout_s: float) -> None:
+        """Return when all tasks have finished, or after `timeout_s`."""
+        if self._tasks:
+            await asyncio.wait(list(self._tasks), timeout=timeout_s)
+
+
+class SharedReads:
+    """Lets up to `reads_max` small reads of jobs or entities share one request to the store. Each
+    starts after its call, and is retried until it succeeds.
+    """
+
+    def __init__(
+        self,
+        connection: StoreConnection,
+        spawn: Callable[[Coroutine[Any, Any, None]], Any],
+        reads_max: int = 200,
+    ) -> None:
+        self._reads_max = reads_max
+        self._connection = connection
+        self._spawn = spawn
+        self._queue: list[tuple[Sequence[Range], asyncio.Future[Snapshot]]] = []
+        self._is_reading = False
+
+    def read(self, *ranges: Range) -> asyncio.Future[Snapshot]:
+        """See `Store.read`."""
+        future: asyncio.Future[Snapshot] = self._connection.loop.create_future()
+        self._queue.append((ranges, future))
+        if not self._is_reading:
+            self._is_reading = True
+            self._spawn(self._serve())
+        return future
+
+    async def _serve(self) -> None:
+        try:
+            while batch := self._queue[: self._reads_max]:
+                wanted = [each for ranges, _ in batch for each in ranges]
+                snapshot = await self._connection.background.read(wanted)
+                del self._queue[: len(batch)]
+                at = 0
+                for ranges, future in batch:
+                    if not future.done():
+                        future.set_result(
+                            Snapshot(snapshot.now, snapshot.rows[at : at + len(ranges)])
+                        )
+                    at += len(ranges)
+        finally:
+            self._is_reading = False
 
 
 class PeriodicTask:

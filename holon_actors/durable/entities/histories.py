@@ -1,14 +1,18 @@
-"""Reads the events of an entity, and deletes a long history in writes of a limited size."""
+"""Reads the events of an entity, and deletes the rows that entities no longer need."""
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Sequence
 
-from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import Name, entity_layouts, keys, unpack
+from holon_actors.durable.connection import Idle, StoreConnection
+from holon_actors.durable.rows import Name, entity_layouts, keys, pack, unpack
 from holon_actors.storage.store import Range, Row, Write
 
-__all__ = ["deletion_of_events", "read_events"]
+__all__ = ["delete_expired", "deletion_of_events", "read_events"]
+
+
+_EXPIRED = 500
 
 
 async def read_events(
@@ -37,3 +41,47 @@ async def deletion_of_events(connection: StoreConnection, row: Row) -> Write:
     value = row.value if len(events) == wanted.limit else None
     deletes = [each.key for each in events]
     return Write(row.key, row.stamp, connection.new_row_version(), value, deletes=deletes)
+
+
+async def delete_expired(connection: StoreConnection, retention_s: float) -> float | Idle:
+    """Delete expired ids, and the histories of deleted entities. Returns the seconds until the
+    next call.
+    """
+    now = connection.now()
+    timers = [entity_layouts.MARKS, entity_layouts.ID_EXPIRIES]
+    ranges = [keys.until(each, now, _EXPIRED) for each in timers]
+    ranges.append(keys.under(entity_layouts.DELETED_HISTORIES, 1))
+    marks, ids, histories = (await connection.read(ranges)).rows
+    writes = await _expiry_of_ids(connection, ids, now + max(retention_s, 1))
+    if marks:
+        writes.append(await _expiry_of_marks(connection, marks[-1], ranges[0].end))
+    for row in histories:
+        writes.append(await deletion_of_events(connection, row))
+    await asyncio.gather(*(connection.write(write) for write in writes))
+    has_more = histories or _EXPIRED in (len(marks), len(ids))
+    return 0.0 if has_more else Idle(1.0, timers=timers)
+
+
+async def _expiry_of_marks(connection: StoreConnection, first: Row, end: bytes) -> Write:
+    further = Range(first.key, end, 10 * _EXPIRED)
+    (rows,) = (await connection.read([further])).rows
+    last = rows[-1] if rows else first
+    clear = (entity_layouts.MARKS, last.key)
+    return Write(last.key, last.stamp, connection.new_row_version(), None, clears=[clear])
+
+
+async def _expiry_of_ids(
+    connection: StoreConnection, rows: Sequence[Row], again_at: float
+) -> list[Write]:
+    """An id of a job stays as long as that job does."""
+    jobs = [unpack(row.value)[0] for row in rows]
+    wanted = [job for job in dict.fromkeys(jobs) if job is not None]
+    heads = await connection.get([keys.head(job) for job in wanted])
+    retained = {job for job, head in zip(wanted, heads, strict=True) if head is not None}
+    writes = []
+    for row, job in zip(rows, jobs, strict=True):
+        key = row.key[9:]
+        later = entity_layouts.id_expiry(key, again_at)
+        puts, deletes = ([(later, pack(job))], []) if job in retained else ([], [key])
+        writes.append(Write(row.key, row.stamp, connection.new_row_version(), None, puts, deletes))
+    return writes

@@ -25,10 +25,9 @@ from holon_actors.durable.connection import (
     StoreConnection,
 )
 from holon_actors.durable.entities import placement
-from holon_actors.durable.entities.activation import Activation, EntityActor
-from holon_actors.durable.entities.crash_guard import count_activation
+from holon_actors.durable.entities.activation import Activation, EntityActor, count_activation
 from holon_actors.durable.entities.entity import Entity
-from holon_actors.durable.entities.expiry import delete_expired
+from holon_actors.durable.entities.histories import delete_expired
 from holon_actors.durable.entities.messages import (
     MOVED,
     Activate,
@@ -47,7 +46,7 @@ from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.host import TimeSlice
 from holon_actors.durable.rows import EntityHead, Lease, Name, Reminder, keys, topics, unpack
 from holon_actors.errors import ConfigError
-from holon_actors.runtime.common_resources import CommonResources
+from holon_actors.runtime.workload import CommonResources
 from holon_actors.storage.store import ABSENT
 from holon_actors.util.asyncio_private import quiet_shield
 

@@ -25,7 +25,7 @@ from sys import getrefcount
 from typing import Any, Protocol
 
 from holon_actors.actors import HandlerCancelled, HandlerExited
-from holon_actors.actors.kernel.context_steps import steps_in
+from holon_actors.actors.kernel._tasks import steps_in
 from holon_actors.durable.codec import values
 from holon_actors.durable.connection import StoreConnection, current_engine
 from holon_actors.durable.entities.effects import Effects, current_turn
@@ -41,7 +41,7 @@ from holon_actors.flows.function_calls import (
     RunningFunction,
     running_function,
 )
-from holon_actors.runtime.common_resources import CommonResources
+from holon_actors.runtime.workload import CommonResources
 
 __all__ = ["Handled", "Outcome", "Turns"]
 

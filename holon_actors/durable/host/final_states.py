@@ -2,19 +2,50 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any
+from collections.abc import Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, Any
 
 from holon_transports.errors import CodecError
 
 from holon_actors.durable.codec import dump_error, error_text, load_error, values
-from holon_actors.durable.host.job_calls import count_job
 from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.replay import Finished, Pause, pause_for
 from holon_actors.durable.rows import CLOCKS_DIFFER_S, Event, Head, Outcome, Record, keys
+from holon_actors.runtime.trace import Span
 
-__all__ = ["finish_job", "pause_job", "report_unread_events"]
+if TYPE_CHECKING:
+    from holon_actors.runtime.engine import Engine
+
+__all__ = ["count_job", "finish_job", "pause_job", "report_unread_events"]
+
+
+def count_job(
+    engine: Engine,
+    head: Head,
+    records: Iterable[Record],
+    error: BaseException | None,
+    now: float,
+    value: Any,
+) -> None:
+    """Add a job to the engine's `CallLog`. `now` is on the store's clock."""
+    spans = _spans(head, records, now)
+    engine._calls.add(head.flow, now - head.created_at, value, error, spans, head.id)
+
+
+def _spans(head: Head, records: Iterable[Record], now: float) -> Iterator[Span]:
+    for record in sorted(records, key=lambda record: record.seq):
+        yield Span(
+            id=record.seq,
+            parent=None,
+            path=record.kind,
+            name=record.name if record.kind == "step" else f"{record.kind} {record.name}".strip(),
+            start=record.started_at - head.created_at,
+            duration=(record.finished_at or now) - record.started_at,
+            status="failed" if record.status == "failed" else "succeeded",
+            error=record.error or None,
+            attempt=max(1, record.attempts),
+        )
 
 
 def finish_job(

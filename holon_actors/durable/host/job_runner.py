@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from contextvars import Context
 from functools import partial
@@ -14,6 +14,7 @@ from holon_actors.durable.claiming import (
     Capacity,
     Claimer,
     CrashedCode,
+    FlowRanges,
     HeldJobs,
     JobSpans,
     Leases,
@@ -26,33 +27,50 @@ from holon_actors.durable.claiming import (
     Timers,
     UnknownChildren,
 )
-from holon_actors.durable.client import NewJob
+from holon_actors.durable.client import Deletion, NewJob, StagedCalls, Unreadable
 from holon_actors.durable.connection import (
     POLL_S,
     BackgroundTasks,
+    Idle,
     PeriodicTask,
     SharedReads,
     StoreConnection,
 )
-from holon_actors.durable.host.changed_jobs import ChangedJobs
-from holon_actors.durable.host.cleanup import delete_expired, expired_range
+from holon_actors.durable.host.checking import check_job
 from holon_actors.durable.host.job_run import JobRun
 from holon_actors.durable.host.receipts import Receipts
-from holon_actors.durable.host.report import Report
-from holon_actors.durable.host.services import JobServices
+from holon_actors.durable.host.services import JobServices, Report, StepSlots, TimeSlice
 from holon_actors.durable.host.single_step_run import SingleStepRun
-from holon_actors.durable.host.step_slots import StepSlots
-from holon_actors.durable.host.time_slice import TimeSlice
 from holon_actors.durable.replay import Registry, can_find_cleanup, single_step_of
-from holon_actors.durable.rows import Head, JobInput, JobRows, Outcome, Peers, life_cycle, topics
+from holon_actors.durable.rows import (
+    Head,
+    JobInput,
+    JobRows,
+    Outcome,
+    Peers,
+    job_id_of,
+    keys,
+    life_cycle,
+    schedule_rows,
+    time_of,
+    topics,
+    unpack,
+)
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.flows.running import current_step
+from holon_actors.jobs import FINISHED
 from holon_actors.runtime import Engine
 from holon_actors.runtime.flow_spans import tracer_of
+from holon_actors.storage.store import Range, Row, Write
 from holon_actors.util.asyncio_private import quiet_shield
 
-__all__ = ["JobRunner"]
+__all__ = ["JobRunner", "StagedWatcher", "delete_expired"]
+
+
+_EXPIRED = 200  # in one call
+_EVERY_S = 1.0
+_LATE_S = 30.0  # by which the commit of a pause may follow its time
 
 T = TypeVar("T")
 R = TypeVar("R", JobRun, SingleStepRun)
@@ -61,7 +79,136 @@ _WAITING_MAX = 2_000  # jobs in memory; those that have waited longest are relea
 _SHARED_READS = 32  # few, as the input of a job may be large
 _LAST_WRITES_S = 5.0  # for which a shutdown waits for the store
 
+_STUCK = "the calls from transactions could not be applied"
+
 _log = logging.getLogger("holon_actors.durable")
+
+
+# Deletes the jobs and rows whose retention has expired, and the jobs that are marked for that.
+
+
+def expired_range(connection: StoreConnection, limit: int) -> Range:
+    """Return the range of what has expired."""
+    return keys.until(keys.EXPIRIES, connection.now(), limit)
+
+
+async def delete_expired(connection: StoreConnection, unreadable: Unreadable) -> float | Idle:
+    """Delete some jobs and rows that have expired. Returns the seconds until the next call."""
+    snapshot = await connection.read([expired_range(connection, _EXPIRED)])
+    (rows,) = snapshot.rows
+    at = len(keys.EXPIRIES) + 8
+    writes = [
+        Write(row.key, row.stamp, connection.new_row_version(), None, deletes=[row.key[at + 1 :]])
+        for row in rows
+        if row.key[at : at + 1] == b"r"
+    ]
+    writes = [await _renewal(connection, unreadable, each.deletes[0]) or each for each in writes]
+    applied = [connection.write(write) for write in writes]
+    has_deleted = any(await asyncio.gather(*applied))
+    heads = [keys.head(unpack(row.value)[0]) for row in rows if row.key[at : at + 1] == b"j"]
+    jobs = [
+        job
+        for job in map(unreadable.job_of, await connection.get(heads))
+        if job and job.head.expires_at is not None and job.head.expires_at <= snapshot.now + 1e-5
+    ]
+    if jobs:
+        has_deleted |= any(await Deletion(connection, unreadable).delete(jobs))
+    return 0.0 if len(rows) == _EXPIRED and has_deleted else Idle(_EVERY_S, timers=[keys.EXPIRIES])
+
+
+async def _renewal(connection: StoreConnection, unreadable: Unreadable, key: bytes) -> Write | None:
+    """Return the write that keeps the row of a deleted schedule, if its last job is unfinished."""
+    if not key.startswith(schedule_rows.STORED):
+        return None
+    (row,) = await connection.get([key])
+    match row and unpack(row.value):
+        case [None, _, int(last), name]:
+            wanted = keys.head(job_id_of(name, last))
+            job = unreadable.job_of(*await connection.get([wanted]))
+            if job is not None and job.head.status not in FINISHED:
+                now = time_of(connection.now())
+                return schedule_rows.reservation(name, row, now, connection.new_row_version(), last)
+    return None
+
+
+class ChangedJobs:
+    """Tries an engine's code on each job that is paused because its flow has changed, and continues
+    those that match. So neither a rollback nor a rolling deploy needs a manual step.
+    """
+
+    def __init__(self, claimer: Claimer, report: Report, engine: Engine, context: Context) -> None:
+        self._claimer = claimer
+        self._report = report
+        self._engine = engine
+        self._context = context
+        self._flows = FlowRanges(keys.CHANGED)
+        self._since = 0.0
+        self._versions: set[tuple[object, ...]] = set()  # of the flows of all engines
+        self._mismatches: dict[tuple[object, ...], float] = {}  # with the time of each
+
+    def note_mismatch(self, head: Head) -> None:
+        """Note that a job does not match the code of this engine."""
+        self._mismatches[self._mismatch_key(head)] = self._claimer.connection.now()
+
+    def _mismatch_key(self, head: Head) -> tuple[object, ...]:
+        return head.nonce, head.steps_done, self._claimer.flow_of(head)
+
+    def ranges(self) -> list[Range]:
+        """Return ranges that are empty while there is no such job."""
+        return [keys.under(keys.CHANGED, 1)]
+
+    async def retry(self) -> float | Idle:
+        """Try the jobs that have paused since the last call. Returns the seconds until the next."""
+        connection = self._claimer.connection
+        versions = {
+            tuple(each) for lease in self._claimer.leases.peers.leases for each in lease.flows
+        }
+        if versions != self._versions:  # older jobs may now be for this engine
+            self._versions = versions
+            self._since = 0.0
+        since = self._since
+        now = connection.now()
+        is_complete = True
+        flows = self._flows
+        flows.set_flows(self._claimer.flow_names())
+        found = None
+        while found is None:
+            gaps = await self._claimer.read(flows.gaps())
+            found = flows.take_gaps(gaps.rows)
+        prefixes = flows.in_use.values()
+        if not prefixes:
+            return Idle(_EVERY_S)
+        ranges = [Range(each + keys.time(since), keys.after(each)) for each in prefixes]
+        firsts = await self._claimer.read([each._replace(limit=1) for each in ranges])
+        for wanted in (each for each, rows in zip(ranges, firsts.rows, strict=True) if rows):
+            async for rows in connection.scan(wanted, 100):
+                for job in await self._claimer.jobs(unpack(row.value)[0] for row in rows):
+                    if job is not None:
+                        is_complete &= await self._try(job)
+        if is_complete:
+            self._since = now - _LATE_S
+            self._mismatches = {
+                key: at for key, at in self._mismatches.items() if at > now - 2 * _LATE_S
+            }
+        return Idle(_EVERY_S) if is_complete else _EVERY_S
+
+    async def _try(self, job: JobRows) -> bool:
+        """Continue a job if it matches. Returns False if it has to be retried."""
+        head = job.head
+        flow = self._claimer.flow_of(head)
+        is_changed = head.pause_reason == "flow-changed"
+        if flow is None or not is_changed or self._mismatch_key(head) in self._mismatches:
+            return True
+        if not self._claimer.capacity.takes_jobs:
+            return False
+        pause = await check_job(self._claimer.connection, self._engine, flow, head, self._context)
+        if pause is not None:
+            self.note_mismatch(head)
+        elif (claimed := self._claimer.claim(job)) is None:
+            return False
+        elif await claimed:
+            self._report.continued(head)
+        return True
 
 
 class JobRunner:
@@ -406,3 +553,46 @@ def _steps_of(run: JobRun | SingleStepRun) -> list[str]:
     if isinstance(run, SingleStepRun):
         return run.running_steps
     return [call.name for call in run.operations.steps]
+
+
+class StagedWatcher:
+    """A `Watcher` of the poller. It works beside the polls, so that many calls delay no claim."""
+
+    timers: Sequence[bytes] = ()
+
+    def __init__(self, calls: StagedCalls, runner: JobRunner) -> None:
+        self._connection = runner.connection
+        self._calls = calls
+        self._last_keys: set[bytes] = set()
+        self._tasks = runner.tasks
+        self._on_applied = runner.poll_soon
+        self._is_busy = False
+        self._failure = ""
+
+    def ranges(self) -> list[Range]:
+        """Return what the next poll reads for it."""
+        return [] if self._is_busy else [self._calls.next_range()]
+
+    def note_rows(self, rows: Sequence[Sequence[Row]]) -> None:
+        """Take the rows of those ranges."""
+        for found in rows:
+            before, self._last_keys = self._last_keys, {row.key for row in found}
+            if before - self._last_keys:
+                self._connection.note_success(_STUCK)
+        if any(rows):
+            self._connection.watch(_STUCK)
+            self._is_busy = True
+            self._tasks.spawn(self._apply(rows[0]))
+
+    async def _apply(self, rows: Sequence[Row]) -> None:
+        try:
+            if await self._calls.apply(rows):
+                self._on_applied()
+            else:  # all of them are skipped
+                self._connection.note_success(_STUCK)
+        except ConfigError as error:
+            if str(error) != self._failure:
+                _log.error("calls from transactions cannot be applied, retrying: %s", error)
+            self._failure = str(error)
+        finally:
+            self._is_busy = False

@@ -2,33 +2,273 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable
+import asyncio
+import logging
+import re
+from collections import Counter
+from collections.abc import Awaitable, Callable, Mapping
 from contextvars import Context
 from dataclasses import dataclass
+from heapq import heappop, heappush
+from itertools import count
+from math import inf
 from typing import Any, Protocol, TypeVar
 
+from holon_actors.actors.system import is_simulated
 from holon_actors.durable.claiming import (
     Capacity,
     CrashedCode,
     HeldJobs,
     JobSpans,
     Leases,
+    Limits,
     OwnedJob,
 )
 from holon_actors.durable.client import NewJob
+from holon_actors.durable.codec import error_text, load_error
 from holon_actors.durable.connection import BackgroundTasks, SharedReads, StoreConnection
+from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.host.receipts import Receipts
-from holon_actors.durable.host.report import Report
-from holon_actors.durable.host.step_slots import StepSlots
-from holon_actors.durable.host.time_slice import TimeSlice
-from holon_actors.durable.replay import Pause, Registry
-from holon_actors.durable.rows import Head, JobInput, Outcome
+from holon_actors.durable.replay import Call, Pause, Registry, Step, defines_another
+from holon_actors.durable.rows import Event, Head, JobInput, Outcome
+from holon_actors.errors import Rejected
 from holon_actors.flows import Flow
+from holon_actors.runtime import Engine
+from holon_actors.runtime.errors import WrongIsolation
+from holon_actors.runtime.execution import Execution
+from holon_actors.runtime.scoped_calls import reported_to_sentry
 from holon_actors.serving.catalog import module_of
+from holon_actors.util.tracebacks import is_logged, short_text
 
-__all__ = ["JobServices", "Runner"]
+__all__ = ["JobServices", "Report", "Runner", "StepSlots", "TimeSlice"]
+
+
+SLICE_S = 0.05  # in one iteration of the event loop; a commit takes several
+_WOKEN = 64  # for one iteration
+
+_VERSION = re.compile(r"[._]?v?\d+|[._](old|new|legacy)\b")  # in the name of a module
 
 T = TypeVar("T")
+
+_log = logging.getLogger("holon_actors.durable")
+
+
+# Where the steps of an engine run, and the slots that they wait for.
+
+
+class StandIn(Protocol):
+    """Runs the steps of a test. They skip `rate_limit` and `throttle`, which use real time."""
+
+    def submit(self, engine: Engine, head: Head, call: Call) -> Execution[Any]:
+        """Start an attempt of a step."""
+
+
+class StepSlots:
+    """The `Engine` that runs steps, its slots, and the limits of single steps."""
+
+    def __init__(
+        self,
+        connection: StoreConnection,
+        tasks: BackgroundTasks,
+        engine: Engine,
+        *,
+        engine_id: str,
+        max_concurrency: int,
+    ) -> None:
+        self.engine = engine
+        self.stand_in: StandIn | None = None
+        self.limits = Limits(connection, engine_id, tasks.spawn, max_concurrency)
+
+    def is_in_process(self, step: Step) -> bool:
+        """Return whether a step runs in a worker process."""
+        try:
+            placement = self.engine._isolations.placement_of(step.flow, step.isolation)
+        except WrongIsolation:  # the step fails with it when it is called
+            return False
+        return placement.isolation == "process"
+
+
+# Limits how long turns and replays keep the event loop without a break.
+#
+# Each of them may be short, but hundreds can be ready at once. Without a limit they delay all else
+# on the loop: commits, replies, timers, heartbeats of the actor system, and health checks. They
+# would also cost the lease of an engine whose store no lease keeper can open.
+
+
+class TimeSlice:
+    """The time of one iteration of the event loop. Work that finds it over waits in FIFO order."""
+
+    def __init__(
+        self, loop: asyncio.AbstractEventLoop, clock: Callable[[], float], context: Context
+    ) -> None:
+        self._loop = loop
+        self._clock = clock
+        self._context = context
+        self._deadline = inf if is_simulated(loop) else None  # there, work takes no time
+        self._is_scheduled = False
+        self._arrivals = count()
+        self._waiting: list[tuple[int, asyncio.Future[bool]]] = []
+
+    def is_over(self) -> bool:
+        """Return whether further work has to `wait`. The first call starts the slice."""
+        if self._deadline is not None:
+            return self._clock() > self._deadline
+        self._deadline = self._clock() + SLICE_S
+        self._renew_soon()
+        return False
+
+    async def wait(self) -> None:
+        """Return when there is time for more work."""
+        arrival = next(self._arrivals)
+        is_first = False
+        while self.is_over() and not is_first:  # or new work could always use up the slice
+            future: asyncio.Future[bool] = self._loop.create_future()
+            heappush(self._waiting, (arrival, future))
+            is_first = await future
+
+    def _renew_soon(self) -> None:
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            self._loop.call_soon(self._renew, context=self._context)
+
+    def _renew(self) -> None:
+        self._deadline = None
+        self._is_scheduled = False
+        woken = 0
+        while self._waiting and woken < _WOKEN:
+            if not (future := heappop(self._waiting)[1]).done():
+                future.set_result(woken == 0)
+                woken += 1
+        if woken:
+            self._renew_soon()
+
+
+def _may_be_one_module(one: str, other: str) -> bool:
+    """A script has no name of its own, and processes may import a module from different roots."""
+    shorter, longer = sorted((one, other), key=len)
+    is_script = not {one, other}.isdisjoint(("__main__", "__mp_main__"))
+    return is_script or f".{longer}".endswith(f".{shorter}")
+
+
+def _are_versions(one: str, other: str) -> bool:
+    """Return whether two modules differ only by a version, as `orders` and `orders_v2` do."""
+    return _may_be_one_module(_VERSION.sub("", f".{one}")[1:], _VERSION.sub("", f".{other}")[1:])
+
+
+class Report:
+    """The counts of one engine since its start."""
+
+    def __init__(self) -> None:
+        self.finished: Counter[tuple[str, str]] = Counter()  # by flow and status
+        self.paused: Counter[tuple[str, str]] = Counter()  # by flow and reason
+        self.invalid_events: Counter[str] = Counter()  # by flow
+        self.missed: Counter[str] = Counter()  # by schedule
+        self._mislabelled: set[str] = set()
+        self._modules: dict[tuple[object, ...], Pause | None] = {}  # results of `check_module`
+
+    def job_unloaded(self, head: Head) -> None:
+        """Note a job that has finished or paused."""
+        if head.status == "paused":
+            self.paused[head.flow, head.pause_reason or ""] += 1
+            paused = JobPaused(head.id, head.pause_reason or "", head.step, head.error)
+            with reported_to_sentry(paused, head.flow, head.id):
+                _log.warning("job %r is paused (%s): %s", head.id, head.pause_reason, head.error)
+        elif head.stopped_at is not None:
+            self.finished[head.flow, head.status] += 1
+
+    def job_failed(self, head: Head, outcome: Outcome, raised: Mapping[str, BaseException]) -> None:
+        """Log the error of a job. Unless it is among those that were `raised` in this process, its
+        traceback is only text, in a note.
+        """
+        error = raised.get(error_text(outcome.data))
+        if error is None:
+            error = load_error(outcome.data)
+        message = "job %r of flow %r has failed: %r", head.id, head.flow, short_text(head.error)
+        if isinstance(error, Rejected):
+            _log.info(*message)
+            return
+        with reported_to_sentry(error, head.flow, head.id) as exc_info:
+            if is_logged(error, head.id):
+                _log.info(*message)
+            else:
+                _log.error(*message, exc_info=exc_info)
+
+    def job_stopped(self, head: Head, outcome: Outcome) -> None:
+        """Note a job that has timed out or was cancelled without being claimed."""
+        self.job_unloaded(head)
+        if head.status == "failed":
+            self.job_failed(head, outcome, {})
+
+    def job_lost(self, head: Head) -> None:
+        """Note a job whose write was rejected."""
+        _log.warning("job %r was terminated, or taken over by another engine", head.id)
+
+    def skipped_cleanup(self, head: Head, pause: Pause) -> None:
+        """Note a job that was cancelled while it was paused, and has paused again."""
+        _log.warning("job %r stops without running its cleanup: %s", head.id, pause.detail)
+
+    def interrupted(self, head: Head, step: Step, error: BaseException) -> None:
+        """Note a step that a signal has interrupted."""
+        _log.warning("job %r: a signal has interrupted step %r: %r", head.id, step.name, error)
+
+    def check_labels(self, step: Step, head: Head, labels: frozenset[str]) -> None:
+        """Warn once of a step that a durable function calls on an engine without its labels."""
+        missing_labels = ", ".join(sorted(set(step.flow.meta.requires) - labels))
+        if missing_labels and step.name not in self._mislabelled:
+            self._mislabelled.add(step.name)
+            _log.warning(
+                "step %r requires %s, but runs on an engine without that: give `requires` to the"
+                " durable function %r, or call the step through flows.child",
+                step.name,
+                missing_labels,
+                head.flow,
+            )
+
+    def check_module(self, head: Head, submitted: str | None, flow: Flow[Any, Any]) -> Pause | None:
+        """Warn once if jobs were submitted for another module's flow of this name. It may only have
+        moved, so the result is a pause only if that module still has it.
+        """
+        key = head.flow, submitted, flow
+        if submitted is None or key in self._modules:
+            return self._modules.get(key)
+        self._modules[key] = None
+        own = module_of(flow)
+        are_related = _may_be_one_module if flow.meta.version is None else _are_versions
+        if own is not None and not are_related(submitted, own):
+            origin = f"was submitted for the flow {head.flow!r} of the module {submitted!r}"
+            advice = (
+                "unless the flow has moved, give one of them a different name with @flow(name=...)"
+            )
+            if defines_another(submitted, flow, head.flow):
+                detail = f"it {origin}, and needs force to run that of {own!r}: {advice}"
+                self._modules[key] = Pause("flow-changed", None, detail)
+            else:
+                _log.warning("job %r %s, but runs that of %r: %s", head.id, origin, own, advice)
+        return self._modules[key]
+
+    def continued(self, head: Head) -> None:
+        """Note a paused job that matches this engine's code."""
+        _log.info("job %r matches the code of this engine, and continues", head.id)
+
+    def missed_times(self, schedule: str, number: int, reason: str) -> None:
+        """Note times of a schedule that never get a job."""
+        self.missed[schedule] += number
+        _log.warning("schedule %r skips %d missed time(s): %s", schedule, number, reason)
+
+    def unread_event(self, head: Head, event: Event) -> None:
+        """Note a job that has finished with an event in its inbox."""
+        _log.warning(
+            "job %r has finished without receiving event %r: `describe` shows its unread events",
+            head.id,
+            event.name,
+        )
+
+    def invalid_event(self, head: Head, event: Event) -> None:
+        """Note an event that was rejected as invalid."""
+        self.invalid_events[head.flow] += 1
+        _log.warning(
+            "job %r: event %r is rejected as invalid: %r", head.id, event.name, event.error
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -14,7 +14,7 @@ from typing import Any, Literal, TypeVar
 
 from holon_actors.durable.claiming import Release
 from holon_actors.durable.codec import values
-from holon_actors.durable.host.job_calls import count_job
+from holon_actors.durable.host.final_states import count_job
 from holon_actors.durable.host.job_output import JobOutput, StepOutput
 from holon_actors.durable.host.job_run import JobRun
 from holon_actors.durable.host.journal import record_of

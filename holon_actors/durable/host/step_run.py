@@ -8,18 +8,20 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from signal import SIGINT, SIGTERM
+from subprocess import CalledProcessError
 from typing import Any, NamedTuple, Protocol, TypeVar
 
 from holon_transports.errors import CodecError
 
 from holon_actors.durable.claiming import Release
 from holon_actors.durable.codec import values
-from holon_actors.durable.host.interruptions import is_interruption
+from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.host.job_output import StepOutput
 from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.receipts import Committed, RolledBack
 from holon_actors.durable.host.services import JobServices
-from holon_actors.durable.host.timeouts import Timeouts
+from holon_actors.durable.host.waits import Waits
 from holon_actors.durable.replay import Call, Limit, Pause, Permit, Step, pause_for
 from holon_actors.durable.rows import Head, Record, life_cycle
 from holon_actors.flows import active_probe
@@ -30,19 +32,112 @@ from holon_actors.runtime.errors import (
     EngineClosed,
     ExecutionCancelled,
     ExecutorCrashed,
+    FlowExited,
     WorkerCrashed,
+    WorkerStartError,
 )
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.submission import submit_valid
+from holon_actors.runtime.worker_process import WorkerDied
 from holon_actors.serving.errors import OutcomeUnknown
 
-__all__ = ["RunningJob", "StartedStep", "StepRun"]
+__all__ = ["RunningJob", "StartedStep", "StepRun", "Timeouts"]
+
+
+_NO_WORK = ("timeout", "loop")
+
+_EXIT_CODES = (-SIGTERM, -SIGINT)
 
 T = TypeVar("T")
 
 # For steps in worker processes that have no limit of their own: a process for each slot of the
 # engine would be too many.
 _PROCESSES = Limit("processes", max(4, os.cpu_count() or 1), "worker processes")
+
+
+# Starts the timer of a `timeout` when the work within it begins.
+#
+# As on an `Engine`, the wait for a limit around the timeout does not count, nor that for a slot of
+# the engine. The wait for a limit within it does. Until then the timeout has no record.
+
+
+class Timeouts:
+    """The timeouts of one job whose timers have not started."""
+
+    def __init__(self, connection: StoreConnection, journal: Journal, waits: Waits) -> None:
+        self._connection = connection
+        self._journal = journal
+        self._waits = waits
+        self._waiting: dict[object, Call] = {}  # by their watches
+
+    def add(self, timeout: Call) -> None:
+        """Start a timer, unless all that is within it has still to begin."""
+        watch = timeout.subject[1]
+        inside = [call for call in watch.calls if not call.future.done()]
+        if any(call.kind in ("step", "loop") for call in inside) and not any(map(_runs, inside)):
+            self._waiting[watch] = timeout
+        else:
+            self._start(timeout)
+
+    def note_accepted(self, call: Call) -> None:
+        """Start the timers around a call that waits for no limit."""
+        if call.kind != "step" and call.kind not in _NO_WORK:
+            self.start_around(call)
+
+    def start_around(self, call: Call, passed: int | None = None) -> None:
+        """Start the timers around a call. With `passed`, only those that are within no more than
+        that many of its permits.
+        """
+        for watch in call.place.watches if self._waiting else ():
+            timeout = self._waiting.get(watch)
+            if timeout is not None and (passed is None or len(timeout.place.permits) <= passed):
+                self._start(self._waiting.pop(watch))
+
+    def start_all(self) -> None:
+        """Start all timers, as no step is left that would."""
+        for timeout in self._waiting.values():
+            self._start(timeout)
+        self.clear()
+
+    def remove(self, call: Call) -> None:
+        """Forget a call, if it is a timeout that has not started."""
+        if call.kind == "timeout":
+            self._waiting.pop(call.subject[1], None)
+
+    def clear(self) -> None:
+        """Forget all timeouts."""
+        self._waiting.clear()
+
+    def _start(self, timeout: Call) -> None:
+        record = self._journal.start_attempt(timeout, "waiting")
+        record.due = self._connection.due_in(timeout.subject[0])
+        self._waits.add(timeout)
+
+
+def _runs(call: Call) -> bool:
+    return call.record is not None and call.record.status in ("running", "waiting")
+
+
+# Recognizes the errors of steps that a shutdown signal has caused.
+#
+# A process manager may send the signal to all processes of a service, and a terminal sends it to
+# the programs that a step has started. Such a step was interrupted, and has not failed.
+
+
+def is_interruption(error: BaseException, *, is_draining: bool) -> bool:
+    """Return whether a signal has interrupted a step. Other processes may exit before the engine
+    drains. An error that often has another cause counts only afterwards.
+    """
+    cause = error.__cause__
+    if isinstance(error, WorkerCrashed):
+        return error.exit_code in _EXIT_CODES
+    if isinstance(error, WorkerStartError):
+        return is_draining or (isinstance(cause, WorkerDied) and cause.exit_code in _EXIT_CODES)
+    if isinstance(error, FlowExited):
+        return is_draining and isinstance(cause, KeyboardInterrupt)
+    if isinstance(error, CalledProcessError):
+        return error.returncode == -SIGINT or (is_draining and error.returncode == -SIGTERM)
+    return False
 
 
 class _Interrupted(BaseException):

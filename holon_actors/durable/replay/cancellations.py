@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from types import FrameType
 from typing import Any
 
-from holon_actors.durable.replay import cancel_scopes
+from holon_actors.durable.replay import job_loop
 from holon_actors.durable.replay.tasks import JobTask
 from holon_actors.util.asyncio_private import (
     awaited_by,
@@ -110,7 +110,7 @@ class Cancellations:
         running = asyncio.current_task(task.get_loop())
         if (source := self._passing) is not None:
             self._take(task, _Request(source.request.level, message, source))
-        elif (scope := cancel_scopes.scope_in(caller)) is not None:
+        elif (scope := job_loop.scope_in(caller)) is not None:
             self._cancel_for_scope(task, message, scope)
         elif (group := task_group_in(caller)) is None:
             level = running.level() if isinstance(running, JobTask) else 0
@@ -124,9 +124,9 @@ class Cancellations:
             task.cancel_now(message)
 
     def _cancel_for_scope(self, task: JobTask, message: Any, scope: Any) -> None:
-        is_own = cancel_scopes.host_of(scope) is task
-        request = _Request(cancel_scopes.level_of(scope, task), message, scope=scope, is_own=is_own)
-        if cancel_scopes.polls_for_cancellation(task):
+        is_own = job_loop.host_of(scope) is task
+        request = _Request(job_loop.level_of(scope, task), message, scope=scope, is_own=is_own)
+        if job_loop.polls_for_cancellation(task):
             self._deliver(task, request)
             return
         if any(each.scope is scope for each in self.deferred.get(task, ())):
@@ -155,9 +155,9 @@ class Cancellations:
 
     def take_back(self, task: JobTask, caller: FrameType) -> int:
         """Return how many cancellations an `uncancel` takes back: those that were delivered."""
-        if cancel_scopes.scope_in(caller) is not None:
+        if job_loop.scope_in(caller) is not None:
             every = self._by_scopes.get(task, [])
-            kept = [each for each in every if cancel_scopes.host_of(each.request.scope)]
+            kept = [each for each in every if job_loop.host_of(each.request.scope)]
             self._by_scopes[task] = kept
             return len(every) - len(kept)
         group = task_group_in(caller)
@@ -296,7 +296,7 @@ class Cancellations:
 def _is_obsolete(task: JobTask, request: _Request) -> bool:
     if request.failed_group is not None:
         return is_exiting(request.failed_group)
-    if request.scope and (task.done() or not cancel_scopes.reaches(request.scope, task)):
+    if request.scope and (task.done() or not job_loop.reaches(request.scope, task)):
         return True
     earlier = request.repeats
     return earlier is not None and task.cancels_received > earlier.cancels_received

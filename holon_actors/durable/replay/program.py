@@ -6,20 +6,20 @@ import asyncio
 from collections.abc import Callable, Iterable
 from contextvars import Context, copy_context
 from hashlib import blake2b
-from typing import Any, NamedTuple, NoReturn
+from types import NoneType, UnionType
+from typing import Any, NamedTuple, NoReturn, Union, get_args, get_origin
 
 from holon_transports.errors import CodecError
 
 from holon_actors.durable.codec import Histories, input_digest, load_error, values
-from holon_actors.durable.replay.calls import Call, Key, Permit, Place, current_place
-from holon_actors.durable.replay.compiling import compiled, reject_key_limits
+from holon_actors.durable.replay.calls import Call, Key, Permit, Place, Step, current_place
+from holon_actors.durable.replay.compiling import compiled, only_step_of, reject_key_limits
 from holon_actors.durable.replay.failures import Causes, Failures
-from holon_actors.durable.replay.job_code import JobCode
+from holon_actors.durable.replay.job_code import JobCode, LostEvents, Unawaited
 from holon_actors.durable.replay.job_loop import Unwind
 from holon_actors.durable.replay.matching import Pause, Replay, Start
 from holon_actors.durable.replay.submissions import Submission, submit_as_step
 from holon_actors.durable.replay.tasks import current_job_task
-from holon_actors.durable.replay.unused import LostEvents, Unawaited
 from holon_actors.durable.rows import Head, JobInput, JobSpan, Kind, Record
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Context as FlowContext
@@ -36,12 +36,27 @@ from holon_actors.runtime.outcomes import error_of_run
 from holon_actors.trace_context import TraceContext, current_trace
 from holon_actors.util.asyncio_private import running_loop
 
-__all__ = ["BUSY", "Finished", "Program", "ReadResult", "enter_job", "key_of", "pause_for"]
+__all__ = [
+    "BUSY",
+    "Finished",
+    "Program",
+    "ReadResult",
+    "enter_job",
+    "key_of",
+    "pause_for",
+    "single_step_of",
+]
+
 
 BUSY = "busy"  # `advance` has more to do
 _RESULTS_PER_TURN = 200  # so that a long replay does not block the event loop
 _BATCHES_PER_BREAK = 200
 _NOTED_MAX = 5
+
+_ABSENT: Any = None  # the program, and the future for which its code waits
+_CACHE = "_single_step"  # in a flow
+_TYPES = (object, NoneType, bool, int, float, str, bytes, list, tuple, set, dict)
+_BUILT_IN = (Any, None, ..., Union, UnionType, *_TYPES)
 
 
 class ReadResult(NamedTuple):
@@ -413,3 +428,63 @@ def _raisable(error: Exception) -> Exception:
     wrapped = RuntimeError(f"a step raised {error!r}")
     wrapped.__cause__ = error
     return wrapped
+
+
+# Finds the one call of a job whose flow is a plain function, without running a `Program`.
+
+
+class SingleStep(NamedTuple):
+    """The step whose result is that of the job, if its first attempt succeeds."""
+
+    step: Step
+    has_built_in_hints: bool
+
+    def may_run_user_code(self, given: JobInput) -> bool:
+        """Return whether reading an input may call the application's validators or classes."""
+        has_validation = not (self.has_built_in_hints or values.is_validated(given.value))
+        return has_validation or any(
+            map(values.has_classes, filter(None, (given.value, given.context)))
+        )
+
+    def first_call(
+        self, flow: Flow[Any, Any], head: Head, given: JobInput, context: Context
+    ) -> Call | None:
+        """Return the call that the job's program would make, in `context`. Returns None if the
+        input has a fault, which the program then reports.
+        """
+        step = self.step
+        try:
+            value = context.run(values.load_input, given.value, flow)
+            context.run(enter_job, head, given)
+            digest = input_digest(step.flow, value)
+        except BaseException:  # noqa: BLE001  # a validator may even call `sys.exit`
+            return None
+        place = Place(_ABSENT, head.nonce.hex())
+        has_effects = not step.flow.meta.pure
+        call = Call("step", step.name, digest, has_effects, place, _ABSENT, step, value, context)
+        call.key = key_of(call)
+        context.run(current_step.set, StepInfo(head.id, call.key.text, head.key))
+        return call
+
+
+def single_step_of(flow: Flow[Any, Any]) -> SingleStep | None:
+    """Return the step of a function, or of a `retry` of one, unless it has to wait for limits."""
+    known = vars(flow)
+    if _CACHE not in known:
+        step = only_step_of(flow)
+        known[_CACHE] = step and SingleStep(step, _has_built_in_hints(step.flow))
+    found: SingleStep | None = known[_CACHE]
+    return found
+
+
+def _has_built_in_hints(flow: Flow[Any, Any]) -> bool:
+    body: Any = flow.body
+    try:
+        hints = body.contract.hints
+    except Exception:  # noqa: BLE001  # an annotation is any expression
+        return False
+    return all(_is_built_in(hints[name]) for name in hints.keys() - {"return"})
+
+
+def _is_built_in(hint: Any) -> bool:
+    return (get_origin(hint) or hint) in _BUILT_IN and all(map(_is_built_in, get_args(hint)))

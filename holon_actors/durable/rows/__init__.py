@@ -27,13 +27,13 @@ from holon_actors.durable.rows.job_rows import (
     CLOCKS_DIFFER_S,
     INBOX_MARKERS,
     JobRows,
+    JobSpan,
     child_nonce,
     event_write,
     expiry_of,
     marker_for,
     request_to,
 )
-from holon_actors.durable.rows.job_span import JobSpan
 from holon_actors.durable.rows.key_queues import KeyLimits, KeyQueue, QueueState, Turn, notice_for
 from holon_actors.durable.rows.layouts import (
     HOLON_VERSION,
@@ -56,7 +56,7 @@ from holon_actors.durable.rows.resuming import (
     only_with_force,
     share_places,
 )
-from holon_actors.durable.rows.schedule_layouts import (
+from holon_actors.durable.rows.schedule_rows import (
     SCHEDULING,
     ScheduleRow,
     declared_by,

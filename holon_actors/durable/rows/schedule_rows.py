@@ -14,16 +14,61 @@ from dataclasses import dataclass, field, replace
 
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.job_rows import expiry_of
-from holon_actors.durable.rows.layouts import HOLON_VERSION, pack, unpack
+from holon_actors.durable.rows.layouts import HOLON_VERSION, Layout, Lease, pack, unpack
 from holon_actors.durable.rows.peers import Peers
-from holon_actors.durable.rows.schedule_layouts import ScheduleRow
-from holon_actors.durable.rows.schedule_times import SECOND, time_of
+from holon_actors.durable.rows.schedule_times import SECOND, Times, job_id_of, time_of
 from holon_actors.storage.store import ABSENT, Row, Write
+
+__all__ = ["SCHEDULING", "ScheduleRow", "declared_by", "schedule_key"]
+
+
+# In `Lease.capabilities`: the cron expression, interval and time zone of each schedule, by name.
+SCHEDULING = "schedules"
 
 STORED = b"r"
 DUE = b"yd"
 
 _RESERVED_S = 60.0
+
+
+# The rows of schedules, in format 1.
+
+
+@dataclass(slots=True)
+class ScheduleRow(Layout):
+    """A schedule. This row guards the writes that create its jobs, and outlives them. Times are in
+    microseconds.
+    """
+
+    name: str
+    flow: str
+    cron: str | None
+    every: int | None
+    tz: str
+    decided: int  # no time up to this one gets a further job
+    last: int | None = None  # the time of its last job
+    missed: int = 0
+
+    @property
+    def times(self) -> Times:
+        """The times of the schedule."""
+        return Times(self.cron, self.every, self.tz)
+
+    @property
+    def last_job(self) -> str | None:
+        """The id of its last job."""
+        return None if self.last is None else job_id_of(self.name, self.last)
+
+
+def schedule_key(name: str) -> bytes:
+    """Return the key of a schedule's row."""
+    return keys.SCHEDULES + keys.text(name)
+
+
+def declared_by(lease: Lease, name: str) -> Times | None:
+    """Return the times with which an engine declares a schedule, if it does."""
+    found = lease.capabilities.get(SCHEDULING, {}).get(name)
+    return None if found is None else Times(*found[:3])
 
 
 @dataclass(slots=True)

@@ -9,13 +9,35 @@ from datetime import UTC, datetime, timedelta, tzinfo
 from itertools import count
 from zoneinfo import ZoneInfo
 
-from holon_actors.durable.rows.cron_moments import moments_after
+from cronsim import CronSim
 
 __all__ = ["SECOND", "Times", "job_id_of", "moment_of", "schedule_of", "time_of"]
+
 
 SECOND = 1_000_000
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z")
+
+
+def moments_after(expression: str, start: datetime) -> Iterator[datetime]:
+    """Yield the moments after `start`, in its time zone. One may repeat, and from the second pass
+    of a repeated hour, some may lie in the first.
+    """
+    fields = expression.split()
+    has_seconds = len(fields) == 6
+    if not has_seconds or fields[1].startswith("*") or fields[2].startswith("*"):
+        yield from CronSim(expression, start)
+        return
+    # `cronsim` treats only expressions without seconds as times of day.
+    for local in CronSim(expression, start.replace(tzinfo=None)):
+        moment = local.replace(tzinfo=start.tzinfo, fold=0)
+        while _is_skipped(moment):
+            moment = moment.replace(second=0) + timedelta(minutes=1)
+        yield moment
+
+
+def _is_skipped(moment: datetime) -> bool:
+    return moment.astimezone(UTC).astimezone(moment.tzinfo) != moment
 
 
 def time_of(seconds: float) -> int:

@@ -7,8 +7,7 @@ from holon_actors.durable.schedules.schedule_client import ScheduleClient
 from holon_actors.util.lazy_names import on_first_use
 
 if TYPE_CHECKING:
-    from holon_actors.durable.schedules.scheduler import Scheduler, declare
-    from holon_actors.durable.schedules.stored_scheduler import StoredScheduler
+    from holon_actors.durable.schedules.scheduler import Scheduler, StoredScheduler, declare
 else:
     __getattr__, __dir__ = on_first_use(__name__)
 

@@ -1,4 +1,4 @@
-"""Creates the jobs of the schedules that an engine declares.
+"""Fires the schedules that an engine declares, and those that clients have stored.
 
 All engines that declare a schedule try to. One write advances the schedule's row and stores the
 jobs, so that one of them succeeds, and a crash loses nothing.
@@ -9,50 +9,375 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Callable, Iterable, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextvars import Context
-from dataclasses import astuple, replace
-from typing import TYPE_CHECKING, Any, NamedTuple
+from dataclasses import astuple, dataclass, field, replace
+from typing import Any, NamedTuple
 
-from holon_actors.durable.client import NewJob, new_job
-from holon_actors.durable.connection import POLL_S, Idle, StoreConnection
+from holon_actors.durable.claiming import IDLE_POLL_S, Capacity, FlowRanges, Leases
+from holon_actors.durable.client import NewJob, SubmitOptions, new_job
+from holon_actors.durable.codec import encode_input
+from holon_actors.durable.connection import POLL_S, Idle, PeriodicTask, StoreConnection
+from holon_actors.durable.host import Report
 from holon_actors.durable.replay import Registry
 from holon_actors.durable.rows import (
     SCHEDULING,
     SECOND,
     Head,
+    JobInput,
     Peers,
     ScheduleRow,
     declared_by,
     job_id_of,
     keys,
     schedule_key,
+    schedule_of,
     schedule_rows,
     time_of,
+    unpack,
 )
-from holon_actors.durable.schedules.planning import BATCH, Plan, plan
+from holon_actors.durable.schedules.planning import BATCH, Plan, after_plan, plan
 from holon_actors.durable.schedules.schedule import Schedule
 from holon_actors.durable.schedules.scheduled_jobs import (
     BATCH_BYTES,
+    default_input,
     holds_up_schedule,
     rows_of_jobs,
     warn_if_time_replaces_default,
 )
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, FlowInputError
-from holon_actors.storage.store import ABSENT, Row, Write
+from holon_actors.storage.store import ABSENT, Range, Row, Write
 from holon_actors.typed_values.setting_checks import require
 
-if TYPE_CHECKING:
-    from holon_actors.durable.claiming import Capacity, Leases
-    from holon_actors.durable.connection import PeriodicTask
-    from holon_actors.durable.host import Report
+__all__ = ["Scheduler", "StoredScheduler", "declare"]
 
-__all__ = ["Scheduler", "declare"]
+
+_PAGE = 1_000  # due schedules of one flow in one round
+_WOKEN_MAX = 10_000  # names; other schedules find out at their next check
+_STALL = 5 * SECOND  # between two batches, beyond which the engine has not kept working
+_SKIPPED_S = 60.0  # after which an engine looks again at schedules that it could not read
+_ASLEEP = Idle(3_600.0)  # the poll triggers the task
+_ANY_VERSION = keys.version(None, is_any=True)
 
 _POLL_INTERVAL_S = 10.0  # the longest sleep, as a clock may be set
 
 _log = logging.getLogger("holon_actors.durable")
+
+
+# Creates the jobs of stored schedules.
+#
+# An engine keeps no schedule in memory. Its poll asks whether one of its flows has a due one, and a
+# periodic task then fires them in batches. As with declared schedules, one write advances a
+# schedule's row and stores its jobs, so one engine succeeds and a crash loses nothing.
+
+
+@dataclass(slots=True)
+class _Firing:
+    """A schedule of a batch, and what becomes of its times."""
+
+    row: Row
+    schedule: schedule_rows.StoredSchedule
+    flow: Flow[Any, Any]
+    waits_since: int | None = None  # the creation of its last job, if that holds it up
+    plan: Plan = field(init=False)
+
+
+class StoredScheduler:
+    """The stored schedules, on one engine. It is the `Watcher` of the engine's poller."""
+
+    def __init__(
+        self,
+        *,
+        connection: StoreConnection,
+        registry: Registry,
+        leases: Leases,
+        capacity: Capacity,
+        report: Report,
+        on_created: Callable[[], None],
+    ) -> None:
+        self.periodic_task = PeriodicTask("stored-schedules", self._work)
+        self.timers: Sequence[bytes] = ()
+        self._connection = connection
+        self._registry = registry
+        self._leases = leases
+        self._capacity = capacity
+        self._report = report
+        self._on_created = on_created
+        self._flows = FlowRanges(schedule_rows.DUE)
+        self._gaps = 0  # among the ranges of the current poll
+        self._has_any = False  # the store has had a schedule, of any flow
+        self._is_due = False
+        self._woken: dict[str, None] = {}  # the names of those whose last job has just stopped
+        self._unreadable: set[str] = set()  # the names of those in this round
+        self._skipped: dict[bytes, tuple[bytes, float]] = {}  # by prefix: up to a key, until a time
+        self._firsts: dict[bytes, Row] = {}  # by prefix: the first due row of the last round
+        self._working_since = 0
+        self._last_batch_at = 0
+
+    # --- finding due schedules ---
+
+    def ranges(self) -> list[Range]:
+        """Return what a poll reads: the due schedules of the flows that have had any, and the gaps
+        between those flows.
+        """
+        self._flows.set_flows(self._registry.names(self._leases.peers))
+        gaps = self._flows.gaps()
+        self._gaps = len(gaps)
+        return [*gaps, *self._due_ranges(1).values()]
+
+    def note_rows(self, rows: Sequence[Sequence[Row]]) -> None:
+        """Take the rows that a poll has read."""
+        if self._flows.take_gaps(rows[: self._gaps]) is None:
+            self._on_created()  # the next poll finds further flows
+        self.timers = self._prefixes()
+        if any(rows):
+            self._has_any = self._is_due = True
+            self.periodic_task.trigger()
+
+    def job_unloaded(self, head: Head) -> None:
+        """Note a job that this engine has unloaded. The next job of a schedule may wait for it."""
+        if not self._has_any or holds_up_schedule(head) or len(self._woken) >= _WOKEN_MAX:
+            return
+        if (name := schedule_of(head.id)) is not None:
+            self._woken[name] = None
+            self.periodic_task.trigger()
+
+    def _prefixes(self) -> list[bytes]:
+        return [] if self._capacity.is_draining else [*self._flows.in_use.values()]
+
+    def _due_ranges(self, limit: int) -> dict[bytes, Range]:
+        """Return the schedules of each flow that are due before the next poll, by their prefix."""
+        connection = self._connection
+        soon = connection.in_seconds(IDLE_POLL_S if connection.is_listening else POLL_S)
+        ranges = {prefix: keys.until(prefix, soon, limit) for prefix in self._prefixes()}
+        for prefix, (last, until) in self._skipped.items():
+            if prefix in ranges and connection.local_time() < until:
+                ranges[prefix] = ranges[prefix]._replace(start=last + b"\x00")
+        return ranges
+
+    async def _work(self) -> float | Idle:
+        woken = list(self._woken)
+        self._woken = {}
+        self._woken.update(dict.fromkeys(await self._fire_all(woken)))
+        delay_s = await self._fire_due() if self._is_due else None
+        if self._woken:
+            return 0.0
+        return _ASLEEP if delay_s is None else delay_s
+
+    async def _fire_due(self) -> float | None:
+        """Fire a page of each flow. Returns the seconds until more is due, if that is soon."""
+        ranges = self._due_ranges(_PAGE)
+        snapshot = await self._connection.read(list(ranges.values()))
+        delays = []
+        for prefix, rows in zip(ranges, snapshot.rows, strict=True):
+            times = [keys.time_of(row.key[len(prefix) :]) for row in rows]
+            due = {
+                unpack(row.value)[0]: row.key
+                for row, at in zip(rows, times, strict=True)
+                if at <= snapshot.now
+            }
+            if due:  # a row that stays, as in a damaged store, must not keep the engine busy
+                delays.append(POLL_S if self._firsts.get(prefix) == rows[0] else 0.0)
+                self._firsts[prefix] = rows[0]
+            elif rows:
+                delays.append(max(times[0] - snapshot.now, 1e-3))
+            self._unreadable = set()
+            if not await self._fire_all(list(due)) and self._unreadable:
+                self._skip(prefix, max(due[name] for name in self._unreadable))
+        self._is_due = bool(delays)
+        return min(delays, default=None)
+
+    def _skip(self, prefix: bytes, last: bytes) -> None:
+        """Leave the schedules up to a key to other engines for a while."""
+        now = self._connection.local_time()
+        _, until = self._skipped.get(prefix, (b"", now))
+        self._skipped[prefix] = last, until if until > now else now + _SKIPPED_S
+
+    # --- firing ---
+
+    async def _fire_all(self, names: Sequence[str]) -> list[str]:
+        """Do what is due for these schedules. Returns those that another writer has changed."""
+        batches = [names[at : at + BATCH] for at in range(0, len(names), BATCH)]
+        self._connection.rng.shuffle(batches)  # so that engines share a page
+        changed = []
+        for batch in batches:
+            if not self._capacity.is_draining:
+                changed += await self._fire_batch(batch)
+        return changed
+
+    async def _fire_batch(self, names: Sequence[str]) -> list[str]:
+        ranges = [keys.only(schedule_rows.stored_key(name)) for name in names]
+        ranges.append(keys.under(keys.LEASES))
+        snapshot = await self._connection.read(ranges)
+        now = time_of(snapshot.now)
+        if now - self._last_batch_at > _STALL:
+            self._working_since = now
+        self._last_batch_at = now
+        firings = self._due_among(names, snapshot.rows[:-1], now)
+        await self._find_waiting(firings)
+        self._plan(firings, Peers.of(snapshot.rows[-1], snapshot.now), now)
+        changed = []
+        for group in _groups([each for each in firings if _needs_write(each, now)]):
+            changed += await self._write(group, now)
+        return changed
+
+    def _due_among(
+        self, names: Sequence[str], found: Sequence[Sequence[Row]], now: int
+    ) -> list[_Firing]:
+        firings = []
+        errors: dict[str, Exception] = {}
+        for name, rows in zip(names, found, strict=True):
+            try:
+                schedule = schedule_rows.schedule_in(rows[0] if rows else None)
+                if schedule is None or not schedule.is_due(now):
+                    continue
+            except (ConfigError, KeyError, ValueError) as error:  # such as a missing time zone
+                errors[name] = error
+                continue
+            if (flow := self._registry.flow_for(schedule.flow, _ANY_VERSION, Peers())) is not None:
+                firings.append(_Firing(rows[0], schedule, flow))
+        if errors:
+            self._unreadable.update(errors)
+            text = "%d stored schedule(s) cannot be read here, and are skipped, such as %r: %r"
+            _log.error(text, len(errors), *next(iter(errors.items())))
+        return firings
+
+    async def _find_waiting(self, firings: Sequence[_Firing]) -> None:
+        """Note the schedules that have to wait for their last job."""
+        asking = [each for each in firings if each.schedule.last and not each.schedule.overlap]
+        heads = [keys.head(each.schedule.last_job or "") for each in asking]
+        rows = await self._connection.get(heads)
+        for each, row in zip(asking, rows, strict=True):
+            try:
+                head = None if row is None else Head.of(row.value)
+            except ConfigError:  # engines skip such a job, so it would never finish
+                continue
+            if head is not None and holds_up_schedule(head):
+                each.waits_since = time_of(head.created_at)
+
+    def _plan(self, firings: Sequence[_Firing], peers: Peers, now: int) -> None:
+        declared = {name for each in peers.leases for name in each.capabilities.get(SCHEDULING, ())}
+        since = schedule_rows.firing_since(peers)
+        for each in firings:
+            schedule = each.schedule
+            if schedule.name in declared:
+                each.plan = Plan(max(now, schedule.decided))
+                continue
+            max_jobs = 1 if each.waits_since is None else 0
+            if schedule.overlap:
+                fitting = BATCH_BYTES // (schedule.input_size + 1) + 1
+                max_jobs = min(max(BATCH // len(firings), 2), fitting)
+            each.plan = plan(
+                schedule.times,
+                schedule.catchup,
+                decided=schedule.decided,
+                now=now,
+                since=since.get(schedule.flow, now),
+                max_jobs=max_jobs,
+                working_since=self._working_since,
+            )
+
+    async def _write(self, firings: Sequence[_Firing], now: int) -> list[str]:
+        """Store the plans. Returns the schedules that another writer has changed."""
+        connection = self._connection
+        wanted = [key for each in firings for key in _keys_to_read(each)]
+        found = await connection.get(wanted)
+        rows = {row.key: row for row in found if row is not None}
+        writes = [self._write_of(each, rows, now) for each in firings]
+        applied = await asyncio.gather(*(connection.write(each) for each in writes))
+        done = [each for each, is_applied in zip(firings, applied, strict=True) if is_applied]
+        if any(each.plan.jobs for each in done):
+            self._on_created()
+        self._report_missed(done)
+        return [each.schedule.name for each, ok in zip(firings, applied, strict=True) if not ok]
+
+    def _write_of(self, firing: _Firing, rows: dict[bytes, Row], now: int) -> Write:
+        """A job that a client has submitted under the id of a time stays as it is."""
+        schedule = firing.schedule
+        row_version = self._connection.new_row_version()
+        given = rows.get(schedule_rows.input_key(schedule.name))
+        if schedule.input_hash is None:
+            warned = self._registry.warned_schedules
+            warn_if_time_replaces_default(schedule.name, firing.flow, warned)
+        ids = {time: job_id_of(schedule.name, time) for time in firing.plan.jobs}
+        jobs = [
+            _job(firing, job_id, time, given, self._connection.rng.randbytes(16))
+            for time, job_id in ids.items()
+            if keys.head(job_id) not in rows
+        ]
+        options = SubmitOptions(schedule.timeout_s, key=schedule.key, tags=schedule.tags or None)
+        puts = rows_of_jobs(jobs, options, self._connection, row_version)
+        changed = after_plan(schedule, firing.plan, now, firing.waits_since)
+        return schedule_rows.change(firing.row, changed, row_version, puts)
+
+    def _report_missed(self, firings: Sequence[_Firing]) -> None:
+        """Count and log by flow, as there may be any number of schedules."""
+        by_flow = defaultdict(list)
+        for each in firings:
+            self._report.missed[f"stored:{each.schedule.flow}"] += each.plan.missed
+            if each.plan.missed:
+                by_flow[each.schedule.flow].append(each)
+        for flow, late in by_flow.items():
+            first = late[0].schedule
+            reason = f"job {first.last_job!r} is unfinished"
+            _log.warning(
+                "%d stored schedule(s) of flow %r skip %d missed time(s), such as %r: %s",
+                len(late),
+                flow,
+                sum(each.plan.missed for each in late),
+                first.name,
+                reason if late[0].waits_since else "no engine was running, or it was late",
+            )
+
+
+def _needs_write(firing: _Firing, now: int) -> bool:
+    """One that was only woken by its last job keeps the time of its next check."""
+    check_at = firing.schedule.check_at
+    return firing.plan.until > firing.schedule.decided or (check_at is not None and check_at <= now)
+
+
+def _groups(firings: Sequence[_Firing]) -> Iterator[list[_Firing]]:
+    """Split a batch, so that few large inputs are in memory at once."""
+    group: list[_Firing] = []
+    size = 0
+    for each in firings:
+        group.append(each)
+        size += each.schedule.input_size * len(each.plan.jobs)
+        if size > BATCH_BYTES:
+            yield group
+            group = []
+            size = 0
+    if group:
+        yield group
+
+
+def _keys_to_read(firing: _Firing) -> list[bytes]:
+    """Return the keys of a schedule's new jobs, and of their input."""
+    schedule = firing.schedule
+    heads = [keys.head(job_id_of(schedule.name, time)) for time in firing.plan.jobs]
+    has_input = heads and schedule.input_hash is not None
+    return [*heads, schedule_rows.input_key(schedule.name)] if has_input else heads
+
+
+def _job(firing: _Firing, job_id: str, time: int, given: Row | None, nonce: bytes) -> NewJob:
+    """Return a job as if it was submitted by name, so that it runs on the newest version."""
+    schedule = firing.schedule
+    if given is None:  # or the schedule has changed since it was read, and the write will fail
+        data, digests = encode_input(None, default_input(firing.flow, schedule.times, time))
+    else:
+        data, digests = unpack(given.value)[:2]
+    head = Head(
+        id=job_id,
+        nonce=nonce,
+        flow=schedule.flow,
+        version=None,
+        any_version=True,
+        digests=digests,
+        created_at=0.0,
+    )
+    return NewJob(head, JobInput(data, module=schedule.module))
 
 
 class NamedFlow(NamedTuple):

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import math
 import time
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from contextlib import suppress
 from contextvars import Context
 from dataclasses import dataclass
@@ -24,22 +24,34 @@ from holon_actors.durable.client import (
     version_range,
     with_paused_children,
 )
-from holon_actors.durable.entities import Entities, asking_entity
+from holon_actors.durable.connection import Idle, PeriodicTask
+from holon_actors.durable.entities import Entities, EntityHost, asking_entity
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.host import JobRunner
-from holon_actors.durable.rows import Head
+from holon_actors.durable.rows import Head, keys
 from holon_actors.durable.testing.attempts import current_attempt
 from holon_actors.durable.testing.clock import VirtualClock
+from holon_actors.durable.testing.errors import JobStuck
 from holon_actors.durable.testing.steps import Steps
 from holon_actors.durable.testing.store import ObservedStore
-from holon_actors.durable.testing.stuck import stuck_error
-from holon_actors.durable.testing.work import Work
 from holon_actors.errors import ConfigError
 from holon_actors.flows.running import current_step
-from holon_actors.jobs import FINISHED
+from holon_actors.jobs import FINISHED, JobNotFound
 from holon_actors.storage.store import Store
 
 __all__ = ["DrivenJobs", "RunningDriver"]
+
+
+_REASONS_MAX = 5
+
+# The code of a paused job does not change during a test, and nothing scrapes the metrics.
+_NEVER = ("paused-jobs", "metrics")
+_ON_REQUEST = ("lease",)
+# Time is not skipped for these: nothing waits for them.
+_UNAWAITED = ("retention", "ownership", "passivation", "entity-ids", *_ON_REQUEST)
+_JOB_TIMERS = (keys.TIMERS, keys.TIMED_NOTICES)
+# More iterations of the event loop than a job or an entity takes between two uses of the store.
+_QUIET_ITERATIONS = 16
 
 T = TypeVar("T")
 
@@ -49,6 +61,129 @@ _OTHER_WORK_S = 1.0  # of real time, for which a caller whose job has finished w
 _TURN_POLL_S = 0.002
 _STEP_POLL_S = 0.1
 _BLOCKED_S = 10.0  # after which an event loop that does not respond is reported
+
+
+async def stuck_error(jobs: JobStore, job_id: str, skips: int) -> JobStuck:
+    """Return the error for a job. `skips` is the number of skips in vain, or 0 without a timer."""
+    reasons: list[str] = []
+    pending = [job_id]
+    while pending and len(reasons) < _REASONS_MAX:
+        try:
+            details = await jobs.describe(pending.pop(0))
+        except JobNotFound:
+            continue
+        info = details.info
+        who = "it" if info.id == job_id else f"its child {info.id!r}"
+        open_steps = [step for step in details.steps if step.status in ("waiting", "running")]
+        pending += [step.child for step in open_steps if step.child]
+        if info.status in FINISHED:
+            continue
+        if details.reason:
+            reasons.append(f"{who} is {info.status} ({details.reason})")
+        elif not details.steps:
+            reasons.append(f"{who} has not started")
+        for step in open_steps:
+            if step.kind == "event":
+                reasons.append(f"{who} waits for the event {step.name!r}, which was not sent")
+            elif step.kind != "child":
+                reasons.append(f"{who} waits in {step.name!r}")
+        invalid = details.invalid_events
+        reasons += [f"{who} has rejected an event {each.name!r}: {each.error}" for each in invalid]
+    when = f"within {skips:,} skips of the clock" if skips else "and no timer is left"
+    why = "; ".join(reasons[:_REASONS_MAX]) or "it waits for a backoff or a limit"
+    return JobStuck(f"job {job_id!r} has not finished{'' if skips else ','} {when}: {why}")
+
+
+class Work:
+    """The periodic tasks of an engine. `on_due` is called when one asks to be run."""
+
+    def __init__(
+        self,
+        runner: JobRunner,
+        host: EntityHost | None,
+        store: ObservedStore,
+        clock: VirtualClock,
+        steps: Steps,
+        on_due: Callable[[], None],
+    ) -> None:
+        self._runner = runner
+        self._host = host
+        self._store = store
+        self._clock = clock
+        self._steps = steps
+        self._tasks = [task for task in runner.periodic_tasks if task.name not in _NEVER]
+        self._idle: dict[PeriodicTask, tuple[Idle, float]] = {}  # with the time of that result
+        self._seen: tuple[int, float] | None = None  # commits and time, before the last round
+        for task in self._tasks:
+            task.on_due = on_due
+
+    async def do_some(self) -> bool:
+        """Do one round of what is due. Returns False if there was nothing."""
+        await self._until_quiet()
+        state = self._store.commits, self._clock.now()
+        is_asked = any(task.is_due for task in self._tasks) or self._clock.has_due_timers()
+        if state == self._seen and not is_asked:
+            return False
+        self._seen = state
+        self._clock.fire_timers()
+        for task in self._tasks:
+            if task.is_due or task.name not in _ON_REQUEST:
+                task.is_due = False
+                result = await task.work()
+                task.is_due |= result == 0
+                idle = result if isinstance(result, Idle) else Idle(result, result)
+                self._idle[task] = idle, self._clock.now()
+        return True
+
+    async def _until_quiet(self) -> None:
+        """Return when jobs only wait: for their steps, for the next round, or for the clock."""
+        while True:
+            activity = self._activity()
+            for _ in range(_QUIET_ITERATIONS):
+                await asyncio.sleep(0)
+            runs = self._runner.programs
+            if activity == self._activity() and not any(run.is_advancing for run in runs):
+                return
+
+    def _activity(self) -> tuple[int, int, bool]:
+        """Return what changes when the store is used, or code ends whose result it will get."""
+        return self._store.operations, self._steps.ended, self.has_turns_in_flight
+
+    @property
+    def has_turns_in_flight(self) -> bool:
+        """True while an entity handles a message, or runs a hook."""
+        return self._host is not None and self._host.is_busy
+
+    def next_timer(self, *, only_of_jobs: bool = False) -> float:
+        """Return the time of the next timer, which is infinite if there is none."""
+        now = self._clock.now()
+        times = [*self._times_of_jobs(), *(() if only_of_jobs else self._other_times())]
+        return min((time for time in times if time > now), default=math.inf)
+
+    def _times_of_jobs(self) -> Iterator[float]:
+        yield from self._clock.awaited_times()
+        yield from (run.due or math.inf for run in self._runner.programs)
+        for prefix in _JOB_TIMERS:
+            yield from self._next_in(prefix)
+
+    def _other_times(self) -> Iterator[float]:
+        for task, (idle, at) in self._idle.items():
+            if task.name not in _UNAWAITED:
+                yield at + idle.max_idle_s
+                for prefix in idle.timers:
+                    yield from self._next_in(prefix)
+
+    def _next_in(self, prefix: bytes) -> Iterator[float]:
+        past = keys.until(prefix, self._clock.now(), 1)
+        for row in self._store.rows_in(keys.under(prefix, 1)._replace(start=past.end)):
+            yield keys.time_of(row.key[len(prefix) :])
+
+    async def release_waiting_jobs(self, seconds: float) -> None:
+        """Release the jobs that an engine would not keep in memory for so many further seconds."""
+        for run in self._runner.programs:
+            if run.is_released_within(seconds):
+                run.release()
+        await self._until_quiet()
 
 
 @dataclass(slots=True, eq=False)

@@ -19,8 +19,7 @@ from holon_actors.durable.rows import Head
 from holon_actors.durable.schedules import Schedule, declare
 from holon_actors.durable.testing.clock import VirtualClock
 from holon_actors.durable.testing.driver import DrivenJobs, RunningDriver
-from holon_actors.durable.testing.faults import Faults
-from holon_actors.durable.testing.points import Points
+from holon_actors.durable.testing.faults import Faults, Points
 from holon_actors.durable.testing.steps import Steps
 from holon_actors.durable.testing.store import ObservedStore
 from holon_actors.durable.testing.timeline import Call, Timeline

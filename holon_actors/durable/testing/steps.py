@@ -7,11 +7,10 @@ from typing import Any
 
 from holon_actors.durable.replay import Call as JobCall
 from holon_actors.durable.rows import Head
-from holon_actors.durable.testing.attempts import Attempt
+from holon_actors.durable.testing.attempts import Attempt, WaitingThread
 from holon_actors.durable.testing.clock import VirtualClock
 from holon_actors.durable.testing.faults import Faults
 from holon_actors.durable.testing.timeline import Call, Timeline, shown
-from holon_actors.durable.testing.waiting_thread import WaitingThread
 from holon_actors.runtime import Engine
 from holon_actors.runtime.execution import Execution
 from holon_actors.telemetry.tracer import error_line

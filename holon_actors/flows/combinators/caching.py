@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows._cache import MISSING, Cache, is_for_one_caller, key_of
-from holon_actors.flows._shared_error import SharedError
+from holon_actors.flows._shared import SharedError
 from holon_actors.flows.clock import current_clock
 from holon_actors.flows.combinators._types import (
     A,

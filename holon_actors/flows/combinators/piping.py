@@ -11,7 +11,7 @@ from itertools import pairwise
 from typing import Any, ClassVar, TypeVar, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
-from holon_actors.flows._plain_functions import inlined_pipe
+from holon_actors.flows._function import inlined_pipe
 from holon_actors.flows.combinators.basic import identity
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.flow import Flow, P, SyncFlow, SyncFunction, build

@@ -20,7 +20,7 @@ from holon_actors.flows.secret_input import takes_secrets
 from holon_actors.integrations.django.client import jobs
 from holon_actors.integrations.django.project import load_project
 from holon_actors.jobs import FINISHED, STATUSES
-from holon_actors.serving.hinted_classes import allow_hinted_classes
+from holon_actors.serving.catalog import allow_hinted_classes
 from holon_actors.util.core_schemas import schemas_in
 
 __all__ = ["act", "read_page"]

@@ -18,19 +18,162 @@ from typing import Any
 from google.protobuf import message_factory
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.unknown_fields import UnknownFieldSet
+from pydantic_core import SchemaValidator
 
 from holon_actors.integrations.grpc.field_types import json_name
-from holon_actors.integrations.grpc.json_value import read_value, write_value
 from holon_actors.integrations.grpc.misfits import Misfit
-from holon_actors.integrations.grpc.scalars import REQUEST_SCALARS, SCALARS
 from holon_actors.typed_values.requests import ObjectFields
 from holon_actors.typed_values.served_values import served_plain, with_bytes
 from holon_actors.typed_values.to_json import ResultNotJson, plain
 
 __all__ = ["Form", "is_repeated", "takes_any_value", "varint"]
 
+
+_EXACT = 2**53  # up to here a float can hold any integer
+
+_INT64 = range(-(2**63), 2**63)
+_DURATION = SchemaValidator({"type": "timedelta"})
+_BOOLEAN = SchemaValidator({"type": "bool"})
+
 _VALUE = "google.protobuf.Value"
 _EMPTY_FIELDS = 18_999
+
+
+# Any JSON value as a message, `google.protobuf.Value`, and back.
+#
+# The message has no integers, only floats. An integer that a float would change is refused.
+
+
+def read_value(message: Any) -> Any:
+    """Return the JSON value in a message."""
+    match message.WhichOneof("kind"):
+        case "number_value":
+            number = message.number_value
+            return int(number) if number.is_integer() and abs(number) < 2**64 else number
+        case "string_value":
+            return message.string_value
+        case "bool_value":
+            return message.bool_value
+        case "list_value":
+            return [read_value(item) for item in message.list_value.values]
+        case "struct_value":
+            fields = message.struct_value.fields  # its order differs from one process to the next
+            return {key: read_value(fields[key]) for key in sorted(fields)}
+    return None
+
+
+def write_value(message: Any, value: Any) -> None:
+    """Put a JSON value in a message. Raises `Misfit` and `ValueError`."""
+    match value:
+        case None:
+            message.null_value = 0
+        case bool():
+            message.bool_value = value
+        case int() if abs(value) > _EXACT and (abs(value) >= 2**64 or int(float(value)) != value):
+            raise Misfit(f"{value} is too large to be represented exactly; send it as a string")
+        case int() | float():
+            message.number_value = value
+        case str():
+            message.string_value = value
+        case list():
+            message.list_value.SetInParent()
+            for item in value:
+                write_value(message.list_value.values.add(), item)
+        case bytes():
+            message.string_value = _text_of(value)
+        case _:
+            message.struct_value.SetInParent()
+            for key, item in value.items():
+                write_value(message.struct_value.fields[key], item)
+
+
+def _text_of(data: bytes) -> str:
+    """Return the text that a parameter of type `bytes` reads as these bytes."""
+    try:
+        return data.decode()
+    except UnicodeDecodeError:
+        raise Misfit("this field takes JSON values, in which bytes have to be UTF-8") from None
+
+
+# Converts Python values to what scalar fields of protocol buffers take.
+
+
+def _integer(value: Any) -> int:
+    value = plain(value)
+    if isinstance(value, str | float):
+        try:
+            number = int(value)
+        except (ValueError, OverflowError):
+            raise _refused("an integer", value) from None
+        if isinstance(value, float) and number != value:
+            raise _refused("an integer", value)
+        value = number
+    if not isinstance(value, int):
+        raise _refused("an integer", value)
+    if value not in _INT64:
+        raise Misfit(f"integers are limited to 64 bits, got {value.bit_length() + 1} bits")
+    return int(value)  # also of a bool
+
+
+def _number(value: Any) -> float:
+    if not isinstance(value, float):  # also one that JSON does not have
+        value = plain(value)
+    try:
+        if isinstance(value, str) and value.lstrip("-").startswith("P"):  # as models write it
+            return _DURATION.validate_python(value).total_seconds()  # type: ignore[no-any-return]
+        return float(value)
+    except (TypeError, ValueError, OverflowError):
+        raise _refused("a number", value) from None
+
+
+def _text(value: Any) -> str:
+    value = plain(value)
+    if not isinstance(value, str):
+        raise _refused("text", value)
+    try:
+        value.encode()
+    except UnicodeEncodeError:
+        raise Misfit("the string contains an unpaired surrogate") from None
+    return value
+
+
+def _text_of_input(value: Any) -> str:
+    """Take bytes as validation does, which makes the same bytes of the text again."""
+    try:
+        return _text(value.decode() if type(value) is bytes else value)
+    except UnicodeDecodeError:
+        raise Misfit("this field takes text, so bytes have to be UTF-8") from None
+
+
+def _bytes(value: Any) -> bytes:
+    if isinstance(value, str):
+        return _text(value).encode()
+    if not isinstance(value, bytes | bytearray | memoryview):
+        raise _refused("bytes", value)
+    return bytes(value)
+
+
+def _boolean(value: Any) -> bool:
+    value = plain(value)
+    try:
+        return bool(_BOOLEAN.validate_python(value))
+    except ValueError:
+        raise _refused("true or false", value) from None
+
+
+def _refused(wanted: str, value: Any) -> Misfit:
+    return Misfit(f"expected {wanted}, got {type(value).__name__}")
+
+
+# By the type of the field: the Python type that fits as it is, and the conversion of others.
+SCALARS: dict[int, tuple[type, Callable[[Any], Any]]] = {
+    FieldDescriptor.TYPE_INT64: (int, _integer),
+    FieldDescriptor.TYPE_DOUBLE: (float, _number),
+    FieldDescriptor.TYPE_STRING: (str, _text),
+    FieldDescriptor.TYPE_BYTES: (bytes, _bytes),
+    FieldDescriptor.TYPE_BOOL: (bool, _boolean),
+}
+REQUEST_SCALARS = {**SCALARS, FieldDescriptor.TYPE_STRING: (str, _text_of_input)}
 
 
 @dataclass(slots=True)

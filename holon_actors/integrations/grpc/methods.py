@@ -5,8 +5,11 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
+from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Any, NoReturn, TypeAlias
+from urllib.parse import unquote
 
 import grpc
 from google.protobuf import descriptor_pool, struct_pb2
@@ -19,12 +22,6 @@ from holon_actors.errors import ResultNotJson
 from holon_actors.flows import FlowInputError
 from holon_actors.flows.result_type import result_encoder
 from holon_actors.flows.running import Origin
-from holon_actors.integrations.grpc.callers import (
-    GuardedReflection,
-    TokenCheck,
-    certificate_of,
-    origin_of,
-)
 from holon_actors.integrations.grpc.descriptors import (
     SCHEMA_KEY,
     ServiceFile,
@@ -38,24 +35,110 @@ from holon_actors.integrations.grpc.misfits import Misfit
 from holon_actors.integrations.grpc.requests import RequestFields
 from holon_actors.integrations.grpc.statuses import schema_changed, status_of
 from holon_actors.serving import Answer, Call, Catalog, Code, FlowServer, ServedFlow
-from holon_actors.serving.answers import log_failure
 from holon_actors.serving.authentication import Authenticator
 from holon_actors.serving.bearer_tokens import BearerTokens
+from holon_actors.serving.call import log_failure
 from holon_actors.serving.errors import late_response
 from holon_actors.serving.large_results import is_large
 from holon_actors.trace_context import TraceContext
 from holon_actors.typed_values.responses import Response
 from holon_actors.util.asyncio_private import quiet_shield
+from holon_actors.util.headers import joined
 
 __all__ = ["Methods", "Serving"]
+
+
+_OPEN = f"/{health.SERVICE_NAME}/"  # probes have no tokens
+_ALTERNATIVE_NAMES = {
+    "peer_dns": "DNS",
+    "peer_email": "email",
+    "peer_ip": "IP Address",
+    "peer_uri": "URI",
+}
 
 _KEY_MAX = 255  # characters of an idempotency key
 _BUILT_IN = (struct_pb2, health_pb2, reflection_pb2)
 _TRACE_ID = "x-trace-id"  # in the trailing metadata
 
+Context: TypeAlias = grpc.aio.ServicerContext
+
 _log = logging.getLogger("holon_actors")
 
-Context: TypeAlias = grpc.aio.ServicerContext
+
+# What the context of a gRPC call says about its caller, and the checks that admit one.
+
+
+def origin_of(context: grpc.aio.ServicerContext) -> Origin:
+    """Return the metadata and the address of a caller."""
+    pairs = context.invocation_metadata() or ()
+    metadata = dict(pairs)
+    return Origin(metadata if len(metadata) == len(pairs) else joined(pairs), _host(context.peer()))
+
+
+@lru_cache(maxsize=1024)
+def _host(peer: str) -> str:
+    """Return the address in a text such as "ipv4:127.0.0.1:5000"."""
+    return unquote(peer).partition(":")[2].rpartition(":")[0].strip("[]")
+
+
+def certificate_of(context: grpc.aio.ServicerContext) -> dict[str, Any] | None:
+    """Return the names in a verified client certificate, in the form that `ssl` has, or None."""
+    facts = {name: [*map(_text, values)] for name, values in context.auth_context().items()}
+    if "x509_pem_cert" not in facts:
+        return None
+    names = ((kind, facts.get(fact, ())) for fact, kind in _ALTERNATIVE_NAMES.items())
+    return {
+        "subject": tuple((("commonName", each),) for each in facts.get("x509_common_name", ())),
+        "subjectAltName": tuple((kind, each) for kind, found in names for each in found),
+    }
+
+
+def _text(value: bytes) -> str:
+    return value.decode("utf-8", "replace")
+
+
+class GuardedReflection(reflection.aio.ReflectionServicer):  # type: ignore[misc]  # grpc has no types
+    """Describes the service to the callers for whom `admit(context)` returns."""
+
+    def __init__(
+        self, names: tuple[str, ...], pool: Any, admit: Callable[[Any], Awaitable[None]]
+    ) -> None:
+        super().__init__(names, pool=pool)
+        self._admit = admit
+
+    async def ServerReflectionInfo(self, requests: Any, context: Any) -> AsyncIterator[Any]:  # noqa: N802
+        """Answer the requests of a client."""
+        await self._admit(context)
+        async for response in super().ServerReflectionInfo(requests, context):
+            yield response
+
+
+class TokenCheck(grpc.aio.ServerInterceptor):  # type: ignore[misc]  # grpc has no types
+    """Looks at the metadata of each call before its method is found."""
+
+    def __init__(self, tokens: BearerTokens, on_refusal: Callable[[str], None]) -> None:
+        self._tokens = tokens
+        self._on_refusal = on_refusal  # takes the path of the method
+
+    async def intercept_service(
+        self,
+        continuation: Callable[[grpc.HandlerCallDetails], Awaitable[grpc.RpcMethodHandler]],
+        details: grpc.HandlerCallDetails,
+    ) -> grpc.RpcMethodHandler:
+        """Return the handler of the call, or one that refuses it."""
+        sent: dict[str, Any] = dict(details.invocation_metadata or ())
+        if details.method.startswith(_OPEN) or self._tokens.accept(sent.get("authorization", "")):
+            return await continuation(details)
+        self._on_refusal(details.method)
+        return _REFUSAL
+
+
+async def _refuse(_: Any, context: grpc.aio.ServicerContext) -> NoReturn:
+    await context.abort(grpc.StatusCode.UNAUTHENTICATED, "a valid bearer token is required")
+    raise AssertionError  # `abort` has raised
+
+
+_REFUSAL = grpc.stream_stream_rpc_method_handler(_refuse)
 
 
 @dataclass(frozen=True, slots=True)

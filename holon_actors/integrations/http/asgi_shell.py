@@ -8,7 +8,7 @@ from contextvars import copy_context
 from typing import Any
 from urllib.parse import unquote
 
-from holon_actors.actors.kernel.context_steps import steps_in
+from holon_actors.actors.kernel._tasks import steps_in
 from holon_actors.integrations.http.body_reading import Limits, pass_within
 from holon_actors.integrations.http.messages import (
     CallerLeft,

@@ -22,8 +22,8 @@ from holon_actors.integrations.http.problems import problem, problem_of
 from holon_actors.serving import Answer, Code
 from holon_actors.serving.errors import ServerDraining, TooManyStreams
 from holon_actors.serving.jobs import Jobs, StreamUpdate
+from holon_actors.serving.lifecycle import observing_signals
 from holon_actors.serving.server import DRAIN_RETRY_S, OpenStreams
-from holon_actors.serving.signals import observing_signals
 
 __all__ = ["JobEvents"]
 

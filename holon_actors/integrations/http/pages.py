@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import base64
+import hashlib
 import json
-from functools import cached_property
+from functools import cache, cached_property
+from html import escape
+from importlib.util import find_spec
+from pathlib import Path
 from typing import Any, Protocol
 from urllib.parse import quote
 
-from holon_actors.integrations.http.docs_page import DOCS_PATHS, docs_response
+from holon_actors.errors import MissingExtra
 from holon_actors.integrations.http.messages import Request, Response
 from holon_actors.integrations.http.openapi import openapi
 from holon_actors.integrations.http.problems import problem
@@ -17,8 +22,94 @@ from holon_actors.serving.lifecycle import DRAINING
 
 __all__ = ["OPEN_PAGES", "PAGES", "Pages"]
 
+
+_FILES = {
+    "/docs/swagger-ui-bundle.js": "text/javascript; charset=utf-8",
+    "/docs/swagger-ui.css": "text/css; charset=utf-8",
+}
+DOCS_PATHS = frozenset({"/docs", *_FILES})
+
+_SCRIPT = """
+const locked = {
+  openapi: '3.1.0',
+  info: {title: document.title, version: '', description: 'Click **Authorize** to enter a token.'},
+  paths: {},
+  components: {securitySchemes: {token: {type: 'http', scheme: 'bearer'}}},
+};
+async function load(token) {
+  const headers = token ? {Authorization: `Bearer ${token}`} : {};
+  const response = await fetch('openapi.json', {headers});
+  if (response.ok) return response.json();
+  if (token) locked.info.description = `The token was rejected with ${response.status}.`;
+  return locked;
+}
+const reloadWithToken = () => ({statePlugins: {auth: {wrapActions: {
+  authorize: (authorize, system) => given => {
+    authorize(given);
+    load(given.token.value).then(spec => system.specActions.updateSpec(JSON.stringify(spec)));
+  },
+}}}});
+load().then(spec => SwaggerUIBundle({
+  spec, dom_id: '#docs', validatorUrl: null, plugins: spec === locked ? [reloadWithToken] : [],
+}));
+"""
+# All errors have the same form, which the page shows once, among the schemas.
+_STYLE = """
+.response:not([data-code^="2"])[data-code] :is(.response-controls, .model-example) {display: none}
+"""
+_HASH = base64.b64encode(hashlib.sha256(_SCRIPT.encode()).digest()).decode()
+# Browsers load nothing from elsewhere, whatever the names and descriptions of flows have in them.
+_POLICY = (
+    f"default-src 'none'; style-src 'self' 'unsafe-inline'; script-src 'self' 'sha256-{_HASH}';"
+    " connect-src 'self'; img-src data: blob:; base-uri 'none'; form-action 'none';"
+    " frame-ancestors 'self'"
+)
+
 OPEN_PAGES = frozenset({"/healthz", "/readyz", *DOCS_PATHS})  # probes and browsers have no tokens
 PAGES = OPEN_PAGES | {"/openapi.json", "/metrics"}
+
+
+# `/docs`: Swagger UI, from the package `swagger-ui-py`. It loads nothing from elsewhere.
+#
+# The page and its files say nothing about the flows, so they need no token. If `/openapi.json`
+# does, the page shows only the button that asks for one, and loads the document with it.
+
+
+def docs_response(path: str, title: str) -> Response:
+    """Return the page, or one of its files."""
+    if path in _FILES:
+        content = _file(path.rpartition("/")[2])
+        headers = {"Content-Type": _FILES[path], "Cache-Control": "max-age=3600"}
+        return Response(status=200 if content else 404, headers=headers, body=content)
+    if _file("swagger-ui.css"):
+        body = (
+            f'<link rel="stylesheet" href="docs/swagger-ui.css"><style>{_STYLE}</style>'
+            '<main id="docs"></main>'
+            f'<script src="docs/swagger-ui-bundle.js"></script><script>{_SCRIPT}</script>'
+        )
+    else:
+        missing = escape(str(MissingExtra("http", "This page")))
+        body = f'<p>{missing}</p><p><a href="openapi.json">OpenAPI</a></p>'
+    page = (
+        f'<!doctype html><html lang="en"><meta charset="utf-8"><title>{escape(title)}</title>'
+        f'<meta name="viewport" content="width=device-width"><link rel="icon" href="data:,">{body}'
+    )
+    headers = {"Content-Type": "text/html; charset=utf-8", "Content-Security-Policy": _POLICY}
+    return Response(status=200, headers=headers, body=page.encode("utf-8", "replace"))
+
+
+@cache
+def _file(name: str) -> bytes:
+    """Return a file of the package, which is not imported, or nothing if it is not installed."""
+    spec = find_spec("swagger_ui")
+    try:
+        return (
+            b""
+            if spec is None
+            else Path(str(spec.origin), "../static", name).resolve().read_bytes()
+        )
+    except OSError:
+        return b""
 
 
 class Observed(Protocol):

@@ -5,40 +5,36 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
+import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection, Coroutine, Mapping
 from contextvars import copy_context
+from ipaddress import IPv6Address, ip_address, ip_network
 from math import inf
 from typing import TYPE_CHECKING, Any
 
 from holon_transports import EndpointInUse
 
 from holon_actors import durable
-from holon_actors.actors.kernel.context_steps import steps_in
-from holon_actors.errors import MissingExtra
+from holon_actors.actors.kernel._tasks import steps_in
+from holon_actors.errors import ConfigError, MissingExtra
 from holon_actors.flows.durations import Duration
+from holon_actors.flows.route import METHODS
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.http.app import FlowApp
 from holon_actors.integrations.http.asgi_shell import asgi_app
 from holon_actors.integrations.http.body_reading import Limits
 from holon_actors.integrations.http.events import reconnection
-from holon_actors.integrations.http.guards import (
-    TRACE_ID,
-    AnswerRequest,
-    with_access_log,
-    with_cors,
-)
 from holon_actors.integrations.http.job_events import JobEvents
 from holon_actors.integrations.http.jobs import check_routes
 from holon_actors.integrations.http.messages import Request, Response
 from holon_actors.integrations.http.pages import OPEN_PAGES, PAGES, Pages
 from holon_actors.integrations.http.problems import new_instance, problem, problem_of
-from holon_actors.integrations.http.proxies import with_proxies
 from holon_actors.integrations.http.routes import RouteTable
 from holon_actors.runtime import Engine
 from holon_actors.serving import Code, IdempotencyStore, MemoryStore, json_encoding
-from holon_actors.serving.answers import log_failure
 from holon_actors.serving.authentication import Authenticator
 from holon_actors.serving.bearer_tokens import BearerTokens
+from holon_actors.serving.call import log_failure
 from holon_actors.serving.errors import StoreUnavailable
 from holon_actors.serving.lifecycle import (
     DRAIN_S,
@@ -51,6 +47,7 @@ from holon_actors.serving.server import STREAMS_MAX
 from holon_actors.serving.shield import whole
 from holon_actors.typed_values.setting_checks import check_integer, check_seconds
 from holon_actors.typed_values.units import parse_duration, parse_size, to_seconds
+from holon_actors.util.headers import joined
 
 if TYPE_CHECKING:
     import ssl
@@ -62,9 +59,183 @@ if TYPE_CHECKING:
 
 __all__ = ["HttpServer"]
 
+
+AnswerRequest = Callable[[Request], Awaitable[Response]]
+TRACE_ID = "X-Trace-Id"
+_EXPOSED = f"Content-Disposition, ETag, Location, Retry-After, {TRACE_ID}"
+
+_PREFIX = re.compile(r"(/[^/\\?#\s]+)*/?")  # a path on this host: "//other" would leave it
+_FOR = re.compile(r'(?:^|;)\s*for\s*=\s*"?([^";]*)', re.IGNORECASE)
+_WITH_PORT = re.compile(r"\[(.*)\](?::\d+)?|([\d.]+):\d+")
+
 IDLE_S = 75.0  # of a connection between requests, or within the headers of one
 LINGER_S = 2.0  # for the rest of a request that was refused, so that its sender reads why
 SEND_S = 3.0  # for answers that are still being read once all flows have ended
+
+_log = logging.getLogger("holon_actors.access")
+
+
+# What may stand around the application: CORS, and a log of requests.
+#
+# Each function takes what answers requests, and returns the same with one thing more.
+
+
+def with_cors(
+    answer: AnswerRequest, origins: Collection[str], *, credentials: bool = False
+) -> AnswerRequest:
+    """Let pages from other origins call the flows, with `credentials` also with their cookies.
+    `"*"` is any origin. Raises `ConfigError` if credentials are not limited to named origins.
+    """
+    known = frozenset([origins] if origins and isinstance(origins, str) else origins or ())
+    if credentials:
+        _check_named(known)
+    if not known:
+        return answer
+
+    async def shared(request: Request) -> Response:
+        origin = request.headers.get("origin")
+        if origin is None or known.isdisjoint((origin, "*")):
+            return _varied(await answer(request))  # a cache must not give it to a page
+        is_preflight = (
+            request.method == "OPTIONS" and "access-control-request-method" in request.headers
+        )
+        response = _varied(Response(status=204) if is_preflight else await answer(request))
+        response.headers |= {
+            "Access-Control-Allow-Origin": origin,
+            "Access-Control-Expose-Headers": _exposed(response) if response.exposed else _EXPOSED,
+        }
+        if credentials:
+            response.headers["Access-Control-Allow-Credentials"] = "true"
+        if is_preflight:
+            wanted = request.headers.get("access-control-request-headers", "")
+            response.headers |= {
+                "Access-Control-Allow-Methods": ", ".join(METHODS),
+                "Access-Control-Allow-Headers": wanted,
+                "Access-Control-Max-Age": "600",
+            }
+        return response
+
+    return shared
+
+
+def _exposed(response: Response) -> str:
+    usual = _EXPOSED.lower().split(", ")
+    return ", ".join([_EXPOSED, *(name for name in response.exposed if name.lower() not in usual)])
+
+
+def _check_named(origins: Collection[str]) -> None:
+    setting = "cors_credentials (--cors-credentials)"
+    if not origins:
+        raise ConfigError(f"{setting} needs the origins that may send cookies, in cors (--cors)")
+    for origin in origins:
+        if "*" in origin or origin.strip().lower() == "null":
+            raise ConfigError(
+                f"{setting} cannot be used with the origin {origin!r}, as any site could then call"
+                " as your users: list each origin, such as https://app.example.com"
+            )
+
+
+def _varied(response: Response) -> Response:
+    before = response.headers.get("Vary")
+    response.headers["Vary"] = "Origin" if before is None else f"{before}, Origin"
+    return response
+
+
+def with_access_log(answer: AnswerRequest, routes: RouteTable) -> AnswerRequest:
+    """Log a line for each request: who, what, status, duration, trace, and the instance of a
+    problem.
+    """
+
+    async def logged(request: Request) -> Response:
+        clock = asyncio.get_running_loop().time
+        began, status, instance = clock(), 499, ""
+        try:
+            response = await answer(request)
+            status, instance = response.status, response.instance
+        finally:
+            took_ms = 1000 * (clock() - began)
+            # `!r` keeps control characters of a path out of the log.
+            what = (
+                request.peer or "-",
+                request.method,
+                routes.shown_path(request.path, request.raw_path),
+            )
+            ids = request.trace_id(), instance and f" {instance}"
+            _log.info("%s %s %r %d %.1f ms trace=%s%s", *what, status, took_ms, *ids)
+        return response
+
+    return logged
+
+
+# What a reverse proxy says about a request: the client's address, and the path in front of ours.
+
+
+class TrustedProxies:
+    """The addresses whose forwarded headers count. Raises `ConfigError` for an invalid one."""
+
+    def __init__(self, addresses: Collection[str]) -> None:
+        texts = [addresses] if isinstance(addresses, str) else addresses
+        self._trusts_all = "*" in texts
+        try:
+            self._networks = [ip_network(each, strict=False) for each in texts if each != "*"]
+        except ValueError as error:
+            expected = 'expected IP addresses, networks such as "10.0.0.0/8", or "*"'
+            raise ConfigError(f"trusted_proxies: {error}; {expected}") from None
+
+    def trusts(self, address: str) -> bool:
+        """Return whether an address is that of a proxy."""
+        if self._trusts_all:
+            return True
+        try:
+            parsed = ip_address(address)
+        except ValueError:
+            return False
+        if isinstance(parsed, IPv6Address):
+            parsed = parsed.ipv4_mapped or parsed
+        return any(parsed in network for network in self._networks)
+
+    def client_of(self, peer: str, hops: list[str]) -> str:
+        """Return the last address that is no proxy's. A client can make up those before it."""
+        for hop in reversed(hops):
+            with_port = _WITH_PORT.fullmatch(hop)
+            try:
+                peer = str(ip_address(hop if with_port is None else with_port[1] or with_port[2]))
+            except ValueError:
+                break
+            if self._trusts_all or not self.trusts(peer):
+                break
+        return peer
+
+
+def with_proxies(answer: AnswerRequest, root_path: str, trusted: Collection[str]) -> AnswerRequest:
+    """Answer below `root_path`, whether or not the proxy has removed it from the path, and believe
+    the forwarded headers of trusted proxies. Raises `ConfigError`.
+    """
+    if not _PREFIX.fullmatch(root_path):
+        raise ConfigError(f'root_path={root_path!r}: expected a path such as "/api"')
+    root, proxies = root_path.rstrip("/"), TrustedProxies(trusted)
+
+    async def forwarded(request: Request) -> Response:
+        prefix = root
+        if root and request.path.startswith(f"{root}/"):
+            request.remove_prefix(root)
+        if trusted and proxies.trusts(request.peer):
+            headers = joined(request.headers.items())
+            request.peer = proxies.client_of(request.peer, _hops(headers))
+            said = headers.get("x-forwarded-prefix", "")
+            prefix = root or (said.rstrip("/") if _PREFIX.fullmatch(said) else "")
+        if not request.prefix.startswith(prefix):
+            request.prefix = prefix + request.prefix
+        return await answer(request)
+
+    return forwarded
+
+
+def _hops(headers: dict[str, str]) -> list[str]:
+    if "x-forwarded-for" in headers:
+        return [each.strip() for each in headers["x-forwarded-for"].split(",")]
+    found = (_FOR.search(each) for each in headers.get("forwarded", "").split(","))
+    return ["" if each is None else each[1].strip() for each in found]
 
 
 class HttpServer(FlowServing):

@@ -8,7 +8,13 @@ from typing import Any, Self
 
 from holon_actors.errors import ConfigError, MissingExtra
 from holon_actors.integrations.consuming.letters import DeadLetter, NotTheOldest
-from holon_actors.integrations.kafka.clients import Clients, checked_settings, made
+from holon_actors.integrations.kafka.clients import (
+    Clients,
+    checked_settings,
+    made,
+    start_client,
+    stop_client,
+)
 from holon_actors.integrations.kafka.letters import (
     LETTER_HEADERS,
     SECRETS,
@@ -16,7 +22,6 @@ from holon_actors.integrations.kafka.letters import (
     retry_topic,
     texts_of,
 )
-from holon_actors.integrations.kafka.lifecycle import start_client, stop_client
 from holon_actors.integrations.kafka.refusals import permissions_named
 from holon_actors.integrations.kafka.topics import Topics, no_topic
 

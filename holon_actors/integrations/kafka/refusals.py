@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from holon_actors.integrations.kafka.corrections import INVALID_RECORD
+from holon_actors.integrations.kafka.clients import INVALID_RECORD
 
 __all__ = ["missing_permission", "permissions_named", "record_fault"]
 

@@ -6,6 +6,7 @@ import asyncio
 import logging
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass
 from typing import Any
 
 from holon_actors.errors import ConfigError
@@ -23,7 +24,6 @@ from holon_actors.integrations.kafka.exactly_once import ExactWriter
 from holon_actors.integrations.kafka.letters import least_letter_size
 from holon_actors.integrations.kafka.member_settings import consumer_defaults, revoke_s
 from holon_actors.integrations.kafka.partition import Partition
-from holon_actors.integrations.kafka.positions import first_offset, policy_of, reset_of
 from holon_actors.integrations.kafka.progress import PartitionProgress
 from holon_actors.integrations.kafka.refusals import missing_permission, permissions_named
 from holon_actors.integrations.kafka.results import Results, Writer
@@ -32,6 +32,7 @@ from holon_actors.integrations.kafka.transactions import PartitionTransactions
 from holon_actors.util.asyncio_private import quiet_shield
 
 __all__ = ["KafkaSource"]
+
 
 POLL_MS = 200
 FULL_POLL_S = 0.5  # between polls while some partitions are full, which are paused then
@@ -45,6 +46,59 @@ AHEAD = 1_000  # records of a partition that wait to begin
 OPEN_MAX = 10_000  # from the first that is not done
 
 _logger = logging.getLogger("holon_actors")
+
+
+# Where a member starts to read a partition, and where it continues if that offset is gone.
+#
+# aiokafka would reset such an offset without a warning, so `auto_offset_reset` is applied here.
+
+
+@dataclass(frozen=True, slots=True)
+class Reset:
+    """Where to continue, and what to report."""
+
+    offset: int
+    lost: int  # offsets that were skipped, or 0 if nobody knows how many records are gone
+    text: str
+
+
+def policy_of(settings: Mapping[str, Any], partition: Any, source: str) -> str:
+    """Return `auto_offset_reset` for a partition. No replayed dead letter is skipped."""
+    is_source = partition.topic == source
+    return str(settings.get("auto_offset_reset", "earliest")) if is_source else "earliest"
+
+
+async def first_offset(consumer: Any, partition: Any, policy: str) -> int | None:
+    """Seek to where a group starts that has committed nothing. Returns the offset if it has to be
+    committed: the next owner would find another end, and skip the records in between.
+    """
+    if policy == "none":
+        raise BrokerRefused(
+            f"the group has no offset for partition {partition.partition}, and auto_offset_reset"
+            ' is "none"'
+        )
+    if policy == "earliest":
+        await consumer.seek_to_beginning(partition)
+        return None
+    end: int = (await consumer.end_offsets([partition]))[partition]
+    consumer.seek(partition, end)
+    return end
+
+
+def reset_of(partition: Any, offset: int, first: int, end: int, policy: str) -> Reset:
+    """Return what follows if an offset is not in a partition that reaches from `first` to `end`.
+    Raises `BrokerRefused` if the policy is to wait for an operator.
+    """
+    where = f"partition {partition.partition} of {partition.topic!r}"
+    if offset < first:
+        text = f"Kafka deleted the offsets {offset} to {first - 1} of {where} before they were read"
+    else:
+        text = f"{where} was truncated or recreated: it ends at {end}, before the offset {offset}"
+    if policy == "none":
+        raise BrokerRefused(f'{text}, and auto_offset_reset is "none"')
+    target = first if policy == "earliest" else end
+    lost = target - offset if offset < first else 0
+    return Reset(target, lost, f"{text}; continuing at the {policy} offset, {target}")
 
 
 class KafkaSource:

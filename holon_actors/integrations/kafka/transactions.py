@@ -12,9 +12,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from holon_actors.integrations.kafka.clients import made
-from holon_actors.integrations.kafka.finished import Finished
-from holon_actors.integrations.kafka.lifecycle import start_client, stop_client
+from holon_actors.integrations.kafka.clients import made, start_client, stop_client
+from holon_actors.integrations.kafka.progress import Finished
 from holon_actors.integrations.kafka.refusals import record_fault
 
 __all__ = ["PartitionTransactions", "Sent", "send"]

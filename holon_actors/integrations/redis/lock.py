@@ -14,8 +14,7 @@ from holon_actors.flows.durations import Duration
 from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.redis.connection import connect, disconnect, is_outage
 from holon_actors.integrations.redis.eviction import LOCKS, eviction_check
-from holon_actors.integrations.redis.freeing import free
-from holon_actors.integrations.redis.scripts import LOCK, RENEW
+from holon_actors.integrations.redis.scripts import LOCK, RENEW, free
 from holon_actors.integrations.store_outages import mark_store_outage
 from holon_actors.telemetry.store_losses import count_loss
 from holon_actors.typed_values.setting_checks import check_seconds

@@ -2,6 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
+import logging
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from redis.asyncio import Redis
+
 __all__ = [
     "BEGIN_KEY",
     "FINISH_KEY",
@@ -13,7 +20,9 @@ __all__ = [
     "SERVER_INFO",
     "TAKE",
     "UNLOCK",
+    "free",
 ]
+
 
 # Take a lock for ARGV[2], and return a number that is larger than that of any owner before.
 # Owner ARGV[1] may have it already, if the response to its last request was lost.
@@ -116,3 +125,19 @@ return outcome
 FORGET_KEY = f"""{_IF_OWNER}
 return redis.call('DEL', KEYS[1])
 """
+
+FREE_S = 2.0  # longer: a caller that was cancelled waits longer for a server that hangs
+
+_logger = logging.getLogger("holon_actors")
+
+
+async def free(client: Redis, key: str, owner: str) -> bool:
+    """Free a key if `owner` has it. A failure would hide what became of the work under the lock, so
+    it is only logged. Returns False if Redis says that `owner` did not have it.
+    """
+    try:
+        async with asyncio.timeout(FREE_S):
+            return bool(await client.register_script(UNLOCK)([key], [owner]))
+    except Exception as error:  # noqa: BLE001  # the key expires
+        _logger.warning("%s could not be released, and is left to expire: %s", key, error)
+        return True

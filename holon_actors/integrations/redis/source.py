@@ -18,7 +18,7 @@ from holon_actors.integrations.consuming.session import Session
 from holon_actors.integrations.consuming.source import BrokerRefused
 from holon_actors.integrations.redis.connection import disconnect, error_kinds, socket_timeout_s
 from holon_actors.integrations.redis.connection import refusal as denial
-from holon_actors.integrations.redis.letters import letter_fields, original_fields
+from holon_actors.integrations.redis.dead_letters import letter_fields, original_fields
 from holon_actors.integrations.redis.losses import LossCheck, warn_of_eviction
 from holon_actors.integrations.redis.membership import (
     Membership,

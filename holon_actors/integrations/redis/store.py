@@ -19,7 +19,6 @@ from holon_actors.integrations.closing import ClosedByBlock
 from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.redis.connection import connect, disconnect, is_outage
 from holon_actors.integrations.redis.eviction import KEYS, LIMITS, eviction_check
-from holon_actors.integrations.redis.freeing import free
 from holon_actors.integrations.redis.scripts import (
     BEGIN_KEY,
     FINISH_KEY,
@@ -27,6 +26,7 @@ from holon_actors.integrations.redis.scripts import (
     RENEW,
     RENEW_KEY,
     TAKE,
+    free,
 )
 from holon_actors.integrations.store_outages import mark_store_outage
 from holon_actors.serving import Record

@@ -1,8 +1,7 @@
 """Load balancing: pure code that takes the clock and the randomness as arguments."""
 
-from holon_actors.mesh.balancing.balancer import Balancer
+from holon_actors.mesh.balancing.balancer import Balancer, Pick
 from holon_actors.mesh.balancing.endpoint import Endpoint, Outcome
-from holon_actors.mesh.balancing.pick import Pick
 from holon_actors.mesh.balancing.settings import BalancerSettings
 from holon_actors.mesh.balancing.strategies import StrategyName
 

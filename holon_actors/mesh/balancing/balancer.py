@@ -4,7 +4,7 @@ All endpoints of a service are in pools by priority and zone. The first pool is 
 least half is usable. If there is none, too few would get all calls and fail next: then every
 endpoint is used, healthy or not. Keys stay with the usable ones.
 
-An endpoint that fails rests (`breaker.py`). After that one call finds out whether it is back.
+An endpoint that fails rests (`member.py`). After that one call finds out whether it is back.
 """
 
 from __future__ import annotations
@@ -17,17 +17,16 @@ from heapq import heappop, heappush
 from itertools import count
 from math import inf, sqrt
 
-from holon_actors.mesh.balancing.breaker import BreakerState
 from holon_actors.mesh.balancing.endpoint import Endpoint, Outcome
 from holon_actors.mesh.balancing.hash_ring import HashRing, fraction_of
-from holon_actors.mesh.balancing.member import Member
-from holon_actors.mesh.balancing.pick import Pick
+from holon_actors.mesh.balancing.member import BreakerState, Member
 from holon_actors.mesh.balancing.pool import Pool, draw_by_share
 from holon_actors.mesh.balancing.settings import BalancerSettings
 from holon_actors.mesh.balancing.strategies import STRATEGIES, StrategyName, check_strategy
 from holon_actors.util.random_source import UniformSource
 
-__all__ = ["Balancer", "EndpointView"]
+__all__ = ["Balancer", "EndpointView", "Pick"]
+
 
 _REDRAWS_MAX = 4
 _PINNED_MAX = 10_000  # idempotency keys whose endpoint is remembered
@@ -35,6 +34,22 @@ _WEIGHT = 0.1  # of the last call in the usual latency
 
 _DEVIATIONS = 1.9
 _CHANCE = 4.0  # standard errors: one healthy endpoint in thirty thousand is that far off
+
+
+class Pick:
+    """An endpoint that was chosen for one call. Pass the outcome to `Balancer.report`."""
+
+    __slots__ = ("is_probe", "member", "sent_at")
+
+    def __init__(self, member: Member, sent_at: float, is_probe: bool) -> None:
+        self.member = member
+        self.sent_at = sent_at
+        self.is_probe = is_probe
+
+    @property
+    def endpoint(self) -> Endpoint:
+        """Where the call goes."""
+        return self.member.endpoint
 
 
 @dataclass(frozen=True, slots=True)

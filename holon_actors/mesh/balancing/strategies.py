@@ -11,8 +11,7 @@ from math import exp, log, sqrt
 from typing import Final, Literal
 
 from holon_actors.errors import ConfigError
-from holon_actors.mesh.balancing.latency import UNKNOWN
-from holon_actors.mesh.balancing.member import Member
+from holon_actors.mesh.balancing.member import UNKNOWN, Member
 from holon_actors.mesh.balancing.pool import Pool
 from holon_actors.util.random_source import UniformSource
 

@@ -17,7 +17,6 @@ from holon_actors.actors.kernel._asks import AskDeadlines
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._dispatcher import Dispatcher
 from holon_actors.actors.kernel._log import KernelLog
-from holon_actors.actors.kernel.envelopes import Envelope
 from holon_actors.actors.kernel.events import (
     ActorEvent,
     ActorFailed,
@@ -25,6 +24,7 @@ from holon_actors.actors.kernel.events import (
     ActorTerminated,
     DeadLetter,
 )
+from holon_actors.actors.kernel.mailbox import Envelope
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.errors import ConfigError
 from holon_actors.testing._kernel.ask_limits import RootClock, SimDeadlines

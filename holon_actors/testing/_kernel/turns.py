@@ -17,7 +17,7 @@ from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._dispatcher import Dispatcher
 from holon_actors.actors.kernel._simulated import single_turn
 from holon_actors.actors.kernel._tasks import BeginsFirst
-from holon_actors.actors.kernel.envelopes import Envelope
+from holon_actors.actors.kernel.mailbox import Envelope
 from holon_actors.testing._kernel.recording import RunRecorder
 from holon_actors.testing._loop.handles import TurnGiver
 from holon_actors.testing._loop.life import NODE

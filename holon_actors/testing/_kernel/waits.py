@@ -17,7 +17,7 @@ from holon_actors.actors.kernel._asks import AskDeadlines
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._inspect import is_deferred
 from holon_actors.actors.kernel._reject import reject
-from holon_actors.actors.kernel.envelopes import Envelope
+from holon_actors.actors.kernel.mailbox import Envelope
 from holon_actors.testing._loop.life import NODE, Life
 from holon_actors.testing.errors import AskCycle
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from holon_actors.runtime.call_counts import INTERVAL_S, INTERVALS, CallCounts
+from holon_actors.runtime.call_log import INTERVAL_S, INTERVALS, CallCounts
 
 __all__ = ["EngineHistory", "alerts_of", "course_of", "figures_of", "merged"]
 

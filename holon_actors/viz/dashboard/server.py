@@ -6,7 +6,7 @@ import asyncio
 import json
 import os
 import re
-from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
@@ -25,15 +25,23 @@ from holon_actors.actors.admin import (
 from holon_actors.errors import HolonError
 from holon_actors.serving.bearer_tokens import BearerTokens
 from holon_actors.viz.dashboard.control import request_of
-from holon_actors.viz.dashboard.facts import Facts
 from holon_actors.viz.dashboard.feed import Cursor, Feed, Look
 from holon_actors.viz.dashboard.guards import HEADERS, is_of, may_control, names_loopback
-from holon_actors.viz.dashboard.page_files import page_files
 from holon_actors.viz.dashboard.parts import PartsReader
-from holon_actors.viz.dashboard.routes import Request, Route, Shown, apis_of
+from holon_actors.viz.dashboard.routes import Api, Request, Route, Shown, apis_of
 from holon_actors.viz.dashboard.source import RequestRefused, Source
 
 __all__ = ["PageServer"]
+
+
+PAGE = Path(__file__).parent / "page"
+_STYLES = ("base", "layout", "actors", "panels", "views", "calls", "cluster", "store")
+_IMPORT = re.compile(r'^import (?:\* as )?(\w+|\{[^}]*\}) from "(.+)";$', re.MULTILINE)
+_EXPORT = re.compile(r"^export ((?:async function|function|class|const) (\w+))", re.MULTILINE)
+_TYPES = {".html": "text/html", ".js": "text/javascript", ".svg": "image/svg+xml"}
+
+_WAIT_S = 0.5
+_Read = Callable[[], Awaitable[Mapping[str, Any]]]
 
 PAGES_MAX = 50  # that are open at a time
 _BODY_MAX = 1_000_000
@@ -44,6 +52,89 @@ _CONNECTIONS = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
 # Without the second header, nginx holds the events back until its buffer is full.
 _OF_STREAMS = {"Content-Type": "text/event-stream", "X-Accel-Buffering": "no", **HEADERS}
 _Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
+
+
+# The files of the page. Its stylesheets are served as one file, and so are its scripts, as fifty
+# requests would take a browser longer than everything else.
+#
+# The scripts are ES modules that use `import { a, b }`, `import * as a`, and `export` in front of a
+# function, class or constant. They have no import cycles.
+
+
+def page_files() -> dict[str, tuple[bytes, str]]:
+    """Return the content and the media type of each file, by the path of its URL."""
+    files = {
+        f"/{path.relative_to(PAGE).as_posix()}": (path.read_bytes(), _TYPES[path.suffix])
+        for path in PAGE.rglob("*")
+        if path.suffix in _TYPES  # desktops and editors leave files of their own
+    }
+    files["/"] = files.pop("/index.html")
+    styles = b"".join((PAGE / "css" / f"{name}.css").read_bytes() for name in _STYLES)
+    modules: dict[Path, str] = {}
+    _add_module(PAGE / "js" / "main.js", modules)
+    script = "".join(modules.values()).encode()
+    return files | {"/page.css": (styles, "text/css"), "/page.js": (script, _TYPES[".js"])}
+
+
+def _add_module(path: Path, modules: dict[Path, str]) -> str:
+    """Add a module after those that it imports. Returns the constant that has its exports."""
+
+    def imported(found: re.Match[str]) -> str:
+        return f"const {found[1]} = {_add_module(path.parent / found[2], modules)};"
+
+    path = path.resolve()
+    name = re.sub(r"\W", "$", f"/{path.parent.name}/{path.stem}")
+    if path not in modules:
+        text = _IMPORT.sub(imported, path.read_text(encoding="utf-8"))
+        exports = ", ".join(each for _, each in _EXPORT.findall(text))
+        body = _EXPORT.sub(r"\1", text)
+        modules[path] = f"const {name} = (() => {{\n{body}return {{ {exports} }};\n}})();\n"
+    return name
+
+
+class Facts:
+    """A slow module does not delay the page: it gets that module's previous facts."""
+
+    def __init__(self, shown: Shown, apis: Sequence[Api]) -> None:
+        self._shown = shown
+        self._reads = [api.facts for api in apis if api.facts is not None]
+        self._stops = [api.stop for api in apis if api.stop is not None]
+        self._running: dict[_Read, asyncio.Task[None]] = {}
+        self._known: dict[_Read, Mapping[str, Any]] = {}
+        self._errors: dict[_Read, str] = {}
+
+    async def read(self) -> dict[str, Any]:
+        """Return the facts. `complete` is false until every module has responded once."""
+        for read in self._reads:
+            if read not in self._running or self._running[read].done():
+                self._running[read] = asyncio.create_task(self._update(read))
+        if self._running:
+            await asyncio.wait(self._running.values(), timeout=_WAIT_S)
+        return {
+            **{name: value for facts in self._known.values() for name, value in facts.items()},
+            "system": bool(self._shown.sources),
+            "store": self._shown.store is not None,
+            "processes": list(self._shown.sources),
+            "complete": len(self._known) == len(self._reads),
+            "errors": list(self._errors.values()),
+        }
+
+    async def _update(self, read: _Read) -> None:
+        try:
+            self._known[read] = await read()
+        except HolonError as error:
+            self._known.setdefault(read, {})
+            self._errors[read] = str(error)
+        else:
+            self._errors.pop(read, None)
+
+    async def stop(self) -> None:
+        """Cancel the reads that are in flight."""
+        for task in self._running.values():
+            task.cancel()
+        await asyncio.gather(*self._running.values(), return_exceptions=True)
+        for stop in self._stops:
+            await stop()
 
 
 class PageServer:

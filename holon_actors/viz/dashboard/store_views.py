@@ -10,6 +10,7 @@ import asyncio
 import json
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
+from dataclasses import asdict, replace
 from functools import partial
 from typing import Any
 
@@ -17,21 +18,40 @@ from holon_transports.errors import CodecError
 
 from holon_actors.durable import StoreUnavailable
 from holon_actors.durable.admin import (
+    COUNT_MAX,
     FILTERS,
+    Plain,
+    Search,
     Window,
+    dead_letters,
+    entity_queries,
     find_jobs,
     job_views,
+    json_text,
     read_timeline,
     replay_dead_letters,
+    resume_selected,
+    selected_by,
 )
-from holon_actors.durable.client import JobStore, check_id, fork_job, needs_force
+from holon_actors.durable.client import (
+    JobFilter,
+    JobStore,
+    StoreConnection,
+    check_id,
+    fork_job,
+    needs_force,
+)
 from holon_actors.errors import ConfigError, HolonError
-from holon_actors.jobs import FINISHED
+from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.storage.store import Store, StoreFailure
-from holon_actors.viz.dashboard import store_entities, store_selections
 from holon_actors.viz.dashboard.routes import Api, Request, Route, Shown
 
 __all__ = ["api", "check_store"]
+
+
+PAGE = 50
+
+_FILTERS = frozenset({"prefix", "status", "flow", "key", "tag"})
 
 Query = Mapping[str, str]
 Data = dict[str, Any]
@@ -39,6 +59,137 @@ Data = dict[str, Any]
 _PROBE_S = 5.0  # for a store to tell its time
 _REQUEST_S = 20.0
 _RETENTION_S = 7 * 86_400.0  # of a job that is cancelled before it starts, as for `holon jobs`
+
+
+# The entities and dead letters of a store, as JSON data for the page. Without `with_values`, a
+# message or an event has only the name of its class.
+
+
+async def types(connection: StoreConnection) -> dict[str, Any]:
+    """Return the entity types."""
+    found = await entity_queries.entity_types(connection, COUNT_MAX)
+    return {"types": [asdict(each) for each in found], "count_max": COUNT_MAX}
+
+
+async def entities(
+    connection: StoreConnection, entity_type: str, prefix: str, after: str | None
+) -> dict[str, Any]:
+    """Return a page of the entities of a type."""
+    found = await entity_queries.list_entities(connection, entity_type, prefix, after, PAGE + 1)
+    return {
+        "entities": [asdict(each) for each in found[:PAGE]],
+        "next": found[PAGE - 1].key if len(found) > PAGE else None,
+    }
+
+
+async def entity(
+    connection: StoreConnection,
+    entity_type: str,
+    key: str,
+    before: int | None,
+    *,
+    with_values: bool,
+) -> dict[str, Any]:
+    """Return an entity, with the events of its history below the number `before`, newest first."""
+    found = await entity_queries.describe_entity(connection, entity_type, key)
+    last = found.events if before is None else max(min(before - 1, found.events), 0)
+    first = max(last - PAGE, 0)
+    history = await entity_queries.read_history(connection, entity_type, key, first, last - first)
+    return {
+        "exists": found.exists,
+        "version": found.version,
+        "state": json_text(found.state) if with_values and found.version else None,
+        "owner": found.owner and asdict(found.owner),
+        "failure": found.failure and asdict(found.failure),
+        "reminders": [
+            {"name": each.name, "due": each.due, "every": each.every}
+            | _message(each.message, with_values)
+            for each in found.reminders
+        ],
+        "waiting": found.waiting,
+        "messages": [
+            {"sent_at": each.sent_at, "sender": each.sender} | _message(each.message, with_values)
+            for each in found.messages
+        ],
+        "events": found.events,
+        "history": [
+            {"number": each.number} | _message(Plain(each.type, each.value), with_values)
+            for each in reversed(history)
+        ],
+        "next": first + 1 if first else None,
+    }
+
+
+async def letters(
+    connection: StoreConnection, after: str | None, *, with_values: bool
+) -> dict[str, Any]:
+    """Return a page of the dead letters, oldest first."""
+    found = await dead_letters.list_dead_letters(connection, PAGE + 1, after)
+    copied = ("id", "time", "type", "key", "kind", "attempts", "error", "traceback", "job", "flow")
+    return {
+        "letters": [
+            {name: getattr(each, name) for name in copied} | _message(each.message, with_values)
+            for each in found[:PAGE]
+        ],
+        "next": found[PAGE - 1].id if len(found) > PAGE else None,
+    }
+
+
+def _message(message: Plain, with_values: bool) -> dict[str, Any]:
+    return {"class": message.type, "value": json_text(message.value) if with_values else None}
+
+
+# The commands of the page for many jobs: those with some ids, or all that match a filter.
+#
+# A command is `{"do": "resume_many" or "cancel_many", "dry_run": BOOL}` with either `ids` or
+# `filter`. The page first counts with a dry run, and passes the time of that as `until`, so that a
+# job that is submitted while the user reads the confirmation is left alone.
+
+
+def search_of(query: Mapping[str, str], after: bytes = b"") -> Search:
+    """Return the search for the filters of the page. Raises `ValueError`."""
+    status = query.get("status") or None
+    if status not in (None, *STATUSES):
+        raise ValueError(f"status must be one of {', '.join(STATUSES)}, not {status!r}")
+    flow, key, tag = (query.get(name) or None for name in ("flow", "key", "tag"))
+    return Search(query.get("prefix", ""), status, flow, after, key=key, tag=tag)
+
+
+def is_command(command: Any) -> bool:
+    """Return whether a command is for many jobs."""
+    return isinstance(command, Mapping) and command.get("do") in ("resume_many", "cancel_many")
+
+
+async def carry_out(jobs: JobStore, command: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the `count` of the changed jobs, and how many were `refused`. Raises `ValueError`."""
+    dry_run, until = command.get("dry_run"), command.get("until")
+    is_time = isinstance(until, (int, float)) and 0 <= until < 1e12
+    if not isinstance(dry_run, bool) or not (until is None or is_time):
+        raise ValueError("not a valid command")
+    selected = replace(await _selected(jobs, command), until=until)
+    if command["do"] == "cancel_many":
+        return {"count": await jobs.selections.cancel_all(selected, dry_run=dry_run), "refused": 0}
+    found = await resume_selected(jobs, selected, dry_run=dry_run)
+    return {
+        "count": len(found.resumed),
+        "refused": len(found.refused),
+        "refusal": found.refused[0]["message"] if found.refused else None,
+    }
+
+
+async def _selected(jobs: JobStore, command: Mapping[str, Any]) -> JobFilter:
+    match command.get("ids"), command.get("filter"):
+        case list(ids), None if all(isinstance(each, str) for each in ids):
+            return JobFilter(ids=frozenset(ids))
+        case None, dict(query) if _is_filter(query):
+            return await selected_by(jobs, search_of(query))
+    raise ValueError(f"the command needs either ids, or a filter by {', '.join(sorted(_FILTERS))}")
+
+
+def _is_filter(query: Mapping[str, Any]) -> bool:
+    """An unknown or empty condition would otherwise select more jobs than were meant."""
+    are_strings = all(isinstance(each, str) and each for each in query.values())
+    return bool(query) and query.keys() <= _FILTERS and are_strings
 
 
 def api(shown: Shown) -> Api | None:
@@ -84,8 +235,8 @@ class _Views:
 
     async def carry_out(self, request: Request) -> Data:
         advice = ". The command may have taken effect."
-        if store_selections.is_command(request.body):  # each of its batches has a time limit
-            work = partial(store_selections.carry_out, self._jobs, request.body)
+        if is_command(request.body):  # each of its batches has a time limit
+            work = partial(carry_out, self._jobs, request.body)
             return await self._respond(work, advice, limit_s=None)
         return await self._respond(lambda: _carry_out(self._jobs, request.body), advice)
 
@@ -131,7 +282,7 @@ async def _jobs(jobs: JobStore, query: Query, with_values: bool) -> Data:
         after = bytes.fromhex(query.get("after", ""))
     except ValueError:
         raise ValueError(f"{query['after']!r} is not a page of jobs") from None
-    found = await find_jobs(jobs, store_selections.search_of(query, after))
+    found = await find_jobs(jobs, search_of(query, after))
     return {
         "jobs": await job_views.summaries(jobs, found.heads, with_values=with_values),
         "next": found.next and found.next.hex(),
@@ -169,18 +320,16 @@ async def _schedules(jobs: JobStore, query: Query, _: bool) -> Data:
 
 async def _entities(jobs: JobStore, query: Query, _: bool) -> Data:
     entity_type, prefix = query.get("type", ""), query.get("prefix", "")
-    return await store_entities.entities(jobs.connection, entity_type, prefix, query.get("after"))
+    return await entities(jobs.connection, entity_type, prefix, query.get("after"))
 
 
 async def _entity(jobs: JobStore, query: Query, with_values: bool) -> Data:
     name, before = (query.get("type", ""), query.get("key", "")), _number(query, "after")
-    return await store_entities.entity(jobs.connection, *name, before, with_values=with_values)
+    return await entity(jobs.connection, *name, before, with_values=with_values)
 
 
 async def _letters(jobs: JobStore, query: Query, with_values: bool) -> Data:
-    return await store_entities.letters(
-        jobs.connection, query.get("after"), with_values=with_values
-    )
+    return await letters(jobs.connection, query.get("after"), with_values=with_values)
 
 
 _VIEWS: Mapping[str, Callable[[JobStore, Query, bool], Awaitable[Data]]] = {
@@ -192,7 +341,7 @@ _VIEWS: Mapping[str, Callable[[JobStore, Query, bool], Awaitable[Data]]] = {
     "step": _step,
     "engines": lambda jobs, *_: job_views.engines(jobs),
     "schedules": _schedules,
-    "types": lambda jobs, *_: store_entities.types(jobs.connection),
+    "types": lambda jobs, *_: types(jobs.connection),
     "entities": _entities,
     "entity": _entity,
     "letters": _letters,

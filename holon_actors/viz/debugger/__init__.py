@@ -1,7 +1,7 @@
 """The flow debugger: breakpoints, stepping, history and recordings."""
 
 from holon_actors.viz.debugger.breakpoints import Breakpoint
-from holon_actors.viz.debugger.debugger import Debugger
+from holon_actors.viz.debugger.debugger import Debugger, DebugState
 from holon_actors.viz.debugger.errors import (
     DebuggerError,
     NoSuchNode,
@@ -12,7 +12,6 @@ from holon_actors.viz.debugger.errors import (
 from holon_actors.viz.debugger.node_run import NodeRun
 from holon_actors.viz.debugger.playback import Playback
 from holon_actors.viz.debugger.recording import RecordedRun, Recording
-from holon_actors.viz.debugger.state import DebugState
 
 __all__ = [
     "Breakpoint",

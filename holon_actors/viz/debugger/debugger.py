@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from types import TracebackType
-from typing import Any, Self
+from typing import Any, Literal, Self
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, coerce_input
 from holon_actors.flows.inputs import NO_INPUT, Args, CallArguments
 from holon_actors.flows.plain_input import plain_input
+from holon_actors.util.wire_names import wire_named
 from holon_actors.viz.debugger.breakpoints import Breakpoint
 from holon_actors.viz.debugger.control import Control
 from holon_actors.viz.debugger.errors import DebuggerError, NoSuchNode, NotPaused, StillRunning
@@ -18,9 +20,29 @@ from holon_actors.viz.debugger.launching import Launched
 from holon_actors.viz.debugger.node_run import NodeRun, as_one_input
 from holon_actors.viz.debugger.pausing import PausingRunner, Release
 from holon_actors.viz.debugger.recording import Recording
-from holon_actors.viz.debugger.state import DebugState
 
-__all__ = ["Debugger"]
+__all__ = ["DebugState", "Debugger"]
+
+
+@wire_named("holon_actors.viz.debugger.state.DebugState")
+@dataclass(frozen=True, kw_only=True)
+class DebugState:
+    """The state of a debugger. Fields other than `status` and `error` apply only to a paused
+    flow.
+    """
+
+    status: Literal["new", "running", "paused", "done", "failed"]
+    node: str | None = None  # the name of the node that the flow has stopped at
+    path: str | None = None  # its id in `Flow.graph()`
+    value: Any = None  # what is about to enter the node, or has entered it if it failed
+    reason: str = ""  # why the flow has stopped: "breakpoint slug", "step", "start"
+    error: BaseException | None = None  # of the node, or of the whole flow if it failed
+    frames: tuple[NodeRun, ...] = ()  # the runs around the node and its own, outermost first
+
+    @property
+    def stack(self) -> tuple[str, ...]:
+        """The names of the enclosing nodes and the current node, outermost first."""
+        return tuple(run.node for run in self.frames)
 
 
 class Debugger:

@@ -19,7 +19,7 @@ from holon_actors.runtime import Execution, Span
 from holon_actors.util.wire_names import wire_named
 from holon_actors.viz.metrics.report_page import page
 from holon_actors.viz.node_times import NodeTime, node_times
-from holon_actors.viz.tracing.waterfall import waterfall
+from holon_actors.viz.tracing.trace_text import waterfall
 
 __all__ = ["NodeReport", "RunReport", "percentile"]
 

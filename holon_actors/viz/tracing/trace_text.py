@@ -3,12 +3,32 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
+from holon_actors.runtime import Span
 from holon_actors.telemetry.tracer import SpanRecord
-from holon_actors.viz.tracing.waterfall import IDLE, RAN, WIDTH
 
-__all__ = ["trace_text"]
+__all__ = ["trace_text", "waterfall"]
+
+
+WIDTH = 32
+RAN, IDLE = "█", "·"
+
+
+def waterfall(spans: Sequence[Span], width: int = WIDTH) -> dict[str, str]:
+    """Return a line for each node's path. It stands for the whole run, and has blocks where the
+    node ran. A run is shown even if it was shorter than a block.
+    """
+    end = max((span.start + span.duration for span in spans), default=0.0)
+    begin = min((span.start for span in spans), default=0.0)
+    scale = width / (end - begin) if end > begin else 0.0
+    lines: dict[str, list[str]] = {}
+    for span in spans:
+        line = lines.setdefault(span.path, [IDLE] * width)
+        first = min(int((span.start - begin) * scale), width - 1)
+        last = min(int((span.start + span.duration - begin) * scale), width - 1)
+        line[first : last + 1] = [RAN] * (last + 1 - first)
+    return {path: "".join(line) for path, line in lines.items()}
 
 
 def trace_text(spans: Iterable[SpanRecord]) -> str:

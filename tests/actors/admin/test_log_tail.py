@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from holon_actors.actors.admin._log_tail import LogTail
+from holon_actors.actors.admin._live_view import LogTail
 
 LOGGER = logging.getLogger("shop")
 

@@ -7,7 +7,7 @@ from random import Random
 from hypothesis import given
 from hypothesis import strategies as st
 
-from holon_actors.actors.cluster.probing import Probes, RoundRobin
+from holon_actors.actors.cluster.detector import Probes, RoundRobin
 
 
 @given(st.integers(1, 9), st.integers())

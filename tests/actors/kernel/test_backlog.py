@@ -8,9 +8,8 @@ from collections import deque
 import pytest
 
 from holon_actors import Bounded, Priority, Unbounded
-from holon_actors.actors.kernel._backlog import level, merge, take_pooled
-from holon_actors.actors.kernel.envelopes import is_pooled
-from holon_actors.actors.kernel.mailbox import make_queue, put_marker
+from holon_actors.actors.kernel._node_pool import level, merge, take_pooled
+from holon_actors.actors.kernel.mailbox import is_pooled, make_queue, put_marker
 from holon_actors.actors.kernel.signals import Drained
 
 MAILBOXES = [Unbounded(), Bounded(1000), Priority(lambda message: 0)]

@@ -7,7 +7,7 @@ from contextvars import ContextVar, copy_context
 
 import pytest
 
-from holon_actors.actors.kernel.context_steps import steps_in
+from holon_actors.actors.kernel._tasks import steps_in
 
 PLACE: ContextVar[str] = ContextVar("place", default="task")
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from holon_actors import HolonError, ProcessDied, ProcessStartError, RemoteError, UnpicklableActor
-from holon_actors.actors.process.error_codec import packed_error, unpacked_error
+from holon_actors.actors.process.pickling import packed_error, unpacked_error
 from tests.actors.process.kit import Odd
 
 

@@ -8,7 +8,7 @@ from collections import deque
 from typing import Any
 
 from holon_actors.actors.remote import packets
-from holon_actors.actors.remote._send_window import Parcel
+from holon_actors.actors.remote._windows import Parcel
 from holon_actors.actors.remote.packets import Greeting
 from holon_actors.actors.remote.session import Phase, Session
 from holon_actors.actors.remote.settings import LinkSettings

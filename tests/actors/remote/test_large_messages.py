@@ -15,7 +15,7 @@ from holon_transports.codec import Encoder, Limits
 
 from holon_actors import CodecError, DeadLetter, LinkSettings, NodeUnreachable
 from holon_actors.actors.remote import envelopes, large_messages, node, packets
-from holon_actors.actors.remote._send_window import Parcel, SendWindow
+from holon_actors.actors.remote._windows import Parcel, SendWindow
 from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.flow_control import tell_always
 from holon_actors.actors.remote.large_messages import (

@@ -37,7 +37,7 @@ from holon_actors.distributed.consensus.client.request_sender import member_addr
 from holon_actors.distributed.consensus.core.effects import Placed
 from holon_actors.distributed.consensus.core.reasons import NOT_LEADER
 from holon_actors.distributed.consensus.member.calls import MemberCall
-from holon_actors.distributed.consensus.member.core_answers import pass_answers_on
+from holon_actors.distributed.consensus.member.member import pass_answers_on
 from holon_actors.distributed.consensus.wire.requests import Reads, Submit, whole_refusal
 from holon_actors.testing import Simulation, eventually
 from tests.distributed.consensus.kit import SMALL, Registers, SimGroup, with_core

@@ -9,7 +9,6 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from holon_actors.distributed.coordinator.job_machine import JobMachine
 from holon_actors.distributed.coordinator.job_table import (
     Change,
     JobAccepted,
@@ -18,6 +17,7 @@ from holon_actors.distributed.coordinator.job_table import (
     StoredResults,
     TasksDone,
 )
+from holon_actors.distributed.coordinator.replicated_store import JobMachine
 from holon_actors.distributed.messages import AddInput, OpenJob
 from holon_actors.distributed.packed import pack
 

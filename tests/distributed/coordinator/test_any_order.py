@@ -9,7 +9,7 @@ from dataclasses import replace
 from holon_transports import CodecError
 
 from holon_actors.distributed import SchedulingSettings
-from holon_actors.distributed.coordinator.job_errors import described
+from holon_actors.distributed.coordinator.job_reports import described
 from holon_actors.distributed.coordinator.job_runner import JobRunner
 from holon_actors.distributed.coordinator.job_store import MemoryJobStore
 from holon_actors.distributed.messages import (

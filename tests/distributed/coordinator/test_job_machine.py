@@ -11,7 +11,6 @@ import pytest
 from holon_actors.distributed.consensus import NewerFormat
 from holon_actors.distributed.consensus.machines import StateMismatch
 from holon_actors.distributed.coordinator import stored_jobs
-from holon_actors.distributed.coordinator.job_machine import JobMachine
 from holon_actors.distributed.coordinator.job_table import (
     Change,
     JobAccepted,
@@ -19,6 +18,7 @@ from holon_actors.distributed.coordinator.job_table import (
     StoredResults,
     TasksDone,
 )
+from holon_actors.distributed.coordinator.replicated_store import JobMachine
 from holon_actors.distributed.messages import AddInput, OpenJob
 from holon_actors.distributed.packed import Packed, pack, size_of, unpack
 from tests.distributed.coordinator.stored_jobs import STORED, changes

@@ -18,7 +18,7 @@ from pydantic import BaseModel, Field
 
 from holon_actors import Engine, as_caller, current_call, flow, flows
 from holon_actors.durable import DurableEngine
-from holon_actors.durable.connection import store_connection, wakeups
+from holon_actors.durable.connection import periodic_tasks, store_connection
 from holon_actors.integrations.http import HttpServer, events
 from holon_actors.storage.store import StoreFailure
 from holon_actors.testing import Simulation
@@ -319,7 +319,9 @@ def test_a_thousand_idle_readers_cause_no_more_queries_than_ten(monkeypatch):
             return read(*arguments, **options)
 
         monkeypatch.setattr(store_connection.StoreConnection, "read", counted)
-        monkeypatch.setattr(wakeups, "park", lambda *_: None)  # the simulation would skip the polls
+        monkeypatch.setattr(
+            periodic_tasks, "park", lambda *_: None
+        )  # the simulation would skip the polls
         readers, counts = [], []
         async with DurableEngine(store) as client, asgi_server(client) as server:
             for total in (10, 1000):

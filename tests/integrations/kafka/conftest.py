@@ -15,7 +15,7 @@ from aiokafka import AIOKafkaConsumer, AIOKafkaProducer
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic
 from aiokafka.errors import GroupCoordinatorNotAvailableError
 
-from holon_actors.integrations.kafka.lifecycle import start_client, stop_client
+from holon_actors.integrations.kafka.clients import start_client, stop_client
 from tests.support.services.kafka import KafkaBroker
 from tests.support.services.server import ServiceMissing, skip_or_fail
 

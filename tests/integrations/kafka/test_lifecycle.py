@@ -12,8 +12,8 @@ from aiokafka import AIOKafkaProducer
 from aiokafka.conn import AIOKafkaConnection
 from aiokafka.protocol.metadata import MetadataRequest
 
-from holon_actors.integrations.kafka import KafkaRunner, lifecycle
-from holon_actors.integrations.kafka.lifecycle import start_client, stop_client
+from holon_actors.integrations.kafka import KafkaRunner, clients
+from holon_actors.integrations.kafka.clients import start_client, stop_client
 from tests.integrations.kafka.conftest import Topics, own_broker
 from tests.support.waiting import until
 
@@ -48,7 +48,7 @@ async def test_a_start_that_is_cancelled_in_its_first_request_leaves_no_connecti
         return send(self, request, **options)
 
     monkeypatch.setattr(AIOKafkaConnection, "send", cancel_and_send)
-    monkeypatch.setattr(lifecycle, "CANCEL_S", 60.0)
+    monkeypatch.setattr(clients, "CANCEL_S", 60.0)
     producer = AIOKafkaProducer(bootstrap_servers=bootstrap)
     starting = asyncio.ensure_future(start_client(producer))
     await asyncio.wait([starting])
@@ -69,7 +69,7 @@ async def test_a_runner_that_ends_as_it_gets_its_partitions_leaves_no_producer(
 async def test_runners_that_end_while_the_broker_is_away_leave_no_task(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(lifecycle, "STOP_S", 0.5)
+    monkeypatch.setattr(clients, "STOP_S", 0.5)
     with own_broker(tmp_path) as broker:
         broker.start()
         topics = Topics(broker.address)

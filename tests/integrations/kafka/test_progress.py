@@ -7,8 +7,7 @@ import random
 import pytest
 
 from holon_actors.integrations.consuming.message import Message
-from holon_actors.integrations.kafka.finished import Finished
-from holon_actors.integrations.kafka.progress import PartitionProgress
+from holon_actors.integrations.kafka.progress import Finished, PartitionProgress
 from tests.support.soak import runs
 
 

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from holon_actors.mesh.balancing import BalancerSettings, Outcome
-from holon_actors.mesh.balancing.breaker import Breaker
+from holon_actors.mesh.balancing.member import Breaker
 
 FAILED, IGNORED, REFUSED = Outcome.FAILED, Outcome.IGNORED, Outcome.REFUSED
 SUCCEEDED, UNREACHABLE = Outcome.SUCCEEDED, Outcome.UNREACHABLE

@@ -7,7 +7,7 @@ from math import exp, log
 import pytest
 
 from holon_actors.mesh.balancing import Outcome
-from holon_actors.mesh.balancing.latency import PeakLatency
+from holon_actors.mesh.balancing.member import PeakLatency
 from tests.mesh.balancing.kit import balancer_of, picked
 
 WINDOW_S = 10.0

@@ -14,8 +14,8 @@ from holon_transports.endpoints import TcpEndpoint
 from holon_transports.errors import InvalidEndpoint
 from holon_transports.keys import KeyPair
 from holon_transports.zeromq import ZmqSettings, ZmqTransport, _dialled
-from holon_transports.zeromq._connection import hang_up
 from holon_transports.zeromq._dialled import DialKeys, DialledChannel
+from holon_transports.zeromq._liveness import hang_up
 
 from tests.support.ports import free_ports
 from tests.transports.conformance import Node, send_until

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from holon_actors.runtime import Span
-from holon_actors.viz.tracing.waterfall import waterfall
+from holon_actors.viz.tracing.trace_text import waterfall
 
 
 def span(number: int, path: str, start: float, duration: float) -> Span:

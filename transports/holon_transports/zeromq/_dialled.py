@@ -20,8 +20,7 @@ from holon_transports.errors import InvalidEndpoint
 from holon_transports.keys import KeyPair
 from holon_transports.transport import Frames
 from holon_transports.zeromq._context import TransportContext
-from holon_transports.zeromq._driver import Driver
-from holon_transports.zeromq._frames import NOW, content, receive_rest, send_frames, send_of
+from holon_transports.zeromq._driver import NOW, Driver, content, receive_rest, send_frames, send_of
 from holon_transports.zeromq._identity import new_identity
 from holon_transports.zeromq._liveness import is_measured, traffic_of
 from holon_transports.zeromq._monitor import Monitor, SocketEvent, refusal

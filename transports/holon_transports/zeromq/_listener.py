@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import math
+import os
+import socket
 import socket as sockets
+import stat
 import time
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Iterator
+from pathlib import Path
 
 import zmq
 
@@ -21,14 +26,11 @@ from holon_transports.errors import EndpointInUse, EndpointRefused, InvalidEndpo
 from holon_transports.keys import KeyPair
 from holon_transports.socket_paths import absolute_endpoint
 from holon_transports.transport import Frames
-from holon_transports.zeromq._accepted import AcceptedChannel
-from holon_transports.zeromq._connection import address_of, hang_up, is_open, user_of
-from holon_transports.zeromq._connection_count import ConnectionCount
 from holon_transports.zeromq._context import TransportContext
-from holon_transports.zeromq._driver import Driver
-from holon_transports.zeromq._frames import (
+from holon_transports.zeromq._driver import (
     NOW,
     NOW_AND_MORE,
+    Driver,
     content,
     receive_rest,
     send_frames,
@@ -36,18 +38,212 @@ from holon_transports.zeromq._frames import (
     skip_rest,
 )
 from holon_transports.zeromq._identity import is_identity
-from holon_transports.zeromq._ipc import SocketFile, check_free, private_umask
-from holon_transports.zeromq._liveness import is_measured, traffic_of
+from holon_transports.zeromq._liveness import (
+    address_of,
+    hang_up,
+    is_measured,
+    is_open,
+    traffic_of,
+    user_of,
+)
 from holon_transports.zeromq._monitor import Monitor, SocketEvent, refusal
 from holon_transports.zeromq._zap import ZAP_DOMAIN
 
-__all__ = ["Listener"]
+__all__ = ["ConnectionCount", "Listener", "check_free"]
+
 
 _PROBE_S = 0.02
 _RELEASE_S = 1.0  # the longest wait for the port of a closed socket; usually it takes 0.1 ms
 
 # The frame property that has the file descriptor of the connection, as a plain number.
 _SOURCE = int(zmq.SRCFD)
+
+
+class AcceptedChannel:
+    """A connection that the peer opened.
+
+    A ROUTER does not report when a peer has room again. So the channel keeps the first send that
+    finds no room, and refuses further sends until the kept frames have been sent.
+    """
+
+    copies_frames = True  # received frames share no memory with the sender
+
+    __slots__ = (
+        "_listener",
+        "active",
+        "active_at",
+        "connected",
+        "descriptor",
+        "identity",
+        "name",
+        "pending",
+        "refused",
+        "user",
+    )
+
+    def __init__(
+        self, listener: Listener, identity: bytes, name: str, user: str | None, now: float
+    ) -> None:
+        self.name = name
+        self.user = user
+        self.identity = identity
+        self.descriptor = 0  # of the connection that last delivered a frame, which may have ended
+        self.connected = True  # as far as is known
+        self.active = True  # since `active_at`; the listener's housekeeping updates both
+        self.active_at = now  # on the clock of the loop
+        self.pending: Frames | None = None
+        self.refused = False
+        self._listener: Listener | None = listener
+
+    def send(self, frames: Frames) -> bool:
+        if self._listener is None:
+            return True
+        if self.pending is not None:
+            self.refused = True
+            return False
+        if not self._listener.send(self.identity, frames):
+            self.pending = frames
+            self._listener.wait_room(self)
+        return True
+
+    def quiet_s(self) -> float:
+        return math.inf if self._listener is None else self._listener.quiet_s(self)
+
+    def close(self) -> None:
+        listener, self._listener = self._listener, None
+        self.pending = None
+        if listener is not None:
+            listener.forget(self)
+
+
+# Counts the connections of a listener and finds those that ended without an explanation. Pure.
+#
+# libzmq accepts connections without limit, until the process has no file descriptors left for
+# anything else. And it ends a connection without giving a reason when the peer sends a frame that
+# is too large or malformed.
+
+
+class ConnectionCount:
+    """The accepted connections of one listener, by their descriptors."""
+
+    def __init__(self, most: int) -> None:
+        self._most = most
+        self._open: set[int] = set()
+        self._explained: set[int] = set()  # ended by the listener, which logged the reason
+        self._refused = 0  # failed handshakes; libzmq does not say of which connection
+        self._ended: set[int] = set()
+
+    def opened(self, descriptor: int) -> bool:
+        """Add a connection. Returns False if there are too many, and it has to be ended."""
+        self._open.add(descriptor)
+        self._explained.discard(descriptor)
+        return len(self._open) <= self._most
+
+    def refused(self) -> None:
+        """Record a failed handshake. One of the connections will end because of it."""
+        self._refused += 1
+
+    def explain_end(self, descriptor: int) -> None:
+        """Record that the reason for the coming end of a connection has been logged."""
+        self._explained.add(descriptor)
+
+    def closed(self, descriptor: int) -> None:
+        """Remove a connection that has ended."""
+        self._open.discard(descriptor)
+        if descriptor in self._explained:
+            self._explained.discard(descriptor)
+        else:
+            self._ended.add(descriptor)
+
+    def has_ended(self, descriptor: int) -> bool:
+        """Return whether the next call of `ended` will count this connection."""
+        return descriptor in self._ended
+
+    def ended(self, active: Collection[int]) -> tuple[int, set[int]]:
+        """Return the connections that ended without an explanation since the last call: the number
+        of connections without any message, and the descriptors of the others. `active` has the
+        descriptors of all connections that have delivered a message.
+        """
+        ended, self._ended = self._ended, set()
+        known = ended.intersection(active)
+        never_active = len(ended) - len(known)
+        # A connection ends a moment after its handshake has failed.
+        still_to_end = min(max(0, self._refused - never_active), len(self._open))
+        unexplained, self._refused = max(0, never_active - self._refused), still_to_end
+        return unexplained, known
+
+    def recount(self, is_open: Callable[[int], bool]) -> None:
+        """If the limit is reached, remove connections whose end was not reported."""
+        if len(self._open) >= self._most:
+            self._open = {descriptor for descriptor in self._open if is_open(descriptor)}
+            self._explained &= self._open
+
+
+# Socket files: permissions, and checks of ownership.
+#
+# libzmq replaces any file at the path without a check, and does not remove its own file on close.
+# This module checks the path before binding, and removes the file afterwards.
+
+
+def check_free(endpoint: IpcEndpoint) -> None:
+    """Check that the path is free, or has a socket file at which no process listens any more.
+
+    Raises `EndpointInUse` if a process listens there, `InvalidEndpoint` if no socket file can be
+    made at the path.
+    """
+    path = Path(endpoint.path)
+    if not path.parent.is_dir():
+        raise InvalidEndpoint(str(endpoint), "its directory does not exist")
+    try:
+        mode = path.lstat().st_mode
+    except FileNotFoundError:
+        return
+    if not stat.S_ISSOCK(mode):
+        raise InvalidEndpoint(str(endpoint), "the path exists and is not a socket")
+    if _is_listening(path):
+        raise EndpointInUse(str(endpoint))
+
+
+def _is_listening(path: Path) -> bool:
+    with socket.socket(socket.AF_UNIX) as probe:
+        probe.setblocking(False)
+        try:
+            probe.connect(os.fspath(path))
+        except (ConnectionRefusedError, FileNotFoundError):
+            return False
+        except OSError:
+            return True  # its backlog is full, or access is denied: a process does listen
+    return True
+
+
+class SocketFile:
+    """A socket file that was just bound to."""
+
+    def __init__(self, path: str) -> None:
+        self._path = Path(path)
+        self._identity = self._read_identity()
+
+    def remove(self) -> None:
+        """Remove the file, unless another process has replaced it since."""
+        if self._read_identity() == self._identity:
+            self._path.unlink(missing_ok=True)
+
+    def _read_identity(self) -> tuple[int, int] | None:
+        try:
+            facts = self._path.lstat()
+        except OSError:
+            return None
+        return facts.st_dev, facts.st_ino
+
+
+@contextlib.contextmanager
+def private_umask() -> Iterator[None]:
+    """Create files with access for this user only, from the first moment on."""
+    before = os.umask(0o177)
+    try:
+        yield
+    finally:
+        os.umask(before)
 
 
 class Listener:

@@ -1,4 +1,4 @@
-"""Tells whether the process at the other end of a connection runs, though it sends no frames.
+"""Inspects and ends single connections, and finds out whether the process at the other end runs.
 
 libzmq's thread sends ZMTP pings and answers them without the GIL. It reports nothing about them but
 a timeout, which ends the connection, and only a whole frame resets that timeout. A short timeout
@@ -11,19 +11,110 @@ from __future__ import annotations
 
 import functools
 import math
+import os
 import socket
 import struct
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import NamedTuple
 
-from holon_transports.endpoints import Endpoint, TcpEndpoint
-from holon_transports.zeromq._connection import duplicate
+import zmq
 
-__all__ = ["Traffic", "is_measured", "traffic_of"]
+from holon_transports.endpoints import Endpoint, TcpEndpoint
+
+__all__ = ["Traffic", "address_of", "hang_up", "is_measured", "is_open", "traffic_of", "user_of"]
+
 
 # Of `struct tcp_info`: tcpi_state, tcpi_last_data_recv (ms), and tcpi_bytes_received.
 _TCP_INFO = struct.Struct("=B51xI72xQ")
 _ESTABLISHED = 1
+
+
+# Inspects and ends single connections of a ROUTER socket.
+#
+# libzmq has no call to end a connection. But frames and events carry the file descriptor of their
+# connection (`zmq.SRCFD`), and libzmq treats a connection that is shut down at the operating system
+# as ended.
+
+
+def user_of(frame: zmq.Frame) -> str | None:
+    """Return the system name that belongs to the key of the frame's sender, or None without
+    keys.
+    """
+    return _property(frame, "User-Id") or None
+
+
+def address_of(frame: zmq.Frame) -> str:
+    """Return the address of the frame's sender, as text."""
+    return _property(frame, "Peer-Address") or "unknown address"
+
+
+def is_open(descriptor: int, endpoint: str) -> bool:
+    """Return whether `descriptor` is a connection that `endpoint` accepted."""
+    with _accepted(descriptor, endpoint) as connection:
+        return connection is not None
+
+
+def hang_up(descriptor: int, endpoint: str) -> None:
+    """End the connection that has, or had, this descriptor, if `endpoint` accepted it.
+
+    The descriptor may have been reused since. Only connections of this endpoint are therefore
+    ended; at worst another peer is disconnected, and connects again.
+    """
+    with _accepted(descriptor, endpoint) as connection:
+        if connection is not None:
+            try:
+                connection.shutdown(socket.SHUT_RDWR)
+            except OSError:
+                pass  # it has ended already
+
+
+@contextmanager
+def _accepted(descriptor: int, endpoint: str) -> Iterator[socket.socket | None]:
+    """Yield a connection that `endpoint` accepted, or None if `descriptor` is no such one."""
+    with duplicate(descriptor) as connection:
+        yield connection if connection is not None and _is_at(connection, endpoint) else None
+
+
+@contextmanager
+def duplicate(descriptor: int) -> Iterator[socket.socket | None]:
+    """Yield the socket that has a descriptor, or None if there is none.
+
+    The connection is used through a duplicate descriptor: the original belongs to libzmq, whose
+    thread may close it at any time.
+    """
+    try:
+        copy = os.dup(descriptor)
+    except OSError:
+        yield None
+        return
+    try:
+        connection = socket.socket(fileno=copy)
+    except OSError:  # not a socket
+        os.close(copy)
+        yield None
+        return
+    with connection:
+        yield connection
+
+
+def _is_at(connection: socket.socket, endpoint: str) -> bool:
+    try:
+        connection.getpeername()
+        name = connection.getsockname()
+    except OSError:
+        return False  # not connected, or not any more
+    if isinstance(name, tuple):
+        return endpoint.startswith("tcp://") and endpoint.endswith(f":{name[1]}")
+    return endpoint == f"ipc://{name}"
+
+
+def _property(frame: zmq.Frame, name: str) -> str:
+    try:
+        return str(frame.get(name))
+    except zmq.ZMQError:
+        return ""
 
 
 class Traffic(NamedTuple):

@@ -22,9 +22,10 @@ from holon_actors.distributed.consensus.apply.outcomes import (
     Refusal,
     value_of,
 )
-from holon_actors.distributed.consensus.client.batches import Batch, ClientCall
 from holon_actors.distributed.consensus.client.deadlines import Deadlines, checked_timeout
 from holon_actors.distributed.consensus.client.pipelines import (
+    Batch,
+    ClientCall,
     CommandPipeline,
     ReadPipeline,
     WaitPipeline,

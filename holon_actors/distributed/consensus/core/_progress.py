@@ -84,7 +84,7 @@ class Progress:
         self.meta: SnapshotMeta | None = None  # the snapshot that is being sent
         self.offset = 0  # the member has the snapshot up to this byte
         self.offered = 0  # the snapshot was sent up to this byte
-        # The congestion control of snapshots (see `_snapshot_sender.py`):
+        # The congestion control of snapshots (see `_snapshots.py`):
         self.pipelining = False  # the member has confirmed a chunk, so several may be in flight
         self.chunk_sent_at = 0  # the tick in which the last chunk was sent
         self.chunk_bytes = _CHUNK_FIRST  # the largest chunk, adapted to the time until replies come

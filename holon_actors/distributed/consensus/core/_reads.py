@@ -14,8 +14,8 @@ counted at once, and the second be due at once, so this takes more than E - 2 of
 ticks. No tick is shorter than 1 - `lease_drift` of another member's. So no quorum can have elected
 another leader while n + 1 < (E - 2) * (1 - `lease_drift`).
 
-This relies on the shell (`member/tick_counter.py`): it sends no tick early; it is at most one tick
-late at members that are not leaders; and it sends a leader all missed ticks before the next read.
+This relies on the shell (`member/request_handler.py`): it sends no tick early; it is at most one
+tick late at members that are not leaders; and it sends a leader all missed ticks before a read.
 No lease holds after this leader has sent TimeoutNow, until the end of its term. A change of members
 does not end a lease, as members that acknowledge its entry thereby renew their promise.
 """

@@ -18,7 +18,7 @@ from holon_actors.distributed.consensus.core._progress import (
     SNAPSHOT,
     Progress,
 )
-from holon_actors.distributed.consensus.core._snapshot_sender import SnapshotSender
+from holon_actors.distributed.consensus.core._snapshots import SnapshotSender
 from holon_actors.distributed.consensus.core._state import CoreState
 from holon_actors.distributed.consensus.core.entries import Entry, EntryKind
 from holon_actors.distributed.consensus.core.messages import (

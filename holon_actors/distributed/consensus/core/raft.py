@@ -27,8 +27,7 @@ from holon_actors.distributed.consensus.core._message_check import MessageCheck
 from holon_actors.distributed.consensus.core._proposals import Proposals
 from holon_actors.distributed.consensus.core._reads import ReadIndexes
 from holon_actors.distributed.consensus.core._replication import Replication
-from holon_actors.distributed.consensus.core._snapshot_receiver import SnapshotReceiver
-from holon_actors.distributed.consensus.core._snapshot_sender import SnapshotSender
+from holon_actors.distributed.consensus.core._snapshots import SnapshotReceiver, SnapshotSender
 from holon_actors.distributed.consensus.core._stale import answer_stale
 from holon_actors.distributed.consensus.core._state import CoreState
 from holon_actors.distributed.consensus.core._ticking import Ticking

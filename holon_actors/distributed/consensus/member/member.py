@@ -12,6 +12,7 @@ new `RaftGroup` recovers from the disk. Any other error restarts the actor. The 
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from enum import Enum
 from functools import partial
@@ -33,15 +34,11 @@ from holon_actors.distributed.consensus.events import (
     SnapshotFailed,
 )
 from holon_actors.distributed.consensus.member.calls import MemberCall
-from holon_actors.distributed.consensus.member.commit_idle import CommitIdleTimer
-from holon_actors.distributed.consensus.member.core_answers import (
-    pass_answers_on,
-    refuse_passed,
-)
 from holon_actors.distributed.consensus.member.disk_watch import DiskWatch
 from holon_actors.distributed.consensus.member.lasting_parts import LastingParts
 from holon_actors.distributed.consensus.member.log_writer import NotSynced, Synced
 from holon_actors.distributed.consensus.member.member_state import MemberState
+from holon_actors.distributed.consensus.member.pending_calls import PendingCalls
 from holon_actors.distributed.consensus.member.pending_reads import PendingReads
 from holon_actors.distributed.consensus.member.request_handler import RequestHandler
 from holon_actors.distributed.consensus.member.snapshotting import (
@@ -53,12 +50,88 @@ from holon_actors.distributed.consensus.wire import requests
 from holon_actors.distributed.consensus.wire.peer_messages import Packed, SnapshotPart
 from holon_actors.errors import HolonError
 
-__all__ = ["RaftMember"]
+__all__ = ["CommitIdleTimer", "RaftMember", "pass_answers_on"]
+
+
+# Seconds. Longer than a client takes to send the next command after the result of the last one.
+_MOMENT_S = 0.002
 
 T = TypeVar("T")
 
 # The time for applying commands in one turn of the loop. A heartbeat takes several turns.
 _APPLY_TICKS = 0.1
+
+
+# Detects that a leader has committed nothing for 2 ms.
+#
+# Followers learn the commit index from the next append request. After the last command of a burst
+# there is no next request, and they would have to wait for a heartbeat. The timer also serves
+# followers that did not have the entry yet when it was committed.
+
+
+class CommitIdleTimer:
+    """Calls `idle` once after a commit that is not followed by another one within 2 ms."""
+
+    __slots__ = ("_again", "_idle", "_loop", "_timer")
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, idle: Callable[[], None]) -> None:
+        self._loop = loop
+        self._idle = idle
+        self._timer: asyncio.TimerHandle | None = None
+        self._again = False  # there was a commit since the timer was started
+
+    def committed(self) -> None:
+        """Restart the timer: the commit index has advanced, or a follower has caught up."""
+        if self._timer is None:
+            self._timer = self._loop.call_later(_MOMENT_S, self._over)
+        else:
+            self._again = True
+
+    def close(self) -> None:
+        """Stop the timer."""
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def _over(self) -> None:
+        self._timer = None
+        if self._again:
+            self._again = False
+            self.committed()
+        else:
+            self._idle()
+
+
+# Passes the core's answers on to the waiting calls.
+
+
+def pass_answers_on(
+    answers: tuple[fx.Answer, ...], calls: PendingCalls[MemberCall], member_state: MemberState
+) -> None:
+    """Answer or refuse the calls, or note the index for which they have to wait."""
+    for answer in answers:
+        kind = type(answer)
+        if kind is fx.Placed:
+            calls.placed(answer.request, answer.index, answer.term)  # type: ignore[union-attr]
+            if answer.index <= member_state.applier.index:  # type: ignore[union-attr]
+                refuse_passed(answer.index, calls, member_state)  # type: ignore[union-attr]
+        elif kind is fx.ReadAt:
+            calls.readable(answer.request, answer.index)  # type: ignore[union-attr]
+        else:
+            call = calls.answered(answer.request)
+            if call is None:
+                continue
+            if isinstance(answer, fx.RequestRefused):
+                call.refuse(answer.reason, answer.detail, answer.unknown, member_state.answers)
+            else:
+                call.answer([None], member_state.answers)
+
+
+def refuse_passed(index: int, calls: PendingCalls[MemberCall], member_state: MemberState) -> None:
+    """Refuse the calls whose index was applied before their place in the log was known. The
+    outcome is unknown here; the client's session has it.
+    """
+    for call in calls.passed(index):
+        call.refuse("overtaken", "", True, member_state.answers)
 
 
 class _Mark(Enum):

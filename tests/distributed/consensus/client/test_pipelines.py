@@ -28,8 +28,7 @@ from holon_actors.distributed.consensus.apply.outcomes import (
     Refusal,
 )
 from holon_actors.distributed.consensus.client.base_client import BaseClient
-from holon_actors.distributed.consensus.client.request_sender import NoAnswer
-from holon_actors.distributed.consensus.client.stopped_members import StoppedMembers
+from holon_actors.distributed.consensus.client.request_sender import NoAnswer, StoppedMembers
 from holon_actors.distributed.consensus.core import reasons
 from holon_actors.distributed.consensus.wire.requests import (
     Answers,

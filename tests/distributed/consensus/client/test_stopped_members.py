@@ -3,7 +3,7 @@ from __future__ import annotations
 import errno
 
 from holon_actors.distributed.consensus import MemberStopped
-from holon_actors.distributed.consensus.client.stopped_members import StoppedMembers
+from holon_actors.distributed.consensus.client.request_sender import StoppedMembers
 
 
 def stopped(name: str, number: int | None) -> MemberStopped:

@@ -7,7 +7,7 @@ from typing import Any
 from holon_actors.distributed.consensus.core._log import Log
 from holon_actors.distributed.consensus.core._progress import Progress, Sending
 from holon_actors.distributed.consensus.core._replication import Replication
-from holon_actors.distributed.consensus.core._snapshot_receiver import SnapshotReceiver
+from holon_actors.distributed.consensus.core._snapshots import SnapshotReceiver
 from tests.distributed.consensus.cluster.planting import Replace, mutant
 
 __all__: list[str] = []

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from holon_actors.distributed.consensus.core._forwarded import Forwarded
 from holon_actors.distributed.consensus.core._outbox import Outbox
+from holon_actors.distributed.consensus.core._state import Forwarded
 from holon_actors.distributed.consensus.core.effects import Answer, RequestRefused
 from holon_actors.distributed.consensus.core.reasons import LOST_LEADERSHIP
 

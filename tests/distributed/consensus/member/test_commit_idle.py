@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from holon_actors.distributed.consensus.member.commit_idle import CommitIdleTimer
+from holon_actors.distributed.consensus.member.member import CommitIdleTimer
 from holon_actors.testing import LinkProfile, Simulation, eventually
 from holon_actors.testing.delays import Constant
 from tests.distributed.consensus.kit import SMALL, SimGroup, with_core

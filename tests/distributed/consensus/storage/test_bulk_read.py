@@ -4,7 +4,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from holon_actors.distributed.consensus.storage.bulk_read import read_run
 from holon_actors.distributed.consensus.storage.record_format import (
     HEADER,
     RecordKind,
@@ -12,6 +11,7 @@ from holon_actors.distributed.consensus.storage.record_format import (
     encode_record,
 )
 from holon_actors.distributed.consensus.storage.record_payloads import body_of, encode_body
+from holon_actors.distributed.consensus.storage.record_reader import read_run
 from holon_actors.distributed.consensus.wire.packing import pack_entries, unpack_joined
 from tests.distributed.consensus.storage.kit import entries, record
 from tests.distributed.examples import some_examples

@@ -23,8 +23,7 @@ from holon_actors.distributed.consensus.machines.key_value.errors import (
     LockBusy,
     LockLost,
 )
-from holon_actors.distributed.consensus.machines.key_value.held_lease import HeldLease
-from holon_actors.distributed.consensus.machines.key_value.held_lock import HeldLock
+from holon_actors.distributed.consensus.machines.key_value.held_lease import HeldLease, HeldLock
 from holon_actors.distributed.consensus.machines.key_value.machine import KeyValue
 from holon_actors.distributed.consensus.machines.key_value.queries import (
     Event,

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterable
 from typing import Any, Protocol
 
-from holon_actors.distributed.consensus.errors import CommandFailed, QueryFailed
+from holon_actors.distributed.consensus.errors import CommandFailed, NotYet, QueryFailed
 from holon_actors.distributed.consensus.machines.key_value.commands import (
     Compare,
     CompareAndSet,
@@ -20,20 +20,39 @@ from holon_actors.distributed.consensus.machines.key_value.commands import (
     Transacted,
     Transaction,
 )
-from holon_actors.distributed.consensus.machines.key_value.errors import of_failure
-from holon_actors.distributed.consensus.machines.key_value.held_lease import HeldLease
-from holon_actors.distributed.consensus.machines.key_value.held_lock import HeldLock
+from holon_actors.distributed.consensus.machines.key_value.errors import Compacted, of_failure
+from holon_actors.distributed.consensus.machines.key_value.held_lease import (
+    HeldLease,
+    HeldLock,
+    Store,
+)
 from holon_actors.distributed.consensus.machines.key_value.queries import (
     Event,
+    EventPage,
     Get,
+    GetEvents,
     GetRevision,
     Item,
     Page,
     Range,
 )
-from holon_actors.distributed.consensus.machines.key_value.watching import watch
 
 __all__ = ["Group", "KeyValueStore"]
+
+
+async def watch(store: Store, prefix: str, after: int | None) -> AsyncIterator[Event]:
+    """Iterate over the changes after a revision (None: the current one). Raises `Compacted`."""
+    seen: int = await store.read(GetRevision()) if after is None else after
+    while True:
+        try:
+            page: EventPage = await store.read(GetEvents(prefix, seen, wait=True))
+        except NotYet:
+            continue
+        if seen < page.forgotten:
+            raise Compacted(seen, page.forgotten)
+        for event in page.events:
+            yield event
+        seen = page.revision
 
 
 class Group(Protocol):

@@ -18,7 +18,7 @@ from holon_actors.distributed.consensus.machines.key_value import (
     Put,
     RevokeLease,
     Transaction,
-    changed_keys,
+    history,
 )
 from holon_actors.testing import Simulation
 from tests.distributed.consensus.kit import SimGroup
@@ -28,7 +28,7 @@ from tests.support.soak import runs
 @pytest.fixture
 def small_index(monkeypatch):
     for name, size in {"_BLOCK_BYTES": 500, "_COUNTED_MAX": 1_000, "_BYTES_MAX": 10_000}.items():
-        monkeypatch.setattr(changed_keys, name, size)
+        monkeypatch.setattr(history, name, size)
 
 
 def on_a_group(scenario, names="a", **limits):

@@ -5,12 +5,12 @@ from unittest import mock
 from hypothesis import given
 from hypothesis import strategies as st
 
-from holon_actors.distributed.consensus.machines.key_value import key_index
-from holon_actors.distributed.consensus.machines.key_value.key_index import KeyIndex
+from holon_actors.distributed.consensus.machines.key_value import items
+from holon_actors.distributed.consensus.machines.key_value.items import KeyIndex
 from tests.distributed.examples import some_examples
 
 KEYS = st.text("ab\U0001f600", min_size=1, max_size=3)
-FEW = st.sampled_from([0, 2, key_index._FEW])
+FEW = st.sampled_from([0, 2, items._FEW])
 STEPS = st.lists(st.one_of(st.tuples(st.just("put"), KEYS), st.tuples(st.just("delete"), KEYS)))
 
 
@@ -29,7 +29,7 @@ def filled(steps):
 @some_examples
 @given(STEPS, STEPS, st.one_of(st.just(""), KEYS), st.one_of(st.just(""), KEYS), FEW)
 def test_a_range_is_what_sorting_all_keys_gives(steps, more, prefix, after, few):
-    with mock.patch.object(key_index, "_FEW", few):
+    with mock.patch.object(items, "_FEW", few):
         check_ranges(steps, more, prefix, after)
 
 
@@ -49,10 +49,10 @@ def check_ranges(steps, more, prefix, after):
 def test_keys_that_come_and_go_take_no_room():
     present = {}
     index = KeyIndex(present)
-    for number in range(20 * key_index._UNSETTLED_MIN):
+    for number in range(20 * items._UNSETTLED_MIN):
         key = f"k{number % 7}"
         present[key] = True
         index.added(key)
         del present[key]
         index.deleted()
-    assert len(index._fresh) + len(index._sorted) <= 2 * key_index._UNSETTLED_MIN
+    assert len(index._fresh) + len(index._sorted) <= 2 * items._UNSETTLED_MIN

@@ -1,25 +1,36 @@
-"""Decides who may run a flow that has a `max_concurrency`. Pure: no clock, no event loop.
+"""The queues in which executions wait: for a slot of the engine, and for the limits of their flows.
 
-Each limit has a gate with that many permits, and one line for all who wait: executions of the flow
-itself, which have not started, and executions that have reached it as a stage.
+The rank of a job is its time of arrival, minus `ageing_s` for each level of priority. One level
+therefore counts as much as `ageing_s` seconds of waiting, and a steady stream of urgent jobs can
+delay a less urgent one only for a limited time. The ranks of two jobs never change relative to each
+other, so ageing costs nothing.
 """
 
 from __future__ import annotations
 
-from collections import OrderedDict
+import heapq
+from collections import OrderedDict, deque
 from collections.abc import Callable
 from heapq import heappop, heappush
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar
 
 if TYPE_CHECKING:
     from holon_actors.flows.stages import Limit
-    from holon_actors.runtime.execution_queue import ExecutionQueue
 
-__all__ = ["Gates", "Limited", "Limits", "Permit"]
+__all__ = ["ExecutionQueue", "Gates", "Limited", "Limits", "Permit", "Queueable"]
+
 
 # An execution that waits at a stage keeps a task, and maybe a thread. While this many do, others
 # that have the stage ahead of them do not start.
 STAGE_LINE_MAX = 128
+
+_STALE_MIN = 64  # number of withdrawn entries below which the heap is not rebuilt
+
+
+# Decides who may run a flow that has a `max_concurrency`. Pure: no clock, no event loop.
+#
+# Each limit has a gate with that many permits, and one line for all who wait: executions of the
+# flow itself, which have not started, and executions that have reached it as a stage.
 
 
 class Limits(NamedTuple):
@@ -40,7 +51,7 @@ class Limited(Protocol):
     parked: bool  # it waits here, and not in the queue
 
 
-J = TypeVar("J", bound=Limited)
+L = TypeVar("L", bound=Limited)
 
 
 class Permit:
@@ -104,14 +115,14 @@ class _Gate:
         self._changed(self)
 
 
-class Gates(Generic[J]):
+class Gates(Generic[L]):
     """The gates of one engine. A job that may start again returns to its place in `queue`, and
     `on_return` is called.
     """
 
     __slots__ = ("_gates", "_queue", "on_return", "parked")
 
-    def __init__(self, queue: ExecutionQueue[J]) -> None:
+    def __init__(self, queue: ExecutionQueue[L]) -> None:
         self._queue = queue
         self._gates: dict[Limit, _Gate] = {}  # those that are in use
         self.parked = 0  # jobs that wait here to start
@@ -131,7 +142,7 @@ class Gates(Generic[J]):
         gates = (self._gates.get(limit) for limit in (*limits.own, *limits.of_stages))
         return any(gate is not None and not gate.free for gate in gates)
 
-    def park(self, job: J) -> bool:
+    def park(self, job: L) -> bool:
         """Return False if a job has all it needs to start. Otherwise it has to wait here, and must
         not be in the queue.
         """
@@ -150,7 +161,7 @@ class Gates(Generic[J]):
                 return self._park(job)
         return False
 
-    def withdraw(self, job: J) -> None:
+    def withdraw(self, job: L) -> None:
         """Forget a job that will not start."""
         self.parked -= job.parked
         job.parked = False
@@ -158,12 +169,12 @@ class Gates(Generic[J]):
         for permit in reversed(permits):
             permit.release()
 
-    def _park(self, job: J) -> bool:
+    def _park(self, job: L) -> bool:
         job.parked = True
         self.parked += 1
         return True
 
-    def _return(self, job: J) -> None:
+    def _return(self, job: L) -> None:
         job.parked = False
         self.parked -= 1
         self._queue.put_back(job)
@@ -179,3 +190,103 @@ class Gates(Generic[J]):
                 room -= 1
         if gate.free == gate.limit.most:
             del self._gates[gate.limit]
+
+
+class Queueable(Protocol):
+    """The fields that the queue keeps on each job."""
+
+    rank: tuple[float, int] | None  # the job's position, kept for `put_back`
+    waiting: bool  # True while the job is in the queue
+
+
+Q = TypeVar("Q", bound=Queueable)
+
+
+class ExecutionQueue(Generic[Q]):
+    """The waiting jobs.
+
+    Jobs of normal priority arrive in the order of their rank, so they are kept in a deque
+    (`_fifo`). All other jobs, with another priority or put back, are on a heap. The next job is the
+    lower of the first two ranks.
+
+    Invariant: `len(queue)` is the number of entries in deque and heap whose job is waiting.
+    """
+
+    __slots__ = ("_ageing_s", "_fifo", "_heap", "_live", "_sequence")
+
+    def __init__(self, ageing_s: float) -> None:
+        self._ageing_s = ageing_s
+        self._fifo: deque[Q] = deque()
+        self._heap: list[tuple[tuple[float, int], Q]] = []
+        self._sequence = 0
+        self._live = 0
+
+    def __len__(self) -> int:
+        return self._live
+
+    def push(self, job: Q, level: int, now: float) -> None:
+        """Add a job that arrived at `now`. A higher `level` starts earlier."""
+        assert not job.waiting
+        self._sequence += 1
+        job.rank = rank = (now - level * self._ageing_s, self._sequence)
+        job.waiting = True
+        self._live += 1
+        fifo = self._fifo
+        if level == 0 and (not fifo or rank > _rank(fifo[-1])):
+            fifo.append(job)
+        else:
+            heapq.heappush(self._heap, (rank, job))
+
+    def give_rank(self, job: Q, level: int, now: float) -> None:
+        """Give a job its position without adding it. `put_back` adds it there."""
+        self._sequence += 1
+        job.rank = (now - level * self._ageing_s, self._sequence)
+
+    def put_back(self, job: Q) -> None:
+        """Return a job that has not started to its former position."""
+        assert not job.waiting
+        job.waiting = True
+        self._live += 1
+        heapq.heappush(self._heap, (_rank(job), job))
+
+    def peek(self) -> Q | None:
+        """Return the next job without removing it."""
+        fifo, heap = self._fifo, self._heap
+        while heap and not heap[0][1].waiting:
+            heapq.heappop(heap)
+        while fifo and not fifo[0].waiting:
+            fifo.popleft()
+        if heap and (not fifo or heap[0][0] < _rank(fifo[0])):
+            return heap[0][1]
+        return fifo[0] if fifo else None
+
+    def pop(self) -> Q | None:
+        """Remove and return the next job."""
+        job = self.peek()
+        if job is None:
+            return None
+        if self._fifo and self._fifo[0] is job:
+            self._fifo.popleft()
+        else:
+            heapq.heappop(self._heap)
+        job.waiting = False
+        self._live -= 1
+        return job
+
+    def withdraw(self, job: Q) -> bool:
+        """Remove a job. Returns False if it was not in the queue."""
+        if not job.waiting:
+            return False
+        job.waiting = False
+        self._live -= 1
+        # The entry stays until it comes first, or until more entries are withdrawn than waiting.
+        if len(self._heap) + len(self._fifo) > 2 * self._live + _STALE_MIN:
+            self._heap = [entry for entry in self._heap if entry[1].waiting]
+            heapq.heapify(self._heap)
+            self._fifo = deque(job for job in self._fifo if job.waiting)
+        return True
+
+
+def _rank(job: Queueable) -> tuple[float, int]:
+    assert job.rank is not None
+    return job.rank
