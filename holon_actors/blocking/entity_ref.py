@@ -7,26 +7,23 @@ import atexit
 from collections.abc import Callable, Coroutine, Iterator
 from contextvars import Context
 from functools import partial
-from typing import Any, TypeVar, overload
+from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from holon_transports.codec.django_values import without_django_values
 
 from holon_actors import durable
-from holon_actors.actors import ActorSystem, Request
+from holon_actors.actors import Request
 from holon_actors.blocking._loop import BlockedLoop, Loop, client_loop
 from holon_actors.blocking.transactions import call_with
-from holon_actors.durable import (
-    ASK_TIMEOUT_S,
-    client_system,
-    refs_in,
-    shared_system,
-    start_send_of_task,
-)
+from holon_actors.durable import ASK_TIMEOUT_S, refs_in, shared_system, start_send_of_task
 from holon_actors.errors import ConfigError
 from holon_actors.flows import active_probe
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.probe import Recorder
 from holon_actors.typed_values.setting_checks import check_integer, require
+
+if TYPE_CHECKING:
+    from holon_actors.actors import ActorSystem
 
 __all__ = ["EntityRef"]
 
@@ -148,7 +145,7 @@ def _client_system() -> ActorSystem | None:
     if loop._loop is not asyncio.get_running_loop():
         return None
     if loop not in _systems:
-        system = _systems[loop] = Context().run(client_system)  # without the context of this call
+        system = _systems[loop] = Context().run(durable.client_system)  # not in this context
         atexit.register(_close_links, loop, system)
     return _systems[loop]
 

@@ -1,22 +1,24 @@
-"""Asks coordinators, and runs flows on their workers, for the commands."""
+"""Asks coordinators, and runs flows on their workers, for the commands.
+
+Commands that use a store import this too, so what only a cluster needs is imported on use.
+"""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
-from holon_actors.cli.attach.connection import Access, client_name, security_of
+from holon_actors import distributed
+from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.errors import FlowFailed
-from holon_actors.cli.execution import FinishedRun
 from holon_actors.cli.options.cluster import JobTarget, addresses_of, naming_key_options
 from holon_actors.cli.output.logs import only_errors
 from holon_actors.cli.output.progress import progress_bar
-from holon_actors.distributed import Coordinator, CoordinatorClient, JobError, Progress
-from holon_actors.distributed.client.api import JobApi
+from holon_actors.distributed import JobError, Progress
 from holon_actors.distributed.client.reducers import Reduce, known_by_name
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.flows import Flow
@@ -24,6 +26,10 @@ from holon_actors.flows.keep_going import keep_going as with_failures
 from holon_actors.runtime.outcomes import is_in_flow
 from holon_actors.serving import StreamNeeded
 from holon_actors.util.failed_task import failed_task_of
+
+if TYPE_CHECKING:
+    from holon_actors.cli.execution import FinishedRun
+    from holon_actors.distributed.client.api import JobApi
 
 __all__ = ["cluster_at", "failure_of", "reducer", "run_on"]
 
@@ -39,15 +45,17 @@ async def cluster_at(
 
     Raises UsageError, `CoordinatorUnreachable`, and `NoWorkers` for a Dask or Ray cluster.
     """
-    cluster: Coordinator | CoordinatorClient
+    from holon_actors.cli.attach.connection import client_name, security_of
+
+    cluster: distributed.Coordinator | distributed.CoordinatorClient
     if where.startswith(BACKENDS):
         if keeps_jobs:
             text = "a Dask or Ray cluster does not store jobs; use holon run FILE --on"
             raise click.UsageError(f"--on {where}: {text} {where}")
-        cluster = Coordinator(backend=where)
+        cluster = distributed.Coordinator(backend=where)
     else:
         with naming_key_options():
-            cluster = CoordinatorClient(
+            cluster = distributed.CoordinatorClient(
                 addresses_of("--on", where),
                 name=client_name(access),
                 security=security_of(access),
@@ -80,6 +88,8 @@ async def run_on(
     """Run a flow on a cluster. Raises `FlowFailed` with the flow's own error, and the errors of the
     cluster.
     """
+    from holon_actors.cli.execution import FinishedRun
+
     reduce = reducer(target.reduce)
     loop = asyncio.get_running_loop()
     name = flow.meta.name

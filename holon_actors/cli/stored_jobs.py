@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import asdict, dataclass, fields, replace
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -16,13 +16,11 @@ from holon_actors.cli.output.pipes import until_stdout_closes, write_stdout
 from holon_actors.cli.output.progress import job_progress
 from holon_actors.cli.output.reporting import note, visible
 from holon_actors.cli.output.writing import data_only_stdout, json_line, render, terminal_width
-from holon_actors.cli.servers.durable_file import DurableFile
 from holon_actors.cli.store_client import responding
 from holon_actors.cli.stored_schedules import list_schedules
 from holon_actors.distributed import JobError
-from holon_actors.durable import DurableEngine, JobInfo
+from holon_actors.durable import DurableEngine, JobInfo, admin
 from holon_actors.durable.admin import (
-    check_jobs,
     check_resumable,
     plain_input,
     plain_progress,
@@ -39,6 +37,9 @@ from holon_actors.durable.client import (
     position_of,
 )
 from holon_actors.jobs import FINISHED
+
+if TYPE_CHECKING:
+    from holon_actors.cli.servers.durable_file import DurableFile
 
 __all__ = ["RESUMABLE", "StoredJobs"]
 
@@ -264,7 +265,7 @@ class StoredJobs:
     async def check(self, file: DurableFile) -> None:
         """List the jobs that would not continue on the code of a file."""
         with data_only_stdout():
-            report = await check_jobs(self.engine._store, file.flows, file.schedules)
+            report = await admin.check_jobs(self.engine._store, file.flows, file.schedules)
         click.echo(json_line(report) if self.as_json else check_text(report))
         self.exit_code = ExitCode.FAILED if report.problems else ExitCode.OK
 

@@ -17,7 +17,6 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self
 
 from holon_actors import actors
-from holon_actors.actors.kernel.component import Component
 from holon_actors.durable.client import Driver, JobStore, open_driver
 from holon_actors.durable.connection import current_engine, shared_system
 from holon_actors.durable.entities import Entities, Entity, EntityRef, bound_ref, load_with_refs
@@ -32,7 +31,7 @@ from holon_actors.flows.current_time import store_clock
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.function_calls import running_function
 from holon_actors.flows.meta import FlowMeta
-from holon_actors.flows.resources import CLASS_RESOURCES, resource
+from holon_actors.flows.resources import CLASS_RESOURCES, Resources, checked_resources, resource
 from holon_actors.flows.running import (
     NO_ORIGIN,
     current_caller,
@@ -42,7 +41,6 @@ from holon_actors.flows.running import (
 )
 from holon_actors.runtime import EngineClosed
 from holon_actors.runtime.nesting import current_execution, held_permits, inherited_deadline
-from holon_actors.runtime.workload import Resources, checked_resources
 from holon_actors.serving.catalog import Flows
 from holon_actors.storage.addresses import store_at
 from holon_actors.storage.store import Store
@@ -347,6 +345,7 @@ class DurableEngine(ScheduleClient):
     async def _start_periodic_tasks(
         self, runner: JobRunner, jobs: JobStore, context: Context
     ) -> None:
+        from holon_actors.actors.kernel.component import Component
         from holon_actors.durable.connection import DurableSupervisor
 
         jobs.runner = runner

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator
 from contextlib import contextmanager
 from functools import lru_cache, partial
 from inspect import Parameter, isbuiltin, unwrap
@@ -48,8 +48,10 @@ __all__ = [
     "OVERRIDES",
     "Override",
     "Resource",
+    "Resources",
     "check_fits_every_call",
     "check_sync_needs",
+    "checked_resources",
     "needed_by_hint",
     "needs",
     "needs_of",
@@ -145,6 +147,20 @@ def _check_parameters(checked: Resource[Any]) -> None:
         ) from None
     except ValueError:  # a built-in class without a signature
         pass
+
+
+Resources = Resource[Any] | Iterable[Resource[Any]]
+
+
+def checked_resources(setting: str, given: Resources) -> tuple[Resource[Any], ...]:
+    """Return the resources of a setting, each once. Raises `ConfigError`."""
+    is_list = isinstance(given, Iterable) and not isinstance(given, str)
+    listed: list[Any] = [*given] if is_list else [given]  # type: ignore[misc]
+    for each in listed:
+        if not isinstance(each, Resource):
+            raise ConfigError(f"{setting}: {each!r} is not a function decorated with @resource")
+        check_fits_every_call(each)
+    return tuple(dict.fromkeys(listed))
 
 
 def check_fits_every_call(checked: Resource[Any]) -> None:

@@ -40,7 +40,7 @@ if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when th
     from holon_actors.runtime.nesting import (
         time_remaining as time_remaining,
     )
-    from holon_actors.runtime.submission import (
+    from holon_actors.runtime.execution import (
         PriorityLevel as PriorityLevel,
     )
     from holon_actors.runtime.rate_limit import (

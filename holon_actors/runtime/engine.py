@@ -31,12 +31,13 @@ from holon_actors.flows.durations import Duration
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.flows.meta import ISOLATIONS
 from holon_actors.flows.resource_set import ResourceSet
+from holon_actors.flows.resources import Resources, checked_resources
 from holon_actors.runtime import preparation
 from holon_actors.runtime.call_log import CallLog
 from holon_actors.runtime.engine_actors import EngineSupervisor
 from holon_actors.runtime.engine_state import EngineState
 from holon_actors.runtime.errors import EngineClosed, WrongIsolation, WrongThread, annotate
-from holon_actors.runtime.execution import Execution
+from holon_actors.runtime.execution import Execution, PriorityLevel
 from holon_actors.runtime.flow_spans import offer_for_tracing
 from holon_actors.runtime.flow_watch import FlowWatch
 from holon_actors.runtime.isolation import IsolationResolver
@@ -49,8 +50,8 @@ from holon_actors.runtime.recovery import ErrorRecovery
 from holon_actors.runtime.resources import ResourceGate, ResourceLimits, probe_of
 from holon_actors.runtime.stats import EngineStats, LeaseInfo
 from holon_actors.runtime.streaming import stream, submit_stream
-from holon_actors.runtime.submission import PriorityLevel, make_execution
-from holon_actors.runtime.workload import CommonResources, Resources, Workload, checked_resources
+from holon_actors.runtime.submission import make_execution
+from holon_actors.runtime.workload import CommonResources, Workload
 from holon_actors.telemetry.metric_values import Readings
 from holon_actors.typed_values.setting_checks import (
     check_integer,

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, TypeVar
 
 from holon_actors.runtime.nesting import current_execution
 from holon_actors.runtime.outcomes import error_of_run
+from holon_actors.typed_values.setting_checks import invalid_setting
 from holon_actors.util.deprecation import deprecated
 
 if TYPE_CHECKING:
@@ -24,8 +25,22 @@ if TYPE_CHECKING:
     from holon_actors.runtime.trace import Trace
     from holon_actors.runtime.workload import Workload
 
-__all__ = ["MOVES", "Execution", "OutsideWait", "Status", "without_slot"]
+__all__ = [
+    "MOVES",
+    "Execution",
+    "OutsideWait",
+    "PriorityLevel",
+    "Status",
+    "level_of",
+    "without_slot",
+]
 
+
+PriorityLevel = Literal["low", "normal", "high"] | int
+
+_LEVELS = {"low": -1, "normal": 0, "high": 1}
+# With much larger levels, the ranks of different jobs would round to one float.
+_LEVEL_MAX = 1_000_000
 
 Status: TypeAlias = Literal[
     "queued", "running", "succeeded", "failed", "cancelled", "timed-out", "abandoned"
@@ -316,3 +331,13 @@ class Execution(asyncio.Future[T]):
     def drop(self) -> None:
         """End as cancelled."""
         self._drop()
+
+
+def level_of(priority: PriorityLevel) -> int:
+    """Return a priority as a number; a higher one starts earlier. Raises `ConfigError`."""
+    if isinstance(priority, str) and priority in _LEVELS:
+        return _LEVELS[priority]
+    if isinstance(priority, int) and not isinstance(priority, bool) and abs(priority) <= _LEVEL_MAX:
+        return priority
+    expected = f'"low", "normal", "high" or an integer from -{_LEVEL_MAX:,} to {_LEVEL_MAX:,}'
+    raise invalid_setting("priority", priority, expected)

@@ -12,14 +12,14 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from contextvars import Context, copy_context
-from typing import TYPE_CHECKING, Any, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from holon_actors.actors.kernel._tasks import steps_in
 from holon_actors.flows import Flow, Isolation, coerce_input
 from holon_actors.flows.durations import Duration
 from holon_actors.runtime.attempt import Outcome, begin, drive, perform
 from holon_actors.runtime.errors import EngineOverloaded
-from holon_actors.runtime.execution import Execution
+from holon_actors.runtime.execution import Execution, PriorityLevel, level_of
 from holon_actors.runtime.flow_spans import trace_execution
 from holon_actors.runtime.messages import AnyLease, RunLease
 from holon_actors.runtime.nesting import (
@@ -30,7 +30,7 @@ from holon_actors.runtime.nesting import (
 )
 from holon_actors.runtime.planner import SLICE_S
 from holon_actors.runtime.trace import Trace
-from holon_actors.typed_values.setting_checks import check_seconds, invalid_setting
+from holon_actors.typed_values.setting_checks import check_seconds
 from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.interrupts import is_from_user
 
@@ -39,29 +39,13 @@ if TYPE_CHECKING:
     from holon_actors.runtime.engine_state import EngineState
     from holon_actors.runtime.isolation import Placement
 
-__all__ = ["PriorityLevel", "level_of", "make_execution", "submit_now", "submit_valid"]
+__all__ = ["make_execution", "submit_now", "submit_valid"]
 
-
-PriorityLevel = Literal["low", "normal", "high"] | int
-
-_LEVELS = {"low": -1, "normal": 0, "high": 1}
-# With much larger levels, the ranks of different jobs would round to one float.
-_LEVEL_MAX = 1_000_000
 
 T = TypeVar("T")
 
 _NO_CONTEXT = Context()
 _STEP_LEVEL = 1_000_000  # of priority: a step's start is recorded, so it goes ahead of calls
-
-
-def level_of(priority: PriorityLevel) -> int:
-    """Return a priority as a number; a higher one starts earlier. Raises `ConfigError`."""
-    if isinstance(priority, str) and priority in _LEVELS:
-        return _LEVELS[priority]
-    if isinstance(priority, int) and not isinstance(priority, bool) and abs(priority) <= _LEVEL_MAX:
-        return priority
-    expected = f'"low", "normal", "high" or an integer from -{_LEVEL_MAX:,} to {_LEVEL_MAX:,}'
-    raise invalid_setting("priority", priority, expected)
 
 
 def make_execution(

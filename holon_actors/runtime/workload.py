@@ -11,17 +11,16 @@ import asyncio
 import random
 import sys
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from contextvars import Context
 from functools import cached_property
 from typing import Any, TypeVar
 
-from holon_actors.errors import ConfigError
 from holon_actors.flows.clock import unix_time
 from holon_actors.flows.function_calls import PLAIN_CALLS, FunctionCalls, running_function
 from holon_actors.flows.resource_set import ResourceSet, outside_engines
-from holon_actors.flows.resources import Resource, check_fits_every_call
+from holon_actors.flows.resources import Resource
 from holon_actors.flows.retrying import asked_backoff
 from holon_actors.flows.running import earlier_attempts
 from holon_actors.runtime.call_log import CallLog
@@ -37,12 +36,10 @@ from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.libraries import has_django, has_sentry
 from holon_actors.util.retry_log import RetryLog, cause_of, retry_text
 
-__all__ = ["CommonResources", "Resources", "Workload", "checked_resources", "without_engine"]
+__all__ = ["CommonResources", "Workload", "without_engine"]
 
 
 T = TypeVar("T")
-
-Resources = Resource[Any] | Iterable[Resource[Any]]
 
 
 # Runs that several executions share, such as a batch, and waits within a flow that need no slot.
@@ -125,17 +122,6 @@ class SharedRuns:
 #
 # Django and Sentry count wherever the application has set them up, also after the engine's start.
 # Worker processes import this module, so it must stay light.
-
-
-def checked_resources(setting: str, given: Resources) -> tuple[Resource[Any], ...]:
-    """Return the resources of a setting, each once. Raises `ConfigError`."""
-    is_list = isinstance(given, Iterable) and not isinstance(given, str)
-    listed: list[Any] = [*given] if is_list else [given]  # type: ignore[misc]
-    for each in listed:
-        if not isinstance(each, Resource):
-            raise ConfigError(f"{setting}: {each!r} is not a function decorated with @resource")
-        check_fits_every_call(each)
-    return tuple(dict.fromkeys(listed))
 
 
 class CommonResources:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Iterable
 from datetime import datetime
 from types import TracebackType
@@ -14,12 +13,10 @@ from holon_actors.durable import Entity, Schedule
 from holon_actors.durable.testing import Call, DrivenEngine, WaitingThread
 from holon_actors.flows.durations import Duration
 from holon_actors.serving.catalog import Flows
-from holon_actors.util.libraries import has_django
+from holon_actors.util.libraries import django_app, has_django
 from holon_actors.util.user_errors import add_note
 
 __all__ = ["BlockingTestEngine", "TestEngine", "add_timeline"]
-
-_DJANGO = "holon_actors.integrations.django"
 
 
 class TestEngine(DrivenEngine):
@@ -54,10 +51,8 @@ class TestEngine(DrivenEngine):
         **settings: Any,
     ) -> None:
         project = None
-        if flows in ((), []) and entities in ((), []) and has_django() and _DJANGO in sys.modules:
-            from holon_actors.integrations.django.project import load_project  # noqa: PLC0415
-
-            project = load_project()
+        if flows in ((), []) and entities in ((), []) and has_django() and django_app():
+            project = django_app()._load_project()
             flows, entities = project.flows, project.entities
             settings.setdefault("resources", project.resources)
         super().__init__(flows, schedules, entities=entities, start=start, **settings)

@@ -38,6 +38,7 @@ def load_own_classes(wire_name: str) -> None:
 
 @cache
 def _load_classes() -> None:
+    import_module("holon_actors.distributed.errors")
     for part in _WITH_CLASSES:
         for module, _ in _homes(f"holon_actors.{part}").values():
             import_module(module)
@@ -47,7 +48,7 @@ def load(package: str, name: str) -> object:
     """Return a public name of a package, and keep it there. Raises `AttributeError`."""
     homes = _homes(package)
     if name == "__all__":
-        value: object = sorted(homes)
+        value: object = sorted(each for each in homes if not each.startswith("_"))
     elif name not in homes:
         raise AttributeError(f"module {package!r} has no attribute {name!r}")
     elif homes[name] == (package, name):

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import sys
+from typing import Any
 
-__all__ = ["TASK_PACKAGES", "has_django", "has_sentry", "package_of_task"]
+__all__ = ["TASK_PACKAGES", "django_app", "has_django", "has_sentry", "package_of_task"]
 
 TASK_PACKAGES = ("django.tasks", "django_tasks")
 
@@ -13,6 +14,11 @@ def has_django() -> bool:
     """Return whether `django.setup()` has loaded the applications in this process."""
     apps = getattr(sys.modules.get("django.apps"), "apps", None)
     return apps is not None and bool(apps.apps_ready)
+
+
+def django_app() -> Any:
+    """Return Holon's Django app, which handles tasks, or None if the program does not use it."""
+    return sys.modules.get("holon_actors.integrations.django")
 
 
 def package_of_task(value: object) -> str | None:

@@ -91,8 +91,14 @@ def test_an_outcome_has_a_class_of_holon_that_the_client_had_not_loaded(tmp_path
         assert output_of(READ.format(cls), tmp_path / "jobs.db") == ["True"]
 
 
-FACES = ("actors", "blocking", "durable", "serving", "storage")
-INNER_FACES = ("durable.connection", "durable.entities", "durable.replay", "durable.schedules")
+FACES = ("actors", "blocking", "durable", "mesh", "serving", "storage")
+INNER_FACES = (
+    "durable.admin",
+    "durable.connection",
+    "durable.entities",
+    "durable.replay",
+    "durable.schedules",
+)
 
 
 @pytest.mark.parametrize("name", [*FACES, *INNER_FACES])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -20,7 +20,7 @@ from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote.endpoints import endpoint_text, endpoint_url
 from holon_actors.cli.attach.errors import Declined, NodeNotAnswering, NodeNotReached
-from holon_actors.cli.attach.targets import AttachTarget, find_target
+from holon_actors.cli.attach.targets import Access, AttachTarget, find_target
 from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.output.reporting import note
 from holon_actors.errors import ConfigError, HolonError
@@ -39,16 +39,6 @@ _ADMIN = "/system/admin"
 _CLIENT = "holon-cli"
 # Seconds that it takes at least to detect a blocked loop from outside.
 _LOCAL_MIN_S = 2.0
-
-
-@dataclass(frozen=True, kw_only=True)
-class Access:
-    """The keys for reaching a node, and the seconds to wait for each answer."""
-
-    key: str | None = None
-    authorized: str | None = None
-    insecure: bool = False  # allows connections to other machines without keys
-    timeout_s: float = 5.0
 
 
 class AdminConnection(Protocol):

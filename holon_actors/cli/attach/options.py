@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import wraps
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 import click
 
+from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.options.params import DURATION, debug_option, json_option
-
-if TYPE_CHECKING:
-    from holon_actors.cli.attach.connection import Access
 
 __all__ = [
     "access_of",
@@ -104,8 +102,6 @@ def access_of(
     """Combine the options into one value. Raises UsageError if only one of the two key options is
     given.
     """
-    from holon_actors.cli.attach.connection import Access  # noqa: PLC0415  # not for --help
-
     if (key is None) != (authorized is None):
         raise click.UsageError("--security and --authorized must be used together")
     return Access(

@@ -19,11 +19,21 @@ from holon_actors.cli.attach.errors import NoSystem, SystemsAmbiguous
 if TYPE_CHECKING:
     from holon_actors.actors.admin import LocalSystem
 
-__all__ = ["AttachTarget", "Words", "find_target", "no_more", "split_words"]
+__all__ = ["Access", "AttachTarget", "Words", "find_target", "no_more", "split_words"]
 
 _SOCKET = "unix://"
 _HOST_AND_PORT = re.compile(r"[^/\s]+:\d+")
 _JSON_STARTS = frozenset('{["-0123456789')
+
+
+@dataclass(frozen=True, kw_only=True)
+class Access:
+    """The keys for reaching a node, and the seconds to wait for each answer."""
+
+    key: str | None = None
+    authorized: str | None = None
+    insecure: bool = False  # allows connections to other machines without keys
+    timeout_s: float = 5.0
 
 
 @dataclass(frozen=True)

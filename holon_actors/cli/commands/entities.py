@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.delivery import message_options, message_text
 from holon_actors.cli.attach.options import access_options
+from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.configuration import strongest

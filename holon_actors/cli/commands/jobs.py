@@ -11,11 +11,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.options import access_options
+from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.cluster_client import cluster_at, failure_of
 from holon_actors.cli.deadline import time_limit
-from holon_actors.cli.each import split_outcomes
 from holon_actors.cli.errors import Interrupted
 from holon_actors.cli.exits import exit_code_of
 from holon_actors.cli.input.arguments import data_of
@@ -50,12 +49,13 @@ from holon_actors.cli.output.progress import ProgressBar, progress_bar
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import json_line, render, terminal_width
-from holon_actors.distributed import Job, JobDetails, JobError, JobNotFound, LogLine
-from holon_actors.distributed.client.api import LISTED_MAX, JobApi
+from holon_actors.distributed import JobDetails, JobError, JobNotFound, LogLine
 from holon_actors.flows.keep_going import name_within
 
 if TYPE_CHECKING:
     from holon_actors.cli.stored_jobs import StoredJobs
+    from holon_actors.distributed import Job
+    from holon_actors.distributed.client.api import JobApi
 
     _Action = Callable[[StoredJobs], Awaitable[None]]
 
@@ -327,8 +327,8 @@ def patience_of(timeout_s: float) -> float | None:
 def _with_store(
     address: str, verb: str, rest: list[str], timeout_s: float, options: dict[str, Any]
 ) -> None:
-    from holon_actors.cli.store_client import client_at  # noqa: PLC0415  # only with a store
-    from holon_actors.cli.stored_jobs import StoredJobs  # noqa: PLC0415  # as above
+    from holon_actors.cli.store_client import client_at
+    from holon_actors.cli.stored_jobs import StoredJobs
 
     act = _action(verb, rest, timeout_s, options)
 
@@ -351,13 +351,14 @@ def _with_store(
 
 def _action(verb: str, rest: list[str], timeout_s: float, options: dict[str, Any]) -> _Action:
     """Read the files that a verb needs, and return what it does with the store."""
-    from holon_actors.cli.selected_jobs import Selection  # noqa: PLC0415  # as above
-    from holon_actors.cli.servers.durable_file import load_durable  # noqa: PLC0415  # as above
+    from holon_actors.cli.selected_jobs import Selection
 
     first = rest[0] if rest else ""
     force, dry_run = options["force"], options["dry_run"]
     patience_s = patience_of(timeout_s)
     if verb == "check":
+        from holon_actors.cli.servers.durable_file import load_durable
+
         file = load_durable(first)
         return lambda jobs: jobs.check(file)
     if verb == "send":
@@ -408,6 +409,8 @@ async def _ask(
 
 
 async def _list(cluster: JobApi, options: dict[str, Any]) -> str:
+    from holon_actors.distributed.client.api import LISTED_MAX
+
     limit, status, flow = options["limit"], options["status"], options["flow"]
     found = await cluster.jobs(limit if flow is None else max(limit, LISTED_MAX), status=status)
     jobs = [job for job in found if flow in (None, job.flow)]
@@ -446,6 +449,8 @@ async def _follow(cluster: JobApi, job_id: str, as_json: bool) -> None:
 
 async def print_result(cluster: JobApi, job_id: str, as_json: bool) -> None:
     """Print the result. Raises the job's error, or `ItemsFailed` after the other results."""
+    from holon_actors.cli.each import split_outcomes
+
     details, warned = await cluster.describe(job_id), set[str]()
     info = details.info
     _warn(details, warned)

@@ -12,6 +12,7 @@ import click
 from holon_transports import InvalidEndpoint
 from holon_transports.endpoints import check_protected, parse_endpoint
 
+from holon_actors import mesh
 from holon_actors.actors import ActorSystem, InvalidAddress
 from holon_actors.actors.remote.endpoints import findable_endpoint
 from holon_actors.cli.input.loading import autouse_resources
@@ -31,7 +32,6 @@ from holon_actors.cli.servers.serving import (
     serving_options,
 )
 from holon_actors.flows import Flow
-from holon_actors.mesh import MeshNode
 from holon_actors.runtime import Engine
 from holon_actors.serving import IdempotencyStore
 
@@ -139,10 +139,10 @@ def make_node(
     engine: Engine | None = None,
     store: IdempotencyStore | None = None,
     durable: DurableEngine | None = None,
-) -> MeshNode:
+) -> mesh.MeshNode:
     """Return the node that the options describe."""
     where = strongest(click.get_current_context(), "port", "bind")
-    node = MeshNode(
+    node = mesh.MeshNode(
         service_name(target, name),
         port=None if "bind" in where else port,
         bind=bind if "bind" in where else None,

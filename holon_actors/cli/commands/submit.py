@@ -9,12 +9,11 @@ from uuid import uuid4
 
 import click
 
-from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.options import access_options
+from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.cluster_client import cluster_at, reducer
 from holon_actors.cli.commands.jobs import patience_of, print_result
 from holon_actors.cli.deadline import time_limit
-from holon_actors.cli.each import check_items
 from holon_actors.cli.input.run_input import input_of, untyped_input_of
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options.cluster import check_each, each_options, job_options, on_option
@@ -156,6 +155,8 @@ def _flow_and_items(target: str, options: dict[str, Any]) -> tuple[Flow[Any, Any
     if keep_going:
         flow = with_failures(flow)
     elif each:
+        from holon_actors.cli.each import check_items
+
         check_items(flow, value)
     return flow, value
 
@@ -197,9 +198,9 @@ async def _submit(
 async def _store(
     address: str, flow: Flow[Any, Any] | str, value: Any, timeout_s: float, options: dict[str, Any]
 ) -> None:
-    from holon_actors.cli.store_client import client_at, responding  # noqa: PLC0415  # only here
-    from holon_actors.cli.stored_jobs import StoredJobs  # noqa: PLC0415  # as above
-    from holon_actors.durable.client import new_job  # noqa: PLC0415  # as above
+    from holon_actors.cli.store_client import client_at, responding
+    from holon_actors.cli.stored_jobs import StoredJobs
+    from holon_actors.durable.client import new_job
 
     # First, so that invalid input creates no store.
     settings = _submit_options(options)
@@ -223,7 +224,7 @@ async def _store(
 
 def _submit_options(options: dict[str, Any]) -> SubmitOptions:
     """Raises `ConfigError` and UsageError, which name the flag."""
-    from holon_actors.durable import client  # noqa: PLC0415  # only with a store
+    from holon_actors.durable import client
 
     job_id, key, if_queued = options["job_id"], options["job_key"], options["if_queued"]
     for flag, text in (("--id", job_id), ("--key", key)):

@@ -7,8 +7,8 @@ from typing import Any, get_args
 
 import click
 
-from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.options import access_of, node_options
+from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.input.loading import load_one
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import flow_argument, input_option

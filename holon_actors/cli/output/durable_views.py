@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from holon_actors.cli.output.job_views import field_lines, time_text, took_s
 from holon_actors.cli.output.reporting import printable, shortened, visible
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import json_line
 from holon_actors.durable import DurableJobDetails, JobInfo, StepInfo
-from holon_actors.durable.admin import CheckReport
 from holon_actors.util.progress_values import shown_progress
+
+if TYPE_CHECKING:
+    from holon_actors.durable.admin import CheckReport
 
 __all__ = ["check_text", "details_text", "jobs_text"]
 

@@ -6,11 +6,6 @@ from collections.abc import Sequence
 from io import StringIO
 from typing import Any
 
-from rich.box import SIMPLE
-from rich.console import Console
-from rich.table import Table
-from rich.text import Text
-
 from holon_actors.cli.output.reporting import visible
 from holon_actors.cli.output.rows import Row
 from holon_actors.cli.output.writing import json_line
@@ -40,6 +35,12 @@ def table_text(
     """
     if not rows:
         return f"(no {of})"
+    # Here, because rich is slow to import, and most commands print no table.
+    from rich.box import SIMPLE  # noqa: PLC0415
+    from rich.console import Console  # noqa: PLC0415
+    from rich.table import Table  # noqa: PLC0415
+    from rich.text import Text  # noqa: PLC0415
+
     names = _columns(rows)
     table = Table(box=SIMPLE, title=title, title_justify="left", title_style="", pad_edge=False)
     for name in names:

@@ -10,9 +10,9 @@ from collections.abc import AsyncIterator, Awaitable, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import NoReturn
 
+from holon_actors import mesh
 from holon_actors.actors import ActorSystem, ClusterUnreachable, NodeUnreachable
 from holon_actors.actors.remote.endpoints import endpoint_url
-from holon_actors.mesh import MeshNode
 
 __all__ = ["ActorHost", "in_cluster"]
 
@@ -24,7 +24,7 @@ _logger = logging.getLogger("holon_actors")
 class ActorHost:
     """A mesh node as a `Server` whose drain includes the actors that it hosts."""
 
-    def __init__(self, node: MeshNode) -> None:
+    def __init__(self, node: mesh.MeshNode) -> None:
         self.node = node
 
     @property

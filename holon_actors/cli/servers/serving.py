@@ -35,7 +35,6 @@ from holon_actors.cli.servers.heartbeat import connect_to_watchdog, heartbeats
 from holon_actors.cli.servers.logs import LOG_OPTIONS, notice, server_logging
 from holon_actors.cli.servers.traces import TRACE_OPTIONS, exported_traces
 from holon_actors.cli.settings import Settings
-from holon_actors.serving.health import HealthServer
 from holon_actors.serving.lifecycle import STARTING
 
 if TYPE_CHECKING:
@@ -318,6 +317,8 @@ async def _health(probed: _Probed, address: tuple[str, int] | None) -> AsyncIter
     if address is None:
         yield None
         return
+    from holon_actors.serving.health import HealthServer  # noqa: PLC0415  # slow to import
+
     host, port = address
     health = HealthServer(
         port,

@@ -1,88 +1,51 @@
 """What commands and the dashboard read and change in a store. They build no row keys themselves."""
 
-from holon_actors.durable.admin import dead_letters, entity_queries, job_views
-from holon_actors.durable.admin.dead_letters import DeadLetterInfo, replay_dead_letters
-from holon_actors.durable.admin.entity_queries import (
-    EntityDetails,
-    EntityInfo,
-    Event,
-    HostSummary,
-    StateProblem,
-    StateReport,
-    TypeInfo,
-)
-from holon_actors.durable.admin.job_checks import (
-    CheckReport,
-    JobProblem,
-    check_histories,
-    check_jobs,
-)
-from holon_actors.durable.admin.job_search import (
-    Resumed,
-    Search,
-    check_resumable,
-    find_jobs,
-    resume_selected,
-    selected_by,
-)
-from holon_actors.durable.admin.job_views import (
-    COUNT_MAX,
-    FILTERS,
-    Window,
-    json_text,
-    plain_input,
-    plain_progress,
-    plain_value,
-    read_timeline,
-)
-from holon_actors.durable.admin.message_drops import Dropped, MessageNotFound, drop_messages
-from holon_actors.durable.admin.plain_values import Plain, plain_result, shown_result
-from holon_actors.durable.admin.secret_flows import record_secret_flows
-from holon_actors.durable.admin.store_copy import CopyReport, StoreCopy
-from holon_actors.durable.entities import JsonMessage, allow_classes_of
-from holon_actors.durable.replay import is_same_flow
+from typing import TYPE_CHECKING
 
-__all__ = [
-    "COUNT_MAX",
-    "FILTERS",
-    "CheckReport",
-    "CopyReport",
-    "DeadLetterInfo",
-    "Dropped",
-    "EntityDetails",
-    "EntityInfo",
-    "Event",
-    "HostSummary",
-    "JobProblem",
-    "JsonMessage",
-    "MessageNotFound",
-    "Plain",
-    "Resumed",
-    "Search",
-    "StateProblem",
-    "StateReport",
-    "StoreCopy",
-    "TypeInfo",
-    "Window",
-    "allow_classes_of",
-    "check_histories",
-    "check_jobs",
-    "check_resumable",
-    "dead_letters",
-    "drop_messages",
-    "entity_queries",
-    "find_jobs",
-    "is_same_flow",
-    "job_views",
-    "json_text",
-    "plain_input",
-    "plain_progress",
-    "plain_result",
-    "plain_value",
-    "read_timeline",
-    "record_secret_flows",
-    "replay_dead_letters",
-    "resume_selected",
-    "selected_by",
-    "shown_result",
-]
+from holon_actors.util.lazy_names import on_first_use
+
+if TYPE_CHECKING:  # the one list of names: `lazy_names` reads it when the program runs
+    from holon_actors.durable.admin import dead_letters as dead_letters
+    from holon_actors.durable.admin import entity_queries as entity_queries
+    from holon_actors.durable.admin import job_views as job_views
+    from holon_actors.durable.admin.dead_letters import DeadLetterInfo as DeadLetterInfo
+    from holon_actors.durable.admin.dead_letters import replay_dead_letters as replay_dead_letters
+    from holon_actors.durable.admin.entity_queries import EntityDetails as EntityDetails
+    from holon_actors.durable.admin.entity_queries import EntityInfo as EntityInfo
+    from holon_actors.durable.admin.entity_queries import Event as Event
+    from holon_actors.durable.admin.entity_queries import HostSummary as HostSummary
+    from holon_actors.durable.admin.entity_queries import StateProblem as StateProblem
+    from holon_actors.durable.admin.entity_queries import StateReport as StateReport
+    from holon_actors.durable.admin.entity_queries import TypeInfo as TypeInfo
+    from holon_actors.durable.admin.job_checks import CheckReport as CheckReport
+    from holon_actors.durable.admin.job_checks import JobProblem as JobProblem
+    from holon_actors.durable.admin.job_checks import check_histories as check_histories
+    from holon_actors.durable.admin.job_checks import check_jobs as check_jobs
+    from holon_actors.durable.admin.job_search import Resumed as Resumed
+    from holon_actors.durable.admin.job_search import Search as Search
+    from holon_actors.durable.admin.job_search import check_resumable as check_resumable
+    from holon_actors.durable.admin.job_search import find_jobs as find_jobs
+    from holon_actors.durable.admin.job_search import resume_selected as resume_selected
+    from holon_actors.durable.admin.job_search import selected_by as selected_by
+    from holon_actors.durable.admin.job_views import COUNT_MAX as COUNT_MAX
+    from holon_actors.durable.admin.job_views import FILTERS as FILTERS
+    from holon_actors.durable.admin.job_views import Window as Window
+    from holon_actors.durable.admin.job_views import json_text as json_text
+    from holon_actors.durable.admin.job_views import plain_input as plain_input
+    from holon_actors.durable.admin.job_views import plain_progress as plain_progress
+    from holon_actors.durable.admin.job_views import plain_value as plain_value
+    from holon_actors.durable.admin.job_views import read_timeline as read_timeline
+    from holon_actors.durable.admin.message_drops import Dropped as Dropped
+    from holon_actors.durable.admin.message_drops import MessageNotFound as MessageNotFound
+    from holon_actors.durable.admin.message_drops import drop_messages as drop_messages
+    from holon_actors.durable.admin.plain_values import Plain as Plain
+    from holon_actors.durable.admin.plain_values import plain_result as plain_result
+    from holon_actors.durable.admin.plain_values import shown_result as shown_result
+    from holon_actors.durable.admin.secret_flows import record_secret_flows as record_secret_flows
+    from holon_actors.durable.admin.store_copy import CopyReport as CopyReport
+    from holon_actors.durable.admin.store_copy import StoreCopy as StoreCopy
+    from holon_actors.durable.entities import JsonMessage as JsonMessage
+    from holon_actors.durable.entities import allow_classes_of as allow_classes_of
+    from holon_actors.durable.replay import is_same_flow as is_same_flow
+else:
+    __getattr__, __dir__ = on_first_use(__name__)

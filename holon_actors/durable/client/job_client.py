@@ -49,7 +49,7 @@ from holon_actors.flows import Flow
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.jobs import FINISHED, JobInfo, JobStatus, Progress
-from holon_actors.runtime.submission import PriorityLevel
+from holon_actors.runtime.execution import PriorityLevel
 from holon_actors.storage.store import Store
 from holon_actors.typed_values.setting_checks import check_integer, require
 from holon_actors.util.loop_states import LoopStates

@@ -36,7 +36,7 @@ from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.running import current_caller
 from holon_actors.jobs import STATUSES
-from holon_actors.runtime.submission import PriorityLevel, level_of
+from holon_actors.runtime.execution import PriorityLevel, level_of
 from holon_actors.serving.catalog import Catalog, module_of
 from holon_actors.serving.errors import KeyReused
 from holon_actors.storage.store import Range, Write

@@ -14,6 +14,7 @@ from holon_actors.durable.connection.idling import (
 )
 from holon_actors.durable.connection.periodic_tasks import (
     BackgroundTasks,
+    PeriodicTask,
     SharedReads,
     Sleeper,
     Subscription,
@@ -28,7 +29,7 @@ from holon_actors.durable.connection.store_connection import (
 from holon_actors.util.lazy_names import on_first_use
 
 if TYPE_CHECKING:
-    from holon_actors.durable.connection.periodic_tasks import DurableSupervisor, PeriodicTask
+    from holon_actors.durable.connection.supervisor import DurableSupervisor
 else:
     __getattr__, __dir__ = on_first_use(__name__)
 

@@ -1,12 +1,5 @@
 """The background work of a durable engine: its periodic tasks, what wakes them, and its asyncio
 tasks.
-
-    durable -+- lease       renews the engine's lease
-             +- poller      takes over from dead engines, wakes jobs and claims them
-             +- retention   deletes what has expired
-             +- ...
-
-Jobs are kept outside of the actors, so a child that fails and is restarted loses nothing.
 """
 
 from __future__ import annotations
@@ -17,19 +10,16 @@ import math
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from contextvars import Context, copy_context
-from functools import partial
 from typing import Any
 
-from holon_actors.actors import Actor, ActorRef, Child, OneForOne, Supervisor
-from holon_actors.durable.connection.idling import Cancellable, Idle, park
-from holon_actors.durable.connection.store_connection import POLL_S, StoreConnection
+from holon_actors.durable.connection.idling import Idle, park
+from holon_actors.durable.connection.store_connection import StoreConnection
 from holon_actors.durable.rows import topics
 from holon_actors.storage.notifications import MISSED, can_notify
 from holon_actors.storage.store import Range, Snapshot
 
 __all__ = [
     "BackgroundTasks",
-    "DurableSupervisor",
     "PeriodicTask",
     "SharedReads",
     "Sleeper",
@@ -239,69 +229,3 @@ class PeriodicTask:
         if not self.is_due and self.on_due is not None:
             self.is_due = True
             self.on_due()
-
-
-class _Due:
-    def __repr__(self) -> str:
-        return "Due()"
-
-
-_DUE = _Due()
-
-
-class PeriodicTaskActor(Actor):
-    """Runs one periodic task."""
-
-    def __init__(self, task: PeriodicTask, connection: StoreConnection) -> None:
-        self._task = task
-        self._connection = connection
-        self._timer: Cancellable | None = None
-        self._subscription: Subscription | None = None
-
-    def started(self) -> None:
-        """Start after a short delay, which also paces restarts."""
-        self._task.on_due = partial(self.ref.tell, _DUE)
-        self._task.is_due = False
-        self._timer = self.schedule(POLL_S, _DUE)
-        if self._task.topics:
-            task = self._task
-            self._subscription = Subscription(self._connection, task.topics, task.trigger)
-
-    async def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
-        """Do the work, and schedule the next run."""
-        if message is not _DUE:
-            self.unhandled(message)
-            return
-        if self._timer is not None:
-            self._timer.cancel()
-        task = self._task
-        connection = self._connection
-        task.is_due = False
-        started = connection.local_time()
-        delay = await task.work()
-        if task.is_due:
-            return
-        if isinstance(delay, Idle):
-            parked = park(connection.store, delay, connection.local_time() - started, task.trigger)
-            self._timer = parked or self.schedule(delay.delay_s, _DUE)
-        else:
-            self._timer = self.schedule(delay, _DUE)
-
-    def stopped(self) -> None:
-        """Take no further requests."""
-        self._task.on_due = None
-        if self._subscription is not None:
-            self._subscription.close()
-        if self._timer is not None:
-            self._timer.cancel()
-
-
-class DurableSupervisor(Supervisor):
-    """Supervises the periodic tasks of an engine."""
-
-    def __init__(self, periodic_tasks: Sequence[PeriodicTask], connection: StoreConnection) -> None:
-        children = [
-            Child(PeriodicTaskActor, task, connection, name=task.name, shutdown=0.0)
-            for task in periodic_tasks
-        ]
-        super().__init__(children, OneForOne(max_restarts=1_000, window=1.0))

@@ -3,11 +3,11 @@
 from typing import TYPE_CHECKING
 
 from holon_actors.durable.schedules.schedule import Schedule
-from holon_actors.durable.schedules.schedule_client import ScheduleClient
+from holon_actors.durable.schedules.schedule_client import ScheduleClient, declare
 from holon_actors.util.lazy_names import on_first_use
 
 if TYPE_CHECKING:
-    from holon_actors.durable.schedules.scheduler import Scheduler, StoredScheduler, declare
+    from holon_actors.durable.schedules.scheduler import Scheduler, StoredScheduler
 else:
     __getattr__, __dir__ = on_first_use(__name__)
 

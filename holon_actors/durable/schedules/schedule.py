@@ -18,7 +18,7 @@ from holon_actors.flows import Args, Flow
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.serving.catalog import Catalog
 from holon_actors.typed_values.setting_checks import check_one_of, invalid_setting, require
-from holon_actors.util.libraries import package_of_task
+from holon_actors.util.libraries import django_app, package_of_task
 
 __all__ = ["Catchup", "Schedule"]
 
@@ -90,9 +90,9 @@ class Schedule:
         self._queue: str | None = None  # of a task
         priority = 0
         if package_of_task(flow):
-            from holon_actors.integrations.django.task_flows import scheduled_call  # noqa: PLC0415
-
-            flow, input = scheduled_call(flow, Args() if input is _Default.TIME else input)  # noqa: A001
+            app = django_app()
+            require("Schedule(flow)", flow, app is not None, "a flow, without Holon's Django app")
+            flow, input = app._scheduled_call(flow, Args() if input is _Default.TIME else input)  # noqa: A001
             self._queue, priority = input["queue_name"], input["priority"]
         is_flow = 0 < len(flow) <= _NAME_MAX if isinstance(flow, str) else callable(flow)
         require("Schedule(flow)", flow, is_flow, "a flow, a function, or the name of a flow")

@@ -1,14 +1,16 @@
-"""The methods of a `DurableEngine` that store, delete and list schedules."""
+"""The methods of a `DurableEngine` that declare, store, delete and list schedules."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
 from hashlib import blake2b
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from holon_actors.durable.client import (
     JobClient,
+    NewJob,
     ScheduleInfo,
     check_flow_name,
     check_id,
@@ -37,11 +39,11 @@ from holon_actors.durable.schedules.scheduled_jobs import (
     warn_if_time_replaces_default,
 )
 from holon_actors.errors import ConfigError
-from holon_actors.flows import FlowInputError
+from holon_actors.flows import Flow, FlowInputError
 from holon_actors.storage.store import Row, Write
 from holon_actors.typed_values.setting_checks import check_integer, require
 
-__all__ = ["ScheduleClient"]
+__all__ = ["NamedFlow", "ScheduleClient", "declare", "job_at"]
 
 
 class _Definition(NamedTuple):
@@ -227,3 +229,54 @@ async def _is_unfinished(connection: StoreConnection, job_id: str) -> bool:
     with suppress(ConfigError):  # engines skip such a job
         return row is not None and holds_up_schedule(Head.of(row.value))
     return False
+
+
+class NamedFlow(NamedTuple):
+    """The flow of a schedule, and its name in the store."""
+
+    name: str
+    flow: Flow[Any, Any]
+
+
+def declare(
+    schedules: Schedule | Iterable[Schedule], registry: Registry
+) -> dict[Schedule, NamedFlow]:
+    """Register the flows of schedules, and return the flow of each. Raises `ConfigError`, and
+    `CodecError` for an input that cannot be stored.
+    """
+    given = [*schedules] if isinstance(schedules, Iterable) else [schedules]
+    are_valid = all(isinstance(each, Schedule) for each in given)
+    require("DurableEngine(schedules)", schedules, are_valid, "a list of `Schedule` objects")
+    flows: dict[Schedule, NamedFlow] = {}
+    # Those with the name of a flow come last, as another one may register it.
+    for each in sorted(dict.fromkeys(given), key=lambda each: isinstance(each.flow, str)):
+        if any(other.name == each.name for other in flows):
+            raise ConfigError(f"two schedules have the name {each.name!r}: give one a `name=`")
+        flows[each] = _flow_of(each, registry)
+        try:
+            job_at(each, flows[each], 0, b"")
+        except FlowInputError as error:
+            error.add_note(f"The input of schedule {each.name!r} is its `input=`, or its time.")
+            raise
+        if not each._has_input:
+            warn_if_time_replaces_default(each.name, flows[each].flow, registry.warned_schedules)
+    return flows
+
+
+def _flow_of(schedule: Schedule, registry: Registry) -> NamedFlow:
+    flow = schedule.flow
+    if not isinstance(flow, str):
+        return NamedFlow(registry.adopt(flow, schedule.name), flow)
+    versions = [each.flow for each in registry.catalog if each.name == flow]
+    if not versions:
+        raise ConfigError(
+            f"schedule {schedule.name!r} is for the flow {flow!r}, which this engine does not have:"
+            " add it to `flows`, or store the schedule with `put_schedule`"
+        )
+    return NamedFlow(flow, versions[-1])
+
+
+def job_at(schedule: Schedule, named: NamedFlow, time: int, nonce: bytes) -> NewJob:
+    job_id = job_id_of(schedule.name, time)
+    data = schedule._input_at(time, named.flow)
+    return new_job(job_id, nonce, named.flow, data, name=named.name)

@@ -10,13 +10,13 @@ import asyncio
 import logging
 import math
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextvars import Context
 from dataclasses import astuple, dataclass, field, replace
-from typing import Any, NamedTuple
+from typing import Any
 
 from holon_actors.durable.claiming import IDLE_POLL_S, Capacity, FlowRanges, Leases
-from holon_actors.durable.client import NewJob, SubmitOptions, new_job
+from holon_actors.durable.client import NewJob, SubmitOptions
 from holon_actors.durable.codec import encode_input
 from holon_actors.durable.connection import POLL_S, Idle, PeriodicTask, StoreConnection
 from holon_actors.durable.host import Report
@@ -39,6 +39,7 @@ from holon_actors.durable.rows import (
 )
 from holon_actors.durable.schedules.planning import BATCH, Plan, after_plan, plan
 from holon_actors.durable.schedules.schedule import Schedule
+from holon_actors.durable.schedules.schedule_client import NamedFlow, job_at
 from holon_actors.durable.schedules.scheduled_jobs import (
     BATCH_BYTES,
     default_input,
@@ -47,11 +48,10 @@ from holon_actors.durable.schedules.scheduled_jobs import (
     warn_if_time_replaces_default,
 )
 from holon_actors.errors import ConfigError
-from holon_actors.flows import Flow, FlowInputError
+from holon_actors.flows import Flow
 from holon_actors.storage.store import ABSENT, Range, Row, Write
-from holon_actors.typed_values.setting_checks import require
 
-__all__ = ["Scheduler", "StoredScheduler", "declare"]
+__all__ = ["Scheduler", "StoredScheduler"]
 
 
 _PAGE = 1_000  # due schedules of one flow in one round
@@ -380,57 +380,6 @@ def _job(firing: _Firing, job_id: str, time: int, given: Row | None, nonce: byte
     return NewJob(head, JobInput(data, module=schedule.module))
 
 
-class NamedFlow(NamedTuple):
-    """The flow of a schedule, and its name in the store."""
-
-    name: str
-    flow: Flow[Any, Any]
-
-
-def declare(
-    schedules: Schedule | Iterable[Schedule], registry: Registry
-) -> dict[Schedule, NamedFlow]:
-    """Register the flows of schedules, and return the flow of each. Raises `ConfigError`, and
-    `CodecError` for an input that cannot be stored.
-    """
-    given = [*schedules] if isinstance(schedules, Iterable) else [schedules]
-    are_valid = all(isinstance(each, Schedule) for each in given)
-    require("DurableEngine(schedules)", schedules, are_valid, "a list of `Schedule` objects")
-    flows: dict[Schedule, NamedFlow] = {}
-    # Those with the name of a flow come last, as another one may register it.
-    for each in sorted(dict.fromkeys(given), key=lambda each: isinstance(each.flow, str)):
-        if any(other.name == each.name for other in flows):
-            raise ConfigError(f"two schedules have the name {each.name!r}: give one a `name=`")
-        flows[each] = _flow_of(each, registry)
-        try:
-            _job_at(each, flows[each], 0, b"")
-        except FlowInputError as error:
-            error.add_note(f"The input of schedule {each.name!r} is its `input=`, or its time.")
-            raise
-        if not each._has_input:
-            warn_if_time_replaces_default(each.name, flows[each].flow, registry.warned_schedules)
-    return flows
-
-
-def _flow_of(schedule: Schedule, registry: Registry) -> NamedFlow:
-    flow = schedule.flow
-    if not isinstance(flow, str):
-        return NamedFlow(registry.adopt(flow, schedule.name), flow)
-    versions = [each.flow for each in registry.catalog if each.name == flow]
-    if not versions:
-        raise ConfigError(
-            f"schedule {schedule.name!r} is for the flow {flow!r}, which this engine does not have:"
-            " add it to `flows`, or store the schedule with `put_schedule`"
-        )
-    return NamedFlow(flow, versions[-1])
-
-
-def _job_at(schedule: Schedule, named: NamedFlow, time: int, nonce: bytes) -> NewJob:
-    job_id = job_id_of(schedule.name, time)
-    data = schedule._input_at(time, named.flow)
-    return new_job(job_id, nonce, named.flow, data, name=named.name)
-
-
 class Scheduler:
     """The schedules that one engine declares. Each has a periodic task, so that one that fails
     delays no other.
@@ -447,8 +396,6 @@ class Scheduler:
         report: Report,
         on_created: Callable[[], None],
     ) -> None:
-        from holon_actors.durable.connection import PeriodicTask  # noqa: PLC0415  # loads actors
-
         self._each: list[_Declared] = []
         for number, (schedule, flow) in enumerate(flows.items()):
             each = _Declared(schedule, flow, connection, context, capacity, report, on_created)
@@ -633,7 +580,7 @@ class _Declared:
             if taken[at] is None:
                 # Without the trace of whatever has woken this periodic task.
                 job = self._context.copy().run(
-                    _job_at, self._schedule, self._flow, time, connection.rng.randbytes(16)
+                    job_at, self._schedule, self._flow, time, connection.rng.randbytes(16)
                 )
                 jobs.append(job)
                 size += len(job.given.value)

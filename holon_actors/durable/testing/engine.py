@@ -29,7 +29,7 @@ from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.steps import step_flow
 from holon_actors.serving.catalog import Catalog, Flows
 from holon_actors.typed_values.setting_checks import require
-from holon_actors.util.libraries import package_of_task
+from holon_actors.util.libraries import django_app, package_of_task
 
 __all__ = ["DrivenEngine"]
 
@@ -107,9 +107,9 @@ class DrivenEngine(DurableEngine):
         """
         require("fake(function)", function, callable(function), "a function")
         if package_of_task(step):
-            from holon_actors.integrations.django.backend import fakes_of  # noqa: PLC0415
-
-            self._steps.fakes |= fakes_of(step, function)
+            app = django_app()
+            require("fake(step)", step, app is not None, "a flow, without Holon's Django app")
+            self._steps.fakes |= app._fakes_of(step, function)
             return
         require("fake(step)", step, callable(step), "a flow, or a callable of flows.step")
         flow = step_flow(step)

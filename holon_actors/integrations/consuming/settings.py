@@ -17,7 +17,7 @@ from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.consuming.letters import ALL_SECRET, secrets_header
 from holon_actors.integrations.consuming.message import Message
 from holon_actors.integrations.content import BYTES, JSON, MSGPACK, UNTYPED, ContentError, Format
-from holon_actors.runtime.submission import level_of
+from holon_actors.runtime.execution import level_of
 from holon_actors.serving import Call, Catalog, NameNeeded
 from holon_actors.serving.jobs import job_id_of
 from holon_actors.trace_context import TraceContext

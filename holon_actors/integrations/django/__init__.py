@@ -8,10 +8,14 @@ resource, for `@flow(transaction=atomic)`. Its value is Django's connection.
 from typing import TYPE_CHECKING
 
 # Django imports this package at every start, and only `Backend` needs `django.tasks`.
+# The private names are for lower layers, which get this package from `libraries.django_app`.
 if TYPE_CHECKING:
     from holon_actors.integrations.django.backend import Backend as Backend
+    from holon_actors.integrations.django.backend import fakes_of as _fakes_of
     from holon_actors.integrations.django.client import atomic as atomic
-    from holon_actors.integrations.django.client import jobs as jobs
+    from holon_actors.integrations.django.project import load_project as _load_project
+    from holon_actors.integrations.django.store_settings import jobs as jobs
+    from holon_actors.integrations.django.task_flows import scheduled_call as _scheduled_call
 else:
 
     def __getattr__(name: str) -> object:

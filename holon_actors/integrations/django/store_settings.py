@@ -1,4 +1,4 @@
-"""Finds the store of a project in its settings."""
+"""Finds the store of a project in its settings, and has `jobs`, its client."""
 
 from __future__ import annotations
 
@@ -8,21 +8,26 @@ import sys
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, partial
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, unquote, urlencode, urlsplit
 
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.core.signals import setting_changed
 from django.db import DEFAULT_DB_ALIAS, connections
+from django.utils.functional import SimpleLazyObject, new_method_proxy
+from django.utils.module_loading import import_string
 
 from holon_actors.errors import ConfigError, MissingExtra
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["ProjectStore", "project_store", "with_options"]
+if TYPE_CHECKING:
+    from holon_actors import blocking
+
+__all__ = ["ProjectStore", "jobs", "project_store", "with_options"]
 
 _LOGIN = {"NAME": "dbname", "USER": "user", "PASSWORD": "password", "HOST": "host", "PORT": "port"}
 _CHOICES = 'HOLON = {"DATABASE": alias} or {"STORE": address}'
@@ -153,3 +158,12 @@ def _libpq_options(given: Mapping[str, Any]) -> dict[str, str]:
         escaped = re.sub(r"[\\\s]", r"\\\g<0>", role)
         options["options"] = f"{options.get('options', '')} -c role={escaped}".lstrip()
     return options
+
+
+class _LazyClient(SimpleLazyObject):
+    """Loads the client at its first use: every `manage.py` command imports the views."""
+
+    __repr__ = new_method_proxy(repr)
+
+
+jobs: blocking.DurableEngine = _LazyClient(partial(import_string, f"{__package__}.client.jobs"))

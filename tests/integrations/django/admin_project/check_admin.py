@@ -25,7 +25,7 @@ MARKUP = "\"'><img src=x>"
 @pytest.fixture(autouse=True)
 def store(monkeypatch, transactional_db):
     store = CountingStore()
-    monkeypatch.setattr(type(jobs), "_engine", durable.DurableEngine(store))
+    monkeypatch.setattr(jobs.__class__, "_engine", durable.DurableEngine(store))
     return store
 
 

@@ -1,0 +1,103 @@
+"""Each command loads only what it needs, as every module delays its start."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from holon_actors.cli.main import COMMANDS
+from holon_actors.durable import DurableEngine
+
+pytestmark = pytest.mark.system
+
+LIBRARIES = {"aiohttp", "django", "grpc", "http.server", "psycopg", "pydantic", "yaml", "zmq"}
+ON_USE = {
+    "actors.system",
+    "distributed.client.api",
+    "distributed.consensus",
+    "distributed.coordinator",
+    "durable.claiming",
+    "durable.engine",
+    "durable.host",
+    "flows",
+    "mesh.node",
+    "rich",
+    "runtime.engine",
+    "serving.server",
+    "testing",
+    "viz",
+}
+ENGINE = {"actors.system", "flows", "runtime.engine"}
+SERVER = ENGINE | {"serving.server"}
+RAFT = {"actors.system", "distributed.consensus"}
+
+# Commands with the same needs, what they may load of `ON_USE`, and the most modules of Holon that
+# they may load together. Raise a number only for modules that these commands always need.
+NEEDS = {
+    "dlq doctor keygen store": (set(), 70),
+    "cluster visualize": ({"flows", "viz"}, 190),
+    "ask attach dump ls ps stop tell top trace tree": ({"actors.system"}, 220),
+    "inspect jobs schedules submit": ({"flows"}, 280),
+    "entities": ({"actors.system", "flows"}, 250),
+    "raft": (RAFT, 310),
+    "bench debug run test": (ENGINE | {"viz"}, 350),
+    "consume dashboard node serve": (SERVER, 385),
+    "call mesh": (SERVER | {"rich"}, 395),
+    "worker": (SERVER, 415),
+    "coordinator": (SERVER | RAFT | {"distributed.client.api", "distributed.coordinator"}, 575),
+}
+CLIENT = {"durable.engine", "flows"}
+
+RUN = """
+from holon_actors.cli.main import cli
+try:
+    cli.main({!r})
+except SystemExit as ended:
+    assert not ended.code
+"""
+DJANGO = """
+import django
+from django.conf import settings
+settings.configure(
+    INSTALLED_APPS=["holon_actors.integrations.django"],
+    DATABASES={{"default": {{"ENGINE": "django.db.backends.sqlite3", "NAME": {!r}}}}},
+)
+django.setup()
+from holon_actors.integrations.django import jobs
+"""
+
+
+def check_loads(code: str, allowed: set[str], modules_max: int) -> None:
+    program = f"{code}\nimport sys\nprint('', *sys.modules)"
+    modules = subprocess.check_output([sys.executable, "-c", program], text=True)
+    names = modules.splitlines()[-1].split()
+    loaded = {name.removeprefix("holon_actors.") for name in names}
+    assert loaded & (LIBRARIES | ON_USE) <= allowed
+    assert len([name for name in names if name.startswith("holon_")]) <= modules_max
+
+
+def test_every_command_has_its_needs_listed() -> None:
+    assert sorted(" ".join(NEEDS).split()) == sorted(COMMANDS)
+
+
+@pytest.mark.parametrize("commands", NEEDS)
+def test_a_command_imports_only_what_it_needs(commands: str) -> None:
+    imports = [f"import holon_actors.cli.commands.{name}" for name in commands.split()]
+    check_loads("\n".join(imports), *NEEDS[commands])
+
+
+async def test_holon_jobs_with_a_store_loads_only_a_client(tmp_path: Path) -> None:
+    store = str(tmp_path / "jobs.db")
+    async with DurableEngine(store) as engine:
+        await engine.submit("double", 1, id="one")
+    lines = (["jobs"], ["jobs", "show", "one"], ["jobs", "cancel", "one"])
+    code = "".join(RUN.format([*line, "--store", store]) for line in lines)
+    check_loads(code, CLIENT | {"rich"}, 350)
+
+
+def test_the_jobs_of_django_load_the_client_at_their_first_use(tmp_path: Path) -> None:
+    code = DJANGO.format(str(tmp_path / "db.sqlite3"))
+    check_loads(code, {"django"}, 30)
+    use = "from holon_actors import blocking\nassert isinstance(jobs, blocking.DurableEngine)"
+    check_loads(code + use, CLIENT | {"django"}, 280)
