@@ -44,7 +44,7 @@ def values(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
             found.update(more, name=name)
             return nullcontext()
 
-        monkeypatch.setattr(node, "MeshNode", started)
+        monkeypatch.setattr(node.mesh, "MeshNode", started)
         monkeypatch.setattr(node, "serve", serve)
         with node_command.make_context("node", list(args)) as ctx:
             node_command.invoke(ctx)

@@ -9,7 +9,7 @@ import pytest
 
 from holon_actors.errors import ConfigError
 from holon_actors.runtime import ErrorRecovery, RateLimit, ResourceLimits, RetryBudget
-from holon_actors.runtime.submission import level_of
+from holon_actors.runtime.execution import level_of
 
 WRONG: list[tuple[Callable[..., object], dict[str, Any]]] = [
     (RateLimit, {"max_requests": "5"}),
