@@ -17,7 +17,12 @@ from typing import Any, NamedTuple
 
 from holon_actors import flow, flows
 from holon_actors.durable import DurableEngine, Entity, Schedule
-from holon_actors.storage.store import Range, Snapshot, Write
+from holon_actors.durable.client import SubmitOptions
+from holon_actors.durable.client.new_jobs import job_for
+from holon_actors.durable.client.transactions import staged_submit
+from holon_actors.durable.rows import keys as row_keys
+from holon_actors.durable.rows import pack, staged_rows, topics
+from holon_actors.storage.store import ABSENT, Range, Snapshot, Write
 from holon_actors.testing import Simulation, StoreProfile, Uniform
 
 SLOTS = 16  # of each engine
@@ -72,6 +77,11 @@ class CountingStore:
         self._store.notify(signals)
 
 
+async def until(condition: Callable[[], bool]) -> None:
+    while not condition():  # noqa: ASYNC110  # the time is virtual
+        await asyncio.sleep(0.01)
+
+
 @dataclass
 class Fleet:
     """The engines of one run, and a client whose own statements are not counted."""
@@ -115,8 +125,7 @@ class Fleet:
         return flow(work, name="work", **settings)
 
     async def until_done(self, jobs: int) -> None:
-        while self.done < jobs:  # noqa: ASYNC110  # the time is virtual
-            await asyncio.sleep(0.01)
+        await until(lambda: self.done >= jobs)
         await asyncio.sleep(0.01)  # for their last writes
 
     async def trickle(self, submit: Callable[[int], Awaitable[Any]]) -> None:
@@ -180,6 +189,34 @@ async def timers(fleet: Fleet) -> None:
     await fleet.trickle(lambda number: fleet.client.submit("sleeper", number))
 
 
+async def staged(fleet: Fleet) -> None:
+    """As `trickle`, with the rows that a submit in an application's transaction leaves."""
+
+    async def commit(number: int) -> None:
+        options = SubmitOptions()
+        job = job_for("work", "work", number, None, options, fleet.rng.randbytes)
+        ((row,),) = staged_rows.rows_of([staged_submit(job, options)], fleet.rng.randbytes(12))
+        key = row[0] + row_keys.time((await store.read([])).now) + row[1]
+        await store.commit([Write(key, ABSENT, 1, row[2])])
+        store.notify(topics.JOBS)
+
+    store = fleet.sim.store()
+    await store.commit([Write(staged_rows.IN_USE, ABSENT, 1, pack())])
+    await fleet.start(fleet.job(0.05))
+    await fleet.trickle(commit)
+
+
+async def retention(fleet: Fleet) -> None:
+    """The deletion of finished jobs alone."""
+    await fleet.start(fleet.job(0.0), retention="3s")
+    await fleet.client.submit_many("work", range(400))
+    await fleet.until_done(400)
+    fleet.count_from_now()
+    table = fleet.sim.store().table
+    await until(lambda: not table.read(0.0, [row_keys.under(row_keys.EXPIRIES, 1)], ()).rows[0])
+    fleet.done = 400
+
+
 async def schedules(fleet: Fleet) -> None:
     """Schedules that all engines declare, each with a job every second."""
     work = fleet.job(0.0)
@@ -230,7 +267,7 @@ WORKLOADS = {
     each.__name__.replace("_", "-"): each
     for each in (
         *(slow, quick, trickle, keys, limit, rate),
-        *(timers, schedules, stored_schedules, entities, idle),
+        *(timers, staged, retention, schedules, stored_schedules, entities, idle),
     )
 }
 
