@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from holon_actors.durable.connection import Idle, StoreConnection
 from holon_actors.durable.rows import Name, entity_layouts, keys, pack, unpack
@@ -43,10 +43,14 @@ async def deletion_of_events(connection: StoreConnection, row: Row) -> Write:
     return Write(row.key, row.stamp, connection.new_row_version(), value, deletes=deletes)
 
 
-async def delete_expired(connection: StoreConnection, retention_s: float) -> float | Idle:
+async def delete_expired(
+    connection: StoreConnection, retention_s: float, is_first: Callable[[], bool]
+) -> float | Idle:
     """Delete expired ids, and the histories of deleted entities. Returns the seconds until the
-    next call.
+    next call. Only the first of the entity hosts does that.
     """
+    if not is_first():
+        return Idle(1.0)
     now = connection.now()
     timers = [entity_layouts.MARKS, entity_layouts.ID_EXPIRIES]
     ranges = [keys.until(each, now, _EXPIRED) for each in timers]

@@ -149,11 +149,12 @@ class EntityHost:
         self._last_start_at = math.inf  # of a turn in a drain
         self._is_aborted = False
         self._lost: dict[Name, asyncio.Task[None]] = {}  # each calls the `stopped` of an activation
+        retention = partial(delete_expired, connection, self.retention_s, self._is_newest)
         self._polling = PeriodicTask("entities", self.poller.poll, topics.ENTITIES)
         self.periodic_tasks = [
             self._polling,
             PeriodicTask("passivation", self._passivate_some),
-            PeriodicTask("entity-ids", partial(delete_expired, connection, self.retention_s)),
+            PeriodicTask("entity-ids", retention),
         ]
         self._max_active = max_active
         self._activating: dict[Name, list[asyncio.Future[Reply]]] = {}
@@ -225,6 +226,9 @@ class EntityHost:
             name: resources.get(each, kind.name) for name, each in kind.needs["receive"].items()
         }
 
+    def _is_newest(self) -> bool:
+        return next(reversed(self.hosts.by_engine), self.id) == self.id
+
     async def read_hosts(self) -> Hosts:
         """Return the entity hosts that are running now."""
         snapshot = await self.reads.read(keys.under(keys.LEASES))
@@ -277,6 +281,7 @@ class EntityHost:
 
     def poll_soon(self) -> None:
         """Poll for stored messages without waiting for the next poll."""
+        self.poller.paused_until = 0.0
         self._polling.trigger()
 
     def forget(self, activation: Activation) -> None:

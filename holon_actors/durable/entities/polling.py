@@ -35,12 +35,19 @@ if TYPE_CHECKING:
 __all__ = ["EntityPoller"]
 
 _ROWS = 256  # of each kind in one poll
+_FEW_HOSTS = 3  # for which it is cheap that each looks at everything
+_GAP_S = 0.15  # between polls that find nothing, on average; a hundredth for each host, if less
+_BURST_S = 0.6
 
 _log = logging.getLogger("holon_actors.durable")
 
 
 class EntityPoller:
-    """Finds the work of one entity host. When idle, it is one read."""
+    """Finds the work of one entity host. When idle, it is one read.
+
+    Among many hosts, one leaves a row to the host that is likely to take it until it sees the row
+    again, and notifications do not make it poll much more often than when it is idle.
+    """
 
     def __init__(self, host: EntityHost) -> None:
         self._host = host
@@ -48,6 +55,9 @@ class EntityPoller:
         self._from: dict[str, bytes] = {}  # by type: behind the timer rows for other engines
         self._due: float | None = None  # a reminder that comes before the next poll
         self._starting: dict[bytes, asyncio.Task[None]] = {}  # by the key in the outbox
+        self._seen: set[bytes] = set()  # the rows of the last poll
+        self._paced_until = 0.0  # when the polls that found nothing would be over at an even pace
+        self.paused_until = 0.0  # by the local clock
 
     def note_due(self, at: float) -> None:
         """Poll at a time, if that is before the next regular poll."""
@@ -59,6 +69,9 @@ class EntityPoller:
         """Poll once. Returns the seconds until the next poll."""
         host = self._host
         connection = self._connection
+        started = connection.local_time()
+        if 1e-3 < (pause_s := self.paused_until - started) <= POLL_S:
+            return pause_s
         types = [] if host.is_draining else list(host.types)
         ranges = [keys.under(entity_layouts.OUTBOX, _ROWS)]
         for each in types:
@@ -68,13 +81,28 @@ class EntityPoller:
         snapshot = await connection.read([*ranges, *orphans])
         outbox, *rest = snapshot.rows
         has_more = len(outbox) == _ROWS
+        seen, self._seen = self._seen, {row.key for rows in snapshot.rows for row in rows}
+        hosts = len(host.hosts.by_engine)
+        takes_all = hosts <= _FEW_HOSTS or self._from or len(self._seen) >= _ROWS
+
+        def is_due_here(row: Row, name: Name) -> bool:
+            is_own = takes_all or row.key in seen or host.find(name) is not None
+            return bool(is_own) or self._is_for_this_host(name, None)
+
+        outbox = [row for row in outbox if is_due_here(row, Name(*Submitted.of(row.value).sender))]
+        has_work = bool(outbox)
         for each, rows in zip(types, rest, strict=False):
             self._from.pop(each, None)
             if len(rows) == _ROWS:
                 self._from[each] = _key_behind(each, rows[-1])
                 has_more = True
-            await self._take_timers(each, rows)
+            own = [row for row in rows if is_due_here(row, Name(each, unpack(row.value)[0]))]
+            has_work |= await self._take_timers(each, own)
         await self._start_jobs(outbox)
+        if not (takes_all or has_work or self._due):
+            paced = min(max(self._paced_until, started), started + _BURST_S)
+            self._paced_until = paced + min(hosts / 100, _GAP_S)
+            self.paused_until = self._paced_until - _BURST_S
         if any(rest[len(types) :]):
             host.leases.expect_orphans()
         await self._delete_empty_heads([row for rows in rest[len(types) :] for row in rows])
@@ -84,7 +112,8 @@ class EntityPoller:
         timers = [entity_layouts.timers(each) for each in types]
         return 0.0 if has_more else Idle(min(soon_s, POLL_S), timers=timers)
 
-    async def _take_timers(self, entity_type: str, rows: Sequence[Row]) -> None:
+    async def _take_timers(self, entity_type: str, rows: Sequence[Row]) -> bool:
+        """Returns whether some are for this host."""
         host = self._host
         of_inboxes = entity_layouts.inbox_markers(entity_type)
         by_name: dict[Name, list[bytes | None]] = {}
@@ -104,6 +133,7 @@ class EntityPoller:
                 activation.note_poll()
                 for key in timers:
                     activation.inbox.check_soon(key)
+        return bool(own) or len(absent) < len(by_name)
 
     def _is_for_this_host(self, name: Name, row: Row | None) -> bool:
         host = self._host
