@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import atexit
 import logging
+from dataclasses import dataclass
 from multiprocessing import current_process
 from typing import Protocol
 
@@ -34,6 +35,16 @@ def test_a_protocol_is_marked() -> None:
         def close(self) -> None: ...
 
     assert Closes._is_protocol is True
+
+
+def test_the_generated_constructor_of_a_frozen_dataclass_is_marked() -> None:
+    """For `holon_transports/codec/_shapes.py`."""
+
+    @dataclass(frozen=True)
+    class Point:
+        x: int
+
+    assert "__dataclass_builtins_object__" in Point.__init__.__code__.co_freevars
 
 
 def test_a_masked_array_shows_whether_it_has_its_own_fill_value() -> None:
