@@ -109,7 +109,7 @@ async def test_the_reads_of_an_idle_engine_do_not_grow_with_its_flows(world):
     assert 0 < max(sizes) < 30
 
 
-def test_only_jobs_that_finish_quickly_are_claimed_in_shares():
+def test_only_jobs_that_finish_quickly_are_claimed_in_batches():
     rate = ClaimRate()
     rate.note(0.0, 150)
     assert not rate.are_quick(0.1, free=50, slots=200)

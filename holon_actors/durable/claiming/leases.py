@@ -15,6 +15,7 @@ import os
 import socket
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -25,9 +26,10 @@ from holon_actors import __version__
 from holon_actors.actors.system import is_simulated
 from holon_actors.durable.claiming.lease_keeper import LeaseKeeper
 from holon_actors.durable.claiming.lease_keeper_main import OUTAGE
+from holon_actors.durable.claiming.plan import SMALL_FLEET, Rotation
 from holon_actors.durable.connection import Idle, PeriodicTask, Renewal, StoreConnection
 from holon_actors.durable.replay import Registry
-from holon_actors.durable.rows import HOLON_VERSION, Lease, Peers, keys
+from holon_actors.durable.rows import HOLON_VERSION, Lease, Peers, keys, pack
 from holon_actors.storage.addresses import address_of
 from holon_actors.storage.shared_table import is_shared
 from holon_actors.storage.store import ABSENT, Range, Row, Write
@@ -38,6 +40,7 @@ _RENEWALS = 4  # in the time of a lease
 _CHECKS_AFTER_EXPIRY = 2  # one at each renewal, as a takeover may still be in flight at the first
 _RECONNECT_S = 1.0  # in which an engine renews its lease after an outage
 _ORPHANS_PER_POLL = 256  # jobs in one poll
+_READ_S = 0.2  # for each engine, between two reads of all leases
 _STEPS_SHOWN = 20
 _LATE_COMMIT_S = 2.0  # for which a commit of an engine that is gone may be in flight
 _ORPHAN_SEARCH_S = 10.0  # between searches while no orphans are expected
@@ -70,6 +73,9 @@ class Leases:
         self.capabilities: dict[str, Any] = {HOLON_VERSION: __version__}  # see `Lease.capabilities`
         self.renewal = PeriodicTask("lease", self.renew)
         self.peers = Peers()
+        self.rotation = Rotation(engine_id)  # of the engines that run the same jobs
+        self._free_rotation = Rotation(engine_id)  # of those of them that have free slots
+        self.is_full: Callable[[], bool] = lambda: False
         self.lease_s = lease_s
         self.finished_steps: set[str] = set()  # their names, since the last renewal
         self._registry = registry
@@ -94,6 +100,10 @@ class Leases:
         self.written_until = 0.0  # the expiry in the last renewal, which later reads must show
         self._orphans_until = -math.inf  # see `expect_orphans`
         self._next_search: dict[bytes, float] = {}  # by prefix
+        self.are_read = False  # all leases, by the last poll
+        self._read_at = -math.inf  # when that was last so, by the store's clock
+        self._change: Row | None = None  # the row of `keys.LEASES_CHANGED` at that time
+        self._announced: Lease | None = None  # the own lease as last written, without what varies
 
     @property
     def is_current(self) -> bool:
@@ -161,21 +171,35 @@ class Leases:
         key = keys.lease(self.engine_id)
         while True:
             if self._row_version == ABSENT:
-                (row,) = await connection.get([key])
+                row, change = await connection.get([key, keys.LEASES_CHANGED])
+                self._change = self._change or change
+                self._read_at = -math.inf
                 self._row_version = ABSENT if row is None else row.stamp
                 if row is None and self._has_row:
                     self._note_expiry()
             started = connection.local_time()
             row_version = connection.new_row_version()
             lease = self._lease()
+            content = replace(lease, until=0, capabilities={**lease.capabilities})
+            if self.is_full():
+                lease.capabilities[Peers.FULL] = True
             write = Write(key, self._row_version, row_version, lease.packed())
+            if self._row_version == ABSENT or content != self._announced or not self._change:
+                write = self._with_change(write)
             self._row_version = ABSENT  # unknown, until the write returns
             is_applied = await connection.write_now(write)
             self._keeper.note_alive()
             if is_applied:
                 self._row_version = row_version
                 self.written_until = lease.until
+                self._announced = content
                 return started
+
+    def _with_change(self, write: Write) -> Write:
+        """Have a write make all engines read the leases. A small fleet does that in each poll."""
+        if self._change is None and len(self.holders) <= SMALL_FLEET:
+            return write
+        return write._replace(puts=[(keys.LEASES_CHANGED, pack(write.stamp))])
 
     def _note_expiry(self) -> None:
         self._has_row = False
@@ -225,15 +249,51 @@ class Leases:
         key = keys.lease(self.engine_id)
         while (row := (await self._connection.foreground.get([key]))[0]) is not None:
             deletion = Write(key, row.stamp, self._connection.new_row_version(), None)
-            await self._connection.foreground.write(deletion)
+            await self._connection.foreground.write(self._with_change(deletion))
 
     # --- the others ---
 
     @property
     def next_expiry(self) -> float:
-        """When the first of their leases expires."""
+        """When the first of their leases expires, if the last poll has read them."""
         others = (each.until for each in self.peers.leases if each.engine != self.engine_id)
-        return min(others, default=math.inf)
+        return min(others, default=math.inf) if self.are_read else math.inf
+
+    def notification_wait_s(self) -> float:
+        """Return how long this engine leaves a notification to the others."""
+        now = self._connection.now()
+        return min(self.rotation.wait_s(now), self._free_rotation.wait_s(now))
+
+    def ranges(self) -> list[Range]:
+        """Return what the next poll reads: `keys.LEASES_CHANGED`, leases and orphans.
+
+        In a large fleet, most polls read only the lease of the next engine, or rows would grow with
+        the square of its size. Engines read all leases in rotation, and when they have a reason.
+        """
+        change, engines = keys.only(keys.LEASES_CHANGED), len(self.holders)
+        if engines > SMALL_FLEET and self._change and self.engine_id in self.holders:
+            index, now = self.holders.index(self.engine_id), self._connection.now()
+            due_at = now - (now - index * _READ_S) % (engines * _READ_S)
+            is_quiet = self.is_held and self._connection.local_time() > self._orphans_until
+            has_exits = any(map(self._has_exited, self.peers.leases))
+            if is_quiet and self._read_at >= due_at and not has_exits:
+                return [change, keys.only(keys.lease(self.holders[(index + 1) % engines]))]
+        return [change, keys.under(keys.LEASES), *self.orphan_ranges()]
+
+    def is_outdated(self, ranges: Sequence[Range], found: Sequence[Sequence[Row]]) -> bool:
+        """Take the rows of `ranges`. Returns whether the poll has to be repeated with all leases,
+        as one has changed, or the next engine has missed a renewal.
+        """
+        before, self._change = self._change, next(iter(found[0]), None)
+        self.are_read = ranges[1].start == keys.LEASES
+        if self.are_read:
+            return False
+        leases = [Lease.of(row.value) for row in found[1]]
+        now = self._connection.now()
+        if self._change == before and any(each.until > now + each.lease_s / 2 for each in leases):
+            return False
+        self._read_at = -math.inf
+        return True
 
     def expect_orphans(self) -> None:
         """Have the next polls search for rows whose engine has no lease."""
@@ -258,6 +318,7 @@ class Leases:
 
     async def observe(self, rows: Sequence[Row], now: float, written_until: float) -> bool:
         """Record all leases, and delete those of dead engines. Returns whether there were any."""
+        self._read_at = now
         known = self._decoded
         self._decoded = {row: known.get(row) or Lease.of(row.value) for row in rows}
         leases = [*self._decoded.items()]
@@ -268,23 +329,30 @@ class Leases:
         dead = [(row, lease) for row, lease in leases if self._is_dead(lease, now)]
         if dead or len(self.peers.leases) != len(rows) or known.keys() != self._decoded.keys():
             self.peers = Peers(lease for row, lease in leases if (row, lease) not in dead)
+            equals = self.peers.equals_of(self.engine_id)
+            self.rotation.engines = [each.engine for each in equals]
+            free = [each.engine for each in equals if Peers.FULL not in each.capabilities]
+            self._free_rotation.engines = free if self.engine_id in free else self.rotation.engines
         before, self.holders = self.holders, [lease.engine for _, lease in leases]
         self._is_missing = self.engine_id not in self.holders
         if self._is_missing:
             self.renew_soon()
         for row, lease in dead:
             write = Write(row.key, row.stamp, self._connection.new_row_version(), None)
-            if await self._connection.write(write):
+            if await self._connection.write(self._with_change(write)):
                 self.holders.remove(lease.engine)
                 _log.warning("engine %s is gone: its work is taken over", lease.engine)
-        if dead or self.holders != before:
+        if dead or not {*before} <= {*self.holders}:
             self.expect_orphans()
         return bool(dead)
+
+    def _has_exited(self, lease: Lease) -> bool:
+        return bool(self._process and lease.process and is_gone(lease.process))
 
     def _is_dead(self, lease: Lease, now: float) -> bool:
         if lease.engine == self.engine_id:
             return False
-        if self._process is not None and lease.process and is_gone(lease.process):
+        if self._has_exited(lease):
             return True
         if lease.until > now or not self.is_current:
             return False

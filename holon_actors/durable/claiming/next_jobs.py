@@ -3,15 +3,22 @@
 from __future__ import annotations
 
 import math
+import zlib
 from collections import Counter
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from itertools import chain, groupby, islice, zip_longest
 from typing import NamedTuple, Protocol
 
 from holon_actors.durable.claiming.claimer import Claimer
 from holon_actors.durable.claiming.leases import Leases
 from holon_actors.durable.claiming.limits import Limits, Reservation, Reservations
-from holon_actors.durable.claiming.plan import ClaimRate, Source, own_share_first, plan_claims
+from holon_actors.durable.claiming.plan import (
+    ClaimRate,
+    Source,
+    next_spread,
+    own_share_first,
+    plan_claims,
+)
 from holon_actors.durable.claiming.queues import (
     Chosen,
     FlowRanges,
@@ -32,7 +39,7 @@ __all__ = ["IDLE_POLL_S", "NextJobs", "Poller", "QueueRead"]
 
 
 _CLAIMS = 256  # in one poll
-_SHARES_MAX = 8
+_ROWS_MAX = 2_048  # of one queue in a poll
 _LANE_ROWS_MIN = 16  # so that a full engine sees the keys whose turn it is
 
 IDLE_POLL_S = 0.9  # below the second in which a suspension takes effect
@@ -40,7 +47,6 @@ IDLE_POLL_S = 0.9  # below the second in which a suspension takes effect
 _ASLEEP_S = 5.0
 _TIMED = (keys.TIMERS, keys.TIMED_NOTICES)
 _TIMER_MIN_S = 0.01  # between polls for timers, so that many of them share one
-_LEASES = keys.under(keys.LEASES)
 # A transaction may commit its calls without a notification.
 _HAS_STAGED_CALLS = keys.only(staged_rows.IN_USE)
 _NO_POLL = "no poll for jobs has finished"
@@ -93,9 +99,10 @@ class NextJobs:
         self._keyed_jobs = KeyedJobs(claimer)
         self._ready_jobs = ReadyJobs(claimer, limits, held_jobs.order)
         self._rate = ClaimRate()
+        self._spread = 1.0  # see `next_spread`
         self._served_at = 0.0  # the jobs without a key
 
-    def plan_read(self) -> QueueRead:
+    def plan_read(self, *, is_on_duty: bool) -> QueueRead:
         """Return what the next poll reads."""
         if self._claimer.capacity.is_draining:
             return QueueRead({}, 0, None, [], [], [])
@@ -106,23 +113,23 @@ class NextJobs:
         self._queues.set_flows(names)
         continuing = {flow: keys.in_progress(flow) for flow in suspended if flow in names}
         flows = self._queues.in_use | continuing
-        quick_turn, engine, engines = None, 0, 1
+        quick_turn, share = None, (0, 1)
         now, free = self._claimer.connection.local_time(), self._claimer.capacity.free_slots
         if self._rate.are_quick(now, free=free, slots=self._engine_limit.size):
             quick_turn = self._keyed_jobs.quick_turn
-            engine, engines = self._claimer.leases.peers.position_among(
-                self._claimer.leases.engine_id, flows
-            )
-            engines = min(engines, _SHARES_MAX)
+        if (spread := round(self._spread)) > 1:
+            leases = self._claimer.leases
+            share = leases.peers.position_among(leases.engine_id, names)
+            limit = min(limit * min(spread, share[1]), _ROWS_MAX)
         return QueueRead(
             flows,
-            limit * engines + len(self._claimer.unreadable.keys),
+            limit + len(self._claimer.unreadable.keys),
             suspended.next_range(),
-            self._keyed_jobs.ranges(),
+            self._keyed_jobs.ranges() if is_on_duty else [],
             self._lanes.ranges(max(limit, _LANE_ROWS_MIN)),
             self._queues.gaps(),
             quick_turn,
-            (engine % engines, engines),
+            share,
         )
 
     async def claim_next(
@@ -147,7 +154,9 @@ class NextJobs:
             for release in (release for slots in granted.values() for release in slots):
                 release()
         capacity.has_backlog = is_cut_off or is_left
-        await self._ready_jobs.claim_all(chosen)
+        lost = await self._ready_jobs.claim_all(chosen) + self._keyed_jobs.lost
+        engines = len(self._claimer.leases.holders) or 1
+        self._spread = next_spread(self._spread, len(chosen), lost, engines)
         self._rate.note(self._claimer.connection.local_time(), len(chosen))
         may_go_on = capacity.takes_stopping_jobs and capacity.free_slots > 0
         is_fruitful = bool(offers.turns or (chosen and (capacity.has_backlog or offers.held)))
@@ -223,8 +232,7 @@ class NextJobs:
             if not self._claimer.capacity.is_blocked(turn.flow)
             and turn.flow not in self._claimer.capacity.suspended
         }
-        sources = {Source(t.priority, t.at, queue, _CLAIMS): t for queue, t in turns.items()}
-        offers = _Offers(ready, sources, turn_rows, held)
+        offers = _Offers(ready, _sources_of(turns.values(), read.share), turn_rows, held)
         return offers, is_cut_off, has_more or self._keyed_jobs.has_more
 
     async def _ready_in(
@@ -232,7 +240,7 @@ class NextJobs:
     ) -> tuple[dict[Source, list[ReadyJob]], bool]:
         """Return the jobs that need no turn of a key, and whether the queue has more."""
         ranked: list[tuple[bytes, ReadyJob]] = []
-        is_cut_off = False
+        cut_off = set()  # priorities
         for flow, rows in by_flow.items():
             prefix = read.flows.get(flow) or keys.queue(flow)
             if not rows:
@@ -240,16 +248,19 @@ class NextJobs:
             elif not self._claimer.capacity.is_blocked(flow):
                 found = await self._first_of_each_version(flow, prefix, rows, read.limit)
                 ranked += (each for each in found if self._is_unowned(each[1]))
-                is_cut_off |= len(found) >= read.limit
+                if len(found) >= read.limit:
+                    cut_off.add(keys.priority_of(found[-1][0]))
         ranked.sort(key=lambda each: each[0])
         ready = {}
         for priority, equals in groupby(ranked, key=lambda each: keys.priority_of(each[0])):
             ranks, jobs = zip(*equals, strict=True)
             turn_at = max(keys.time_of(ranks[0][8:]), self._served_at)
-            ready[Source(priority, turn_at, None, len(jobs))] = own_share_first(
-                jobs, lambda job: job.nonce[0], *read.share
+            # Slots that were freed during the read are for its unread jobs, not for lower ones.
+            number = max(len(jobs), self._claimer.capacity.free_slots * (priority in cut_off))
+            ready[Source(priority, turn_at, None, number)] = own_share_first(
+                jobs, lambda job: int.from_bytes(job.nonce[:4]), *read.share
             )
-        return ready, is_cut_off
+        return ready, bool(cut_off)
 
     def _is_unowned(self, job: ReadyJob) -> bool:
         if job.id in self._claimer.owned:  # and in the queue: it may have been taken over
@@ -275,6 +286,18 @@ class NextJobs:
             further = Range(keys.after(of_version), keys.after(prefix), limit)
             (rows,) = (await self._claimer.read([further])).rows
         return found
+
+
+def _sources_of(turns: Iterable[Turn], share: tuple[int, int]) -> dict[Source, Turn]:
+    """Return the source of each turn. In a priority, those of the own share get the first times."""
+    sources = {}
+    ranked = sorted(turns, key=lambda turn: (turn.priority, turn.at))
+    for priority, group in groupby(ranked, key=lambda turn: turn.priority):
+        equals = list(group)
+        ordered = own_share_first(equals, lambda turn: zlib.crc32(turn.row_key), *share)
+        for first, turn in zip(equals, ordered, strict=True):
+            sources[Source(priority, first.at, (turn.flow, turn.key), _CLAIMS)] = turn
+    return sources
 
 
 # Polls the store with one read, and passes the rows to the parts of claiming.
@@ -363,22 +386,27 @@ class Poller:
         """Poll once. Returns the seconds until the next poll."""
         self._connection.watch(_NO_POLL)
         written_until = self._leases.written_until
-        queue = self._next_jobs.plan_read()
+        is_on_duty = self._leases.rotation.take_duty(self._connection.now())
+        queue = self._next_jobs.plan_read(is_on_duty=is_on_duty)
         groups = [
-            [_LEASES, self._timers.due_range(), self._stopping_jobs.next_range()],
+            [self._timers.due_range(is_on_duty=is_on_duty), self._stopping_jobs.next_range()],
             queue.ranges,
-            self._leases.orphan_ranges(),
+            lease_ranges := self._leases.ranges(),
             self._outlook_ranges(),
             *(watcher.ranges() for watcher in self.watchers),
         ]
         snapshot = await self._connection.read([*chain(*groups)])
         found = iter(snapshot.rows)
-        own, queued, orphans, outlook, *watched = ([*islice(found, len(each))] for each in groups)
+        own, queued, fleet, outlook, *watched = ([*islice(found, len(each))] for each in groups)
         for watcher, rows in zip(self.watchers, watched, strict=True):
             watcher.note_rows(rows)
-        leases, timers, stopping = own
+        timers, stopping = own
+        if self._leases.is_outdated(lease_ranges, fleet):
+            return 0.0
 
-        has_more = await self._leases.observe(leases, snapshot.now, written_until)
+        has_more, orphans = False, fleet[2:]
+        if self._leases.are_read:
+            has_more = await self._leases.observe(fleet[1], snapshot.now, written_until)
         if any(orphans):
             self._leases.expect_orphans()
             has_more |= await self._takeover.recover([*chain(*orphans)])
@@ -391,7 +419,10 @@ class Poller:
             return 0.0
         has_work = any((timers, stopping, *orphans, *queued[1:]))
         timed = [*_TIMED, *(prefix for watcher in self.watchers for prefix in watcher.timers)]
-        return Idle(self._delay_s(outlook, has_work), timers=timed, watches_leases=True)
+        delay_s = self._delay_s(outlook, has_work)
+        if not is_on_duty:  # it has not looked at everything
+            return min(delay_s, self._leases.rotation.wait_s(self._connection.now()))
+        return Idle(delay_s, timers=timed, watches_leases=True)
 
     def _outlook_ranges(self) -> list[Range]:
         """Return the ranges that tell when the next poll is due."""
@@ -405,8 +436,9 @@ class Poller:
         has_staged_calls, *firsts = outlook
         now = self._connection.now()
         delay_s = POLL_S if has_work or has_staged_calls else IDLE_POLL_S
-        delay_s = min(delay_s, max(self._leases.next_expiry - now, POLL_S))
         for row in chain(*firsts):
             due_s = keys.time_of(row.key[1:]) - now
             delay_s = min(delay_s, POLL_S if due_s < 0 else max(due_s + 1e-3, _TIMER_MIN_S))
-        return delay_s
+        if delay_s < IDLE_POLL_S:
+            delay_s = min(delay_s + self._leases.rotation.wait_s(now + delay_s), IDLE_POLL_S)
+        return min(delay_s, max(self._leases.next_expiry - now, POLL_S))

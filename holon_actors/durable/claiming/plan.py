@@ -9,11 +9,14 @@ from typing import NamedTuple, TypeVar
 
 __all__ = [
     "QUICK_TURN",
+    "SMALL_FLEET",
     "ClaimRate",
     "Load",
     "Plan",
+    "Rotation",
     "Source",
     "next_quick_turn",
+    "next_spread",
     "own_share_first",
     "plan_claims",
     "slots_due",
@@ -23,7 +26,9 @@ __all__ = [
 Load = Mapping[tuple[int, Hashable], int]
 
 QUICK_TURN = 10  # jobs of one key, at most; see `ClaimRate`
+SMALL_FLEET = 3  # engines, for which it is cheap that each looks at everything
 
+_ROTATION_S = 0.03  # for each engine; longer than a claim takes
 _RESERVATIONS_MAX = 64  # in one plan
 _QUICK_JOBS = 128  # that have finished within `_QUICK_S`
 _QUICK_S = 0.5
@@ -69,6 +74,38 @@ class ClaimRate:
         return free >= _QUICK_FREE_MIN and finished >= _QUICK_JOBS
 
 
+class Rotation:
+    """Puts one of some engines on duty at a time, by the store's clock. That one answers a
+    notification or a timer at once. The others follow one by one, in case it is full or dead.
+    """
+
+    def __init__(self, engine: str) -> None:
+        self.engines: Sequence[str] = ()
+        self._engine = engine
+        self._on_duty_at = 0.0
+
+    def wait_s(self, now: float) -> float:
+        """Return the time until this engine is on duty."""
+        engines = self.engines
+        if len(engines) <= SMALL_FLEET or self._engine not in engines:
+            return 0.0
+        return (engines.index(self._engine) - int(now / _ROTATION_S)) % len(engines) * _ROTATION_S
+
+    def take_duty(self, now: float) -> bool:
+        """Return whether a poll does the work of all: on duty, or after it has missed that."""
+        if self.wait_s(now) and 0 <= now - self._on_duty_at < (len(self.engines) + 1) * _ROTATION_S:
+            return False
+        self._on_duty_at = now
+        return True
+
+
+def next_spread(spread: float, tried: int, lost: int, engines: int) -> float:
+    """Return how many rows of a queue to read for each free slot. It grows while other engines take
+    the jobs that this one has chosen, and returns to 1, the strict order, while they do not.
+    """
+    return min(spread * 4, engines) if lost else max(spread * (0.95 if tried else 1), 1.0)
+
+
 def next_quick_turn(last_turns: Sequence[tuple[int, bool]]) -> int:
     """Return the number of quick jobs to expect of a key, so that short queues fill a batch too.
     `last_turns` has the jobs that each queue gave, and whether it could have given more.
@@ -83,7 +120,7 @@ def own_share_first(
     """Order the first jobs of a queue so that engines which read them at once claim different ones.
     The share of a slow engine collects at the front, and then the others take it.
     """
-    return sorted(jobs, key=lambda job: number_of(job) % engines != engine)
+    return sorted(jobs, key=lambda job: (number_of(job) - engine) % engines)
 
 
 def plan_claims(

@@ -293,13 +293,16 @@ class ReadyJobs:
         self._limits = limits
         self._order = order
 
-    async def claim_all(self, chosen: Sequence[Chosen]) -> None:
-        """Claim jobs. It returns after the commit, or the next poll would find them again."""
+    async def claim_all(self, chosen: Sequence[Chosen]) -> int:
+        """Claim jobs, and return how many were gone. It returns after the commit, or the next poll
+        would find them again.
+        """
         places = [place for each in chosen if (place := each.job.place) is not None]
         wanted = [keys.head(each.job.id) for each in chosen] + places
         rows = await self._claimer.get(wanted)
         held_places = {row.key for row in rows[len(chosen) :] if row is not None}
         writes = []
+        gone = 0
         for each, row in zip(chosen, rows, strict=False):
             job = self._claimer.unreadable.job_of(row)
             claimed = None
@@ -309,6 +312,7 @@ class ReadyJobs:
                 claimed = self._claim_one(job, each)
                 writes.append(claimed)
             elif job is not None or row is None:
+                gone += 1
                 writes.append(self._remove(each.job, job))
             if each.slot is not None and claimed is None:
                 self._limits.free_reserved(each.job.id)
@@ -317,6 +321,8 @@ class ReadyJobs:
         for write in reversed(writes):
             if write is not None and not write.done():
                 await asyncio.wait([write])
+        ended = (each for each in writes if each and not each.cancelled() and not each.exception())
+        return gone + sum(not each.result() for each in ended)
 
     def _claim_one(self, job: JobRows, chosen: Chosen) -> asyncio.Future[bool] | None:
         capacity = self._claimer.capacity
@@ -458,6 +464,7 @@ class KeyedJobs:
     def __init__(self, claimer: Claimer) -> None:
         self._claimer = claimer
         self.has_more = False  # the next poll may find further notices or turns
+        self.lost = 0  # queues in the last `admit` that another engine has served meanwhile
         self.quick_turn = QUICK_TURN  # see `plan_claims`
         self._starts = [keys.NOTICES, keys.TIMED_NOTICES]  # behind those that were read last
         self._postponed: list[_Visit] = []  # to the `admit` of this poll
@@ -467,7 +474,7 @@ class KeyedJobs:
         self.next_timer = keys.TIMERS  # see `Timers.handled_until`
 
     def ranges(self) -> list[Range]:
-        """Return the ranges of the notices that the next poll reads."""
+        """Return the ranges of the notices that the next poll on duty reads."""
         timed = keys.until(keys.TIMED_NOTICES, self._claimer.connection.now(), _NOTICES)
         passed = Range(keys.NOTICES, self._starts[0], _NOTICES)
         return [
@@ -499,7 +506,7 @@ class KeyedJobs:
         for row in (row for rows in notices for row in rows):
             flow, key = unpack(row.value)[:2]
             by_queue.setdefault((flow, key), []).append(row)
-        self._move_starts(*notices)
+        self._move_starts(*notices or ((), ()))
         self.has_more |= await self._apply_changed_limits()
         flows = {flow for flow, _ in by_queue}
         limits_by_flow = {flow: self._limits_of(flow, _ANY_VERSION) for flow in flows}
@@ -578,6 +585,7 @@ class KeyedJobs:
                 notices = visits[name].seen if name in visits else ()
                 visits[name] = _Visit(*name, limits, [*notices, *turns[turn]], jobs, turn.version)
         served = [queue for queue in await self._visit([*visits.values()]) if queue.admitted]
+        self.lost = len(wanted) - len(served)
         if served:
             last_turns = [(len(queue.admitted), queue.turn is not None) for queue in served]
             self.quick_turn = next_quick_turn(last_turns)

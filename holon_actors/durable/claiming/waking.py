@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 
 from holon_actors.durable.claiming.claimer import Claimer
 from holon_actors.durable.client import read_records, records_to_stop
-from holon_actors.durable.connection import Idle, StoreConnection
+from holon_actors.durable.connection import POLL_S, Idle, StoreConnection
 from holon_actors.durable.rows import (
     INBOX_MARKERS,
     Head,
@@ -146,9 +146,10 @@ class Timers:
         self.is_catching_up = False  # the queues, as this poll has read them, lack overdue jobs
         self.handled_until = _FIRST_TIMER  # the jobs of the timers before this key are queued
 
-    def due_range(self) -> Range:
-        """Return the range that the next poll reads."""
-        due = keys.until(keys.TIMERS, self._claimer.connection.in_seconds(0), _PAGE)
+    def due_range(self, *, is_on_duty: bool) -> Range:
+        """Return the range that the next poll reads. Recent timers are for the engine on duty."""
+        late_s = 0.0 if is_on_duty or self._start != keys.TIMERS else POLL_S
+        due = keys.until(keys.TIMERS, self._claimer.connection.in_seconds(0) - late_s, _PAGE)
         self._end = due.end
         return due._replace(start=self._start)
 

@@ -212,7 +212,7 @@ class SharedReads:
 
 class PeriodicTask:
     """Work that is repeated. `work` returns the seconds until its next call, or an `Idle`. A
-    notification with one of the `topics` triggers it.
+    notification with one of the `topics` triggers it, after the seconds that `wait_s` returns.
     """
 
     def __init__(
@@ -223,6 +223,7 @@ class PeriodicTask:
         self.work = work
         self.on_due: Callable[[], None] | None = None  # of whatever runs the work
         self.is_due = False
+        self.wait_s: Callable[[], float] = lambda: 0.0
 
     def trigger(self) -> None:
         """Have the work done once more, as soon as possible."""

@@ -38,6 +38,7 @@ class PeriodicTaskActor(Actor):
         self._connection = connection
         self._timer: Cancellable | None = None
         self._subscription: Subscription | None = None
+        self._notified: Cancellable | None = None
 
     def started(self) -> None:
         """Start after a short delay, which also paces restarts."""
@@ -45,16 +46,20 @@ class PeriodicTaskActor(Actor):
         self._task.is_due = False
         self._timer = self.schedule(POLL_S, _DUE)
         if self._task.topics:
-            task = self._task
-            self._subscription = Subscription(self._connection, task.topics, task.trigger)
+            self._subscription = Subscription(self._connection, self._task.topics, self._notify)
+
+    def _notify(self) -> None:
+        if not (wait_s := self._task.wait_s()):
+            self._task.trigger()
+        elif self._notified is None:
+            self._notified = self._connection.loop.call_later(wait_s, self._task.trigger)
 
     async def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
         """Do the work, and schedule the next run."""
         if message is not _DUE:
             self.unhandled(message)
             return
-        if self._timer is not None:
-            self._timer.cancel()
+        self._cancel_timers()
         task = self._task
         connection = self._connection
         task.is_due = False
@@ -73,8 +78,12 @@ class PeriodicTaskActor(Actor):
         self._task.on_due = None
         if self._subscription is not None:
             self._subscription.close()
-        if self._timer is not None:
-            self._timer.cancel()
+        self._cancel_timers()
+
+    def _cancel_timers(self) -> None:
+        for timer in filter(None, (self._timer, self._notified)):
+            timer.cancel()
+        self._notified = None
 
 
 class DurableSupervisor(Supervisor):

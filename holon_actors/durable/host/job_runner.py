@@ -250,6 +250,7 @@ class JobRunner:
         )
         self.leases.capabilities[Peers.RETENTION] = retention_s
         self.capacity = Capacity(max_concurrency, self.leases, self.poll_soon)
+        self.leases.is_full = lambda: self.capacity.free_slots <= 0 < len(self.runs)
         steps = self.steps = StepSlots(
             connection, self.tasks, engine, engine_id=self.id, max_concurrency=max_concurrency
         )
@@ -305,6 +306,7 @@ class JobRunner:
         self.poller = Poller(connection, leases, takeover, timers, next_jobs, StoppingJobs(claimer))
         self.changed_jobs = ChangedJobs(claimer, self.report, self.engine, self.context)
         self._polling = PeriodicTask("poller", self.poller.poll, topics.JOBS)
+        self._polling.wait_s = self._notification_wait_s
         upkeep = self.poller.upkeep
         retention = partial(delete_expired, connection, claimer.unreadable)
         self.periodic_tasks = [
@@ -334,6 +336,12 @@ class JobRunner:
     def poll_soon(self) -> None:
         """Poll for work without waiting for the next poll."""
         self._polling.trigger()
+
+    def _notification_wait_s(self) -> float:
+        """Only its owner can pass a message to a job, so that does not wait for its duty."""
+        wait_s = self.leases.notification_wait_s()
+        only_sleep = (run.operations.waits.has_only_timers for run in self._waiting)
+        return wait_s if wait_s and all(only_sleep) else 0.0
 
     def note_suspended(self, flow: str) -> None:
         """Start no further job of a flow, without waiting for a poll."""

@@ -18,7 +18,7 @@
     p FLOW TIME ID                    the jobs that are paused because their flow has changed
     u NONCE NONCE                     the paused child jobs, by their topmost ancestor
     x TIME ...                        what expires; with `r v o`, the order of equal due times
-    e ENGINE                          leases
+    e ENGINE | v e                    leases, and a row that changes when one comes, goes or differs
     g STEP NUMBER                     the slots of `global_concurrency`
     v d LIMIT SIZE | v r STEP         demands for global limits, and the state of `global_rate`
     v s FLOW | v p FLOW               the flows that take secrets, and those that are suspended
@@ -44,6 +44,7 @@ IN_PROGRESS = b"f"
 KEY_QUEUES = b"k"
 LANES = b"w"
 LEASES = b"e"
+LEASES_CHANGED = b"ve"
 LISTS = b"l"
 NOTICES = b"n"
 OWNED = b"o"

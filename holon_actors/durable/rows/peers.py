@@ -16,6 +16,7 @@ class Peers:
 
     RETENTION = "retention"  # in `Lease.capabilities`, in seconds; an engine of 0.3.0 has none
     FALLBACKS = "fallbacks"  # likewise: the flows that it runs while no engine has them registered
+    FULL = "full"  # likewise: it had no free slot at its last renewal
 
     def __init__(self, leases: Iterable[Lease] = ()) -> None:
         self.leases = sorted(leases, key=lambda lease: (lease.started_at, lease.engine))
@@ -52,6 +53,11 @@ class Peers:
             if lease.engine != engine and any(name in flows for name, _ in lease.flows)
         ]
         return sum(each < engine for each in others), len(others) + 1
+
+    def equals_of(self, engine: str) -> list[Lease]:
+        """Return the leases of the engines that run the same jobs as one, with its own."""
+        own = [(each.flows, each.labels) for each in self.leases if each.engine == engine]
+        return [each for each in self.leases if (each.flows, each.labels) in own]
 
     def has_only(self, flow: str, version: str | None) -> bool:
         """Return whether no engine has another version of a flow."""

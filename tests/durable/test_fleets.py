@@ -1,0 +1,120 @@
+"""Engines of a large fleet share the polls, and still start and take over jobs in time."""
+
+import asyncio
+
+from holon_actors import flow, flows
+from holon_actors.durable.claiming.plan import Rotation, next_spread
+from tests.durable.kit import simulated
+
+ENGINES = 8
+ROUND_S = 0.25  # in which each of them is on duty once
+
+
+async def start_fleet(world, *registered, size=ENGINES, **options):
+    nodes = [await world.start(*registered, **options) for _ in range(size)]
+    await asyncio.sleep(3)
+    return nodes
+
+
+async def longest_start(world, name, **options):
+    """Return the longest wait of some jobs, which are submitted all through a rotation."""
+    waits = []
+    for _ in range(6):
+        await asyncio.sleep(ROUND_S * 1.13)
+        times, started = world.runs.get(name, 0) + 1, world.sim.time()
+        await world.client.submit(name, **options)
+        while world.runs.get(name, 0) < times:  # noqa: ASYNC110  # the time is virtual
+            await asyncio.sleep(0.005)
+        waits.append(world.sim.time() - started)
+    return max(waits)
+
+
+def test_one_engine_is_on_duty_at_a_time_and_one_that_missed_it_catches_up():
+    rotations = [Rotation(name) for name in "abcde"]
+    for rotation in rotations:
+        rotation.engines = "abcde"
+    for now in (100.0, 100.04, 100.11):
+        assert sum(not each.wait_s(now) for each in rotations) == 1
+    late = next(each for each in rotations if each.wait_s(100.0) > 0.05)
+    assert [late.take_duty(100.0), late.take_duty(100.01)] == [True, False]
+
+
+def test_the_order_is_strict_again_when_no_claims_are_lost():
+    spread = next_spread(next_spread(1.0, 1, 1, 10), 1, 1, 10)
+    assert spread == 10
+    for _ in range(50):
+        spread = next_spread(spread, 1, 0, 10)
+    assert spread == 1
+
+
+@simulated
+async def test_a_job_waits_for_no_engine_with_other_flows(world):
+    await start_fleet(world, world.step("other"), size=4)
+    await start_fleet(world, world.step("step"), size=4)
+    assert await longest_start(world, "step") < 0.05
+    assert await longest_start(world, "step", key="a") < 0.1
+    assert await longest_start(world, "step", delay=0.3) < 0.4
+
+
+@simulated
+async def test_a_job_waits_for_no_full_engine(world):
+    await start_fleet(world, world.step("long", seconds=99), world.step("step"), max_concurrency=1)
+    await world.client.submit_many("long", range(ENGINES - 1))
+    await asyncio.sleep(6)
+    assert await longest_start(world, "step") < 0.05
+
+
+@simulated
+async def test_jobs_wait_less_than_a_rotation_for_dead_engines(world):
+    for node in (await start_fleet(world, world.step("step")))[1:]:
+        world.sim.crash(node)
+    assert await longest_start(world, "step") < ROUND_S + 0.05
+    assert await longest_start(world, "step", key="a") < 2 * ROUND_S + 0.05
+
+
+@simulated
+async def test_the_last_engine_takes_over_within_the_lease_and_two_seconds(world):
+    nodes = await start_fleet(world, world.step("long", seconds=99), max_concurrency=1, lease="4s")
+    jobs = await world.client.submit_many("long", range(ENGINES - 1))
+    await world.until_ran("long", len(jobs))
+    for node in nodes:
+        if world.engines[node]._runner.runs:
+            world.sim.crash(node)
+    await asyncio.sleep(6)
+    assert world.runs["long"] == len(jobs) + 1
+
+
+@simulated
+async def test_all_engines_know_a_new_one_within_a_poll(world):
+    nodes = await start_fleet(world, world.step("step"))
+    await world.start(world.step("new"))
+    await asyncio.sleep(ROUND_S + 0.05)
+    assert all(world.engines[node]._runner.leases.peers.has("new") for node in nodes)
+
+
+@simulated
+async def test_an_event_reaches_the_owner_of_its_job_at_once(world):
+    @flow(durable=True)
+    async def waiter() -> int:
+        return await flows.wait_for_event("go", int)
+
+    await start_fleet(world, waiter)
+    for number in range(4):
+        job = await world.client.submit(waiter)
+        await asyncio.sleep(0.11)
+        started = world.sim.time()
+        await world.client.send_event(job.id, "go", number)
+        assert await job == number
+        assert world.sim.time() - started < 0.06
+
+
+@simulated
+async def test_engines_that_compete_start_jobs_by_priority(world):
+    high, low = world.step("high", seconds=1), world.step("low", seconds=1)
+    await world.client.submit_many("low", range(40))
+    await world.client.submit_many("high", range(40), priority=1)
+    await asyncio.gather(*(world.start(high, low, max_concurrency=2) for _ in range(ENGINES)))
+    await world.until_ran("low")
+    assert world.runs["high"] > 40 - 2 * ENGINES
+    await world.until_ran("low", 40)
+    assert world.runs == {"high": 40, "low": 40}
