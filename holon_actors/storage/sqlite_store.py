@@ -13,7 +13,7 @@ import sqlite3
 import sys
 import time
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from itertools import chain
@@ -185,15 +185,7 @@ class SqliteStore(ThreadedStore):
     """
 
     def __init__(self, path: Path, *, create: bool = True, is_copy_target: bool = False) -> None:
-        # Called in the thread of each commit, when it has only the wait for the disk left.
-        self.before_sync: set[Callable[[], None]] = set()
-        connect = partial(
-            _Connection,
-            path.absolute(),
-            create,
-            is_copy_target=is_copy_target,
-            before_sync=self.before_sync,
-        )
+        connect = partial(_Connection, path.absolute(), create, is_copy_target=is_copy_target)
         name = str(path.absolute())
         super().__init__(
             name,
@@ -217,9 +209,7 @@ class _Connection:
         is_closing: Callable[[], bool],
         *,
         is_copy_target: bool = False,
-        before_sync: Iterable[Callable[[], None]] = (),
     ) -> None:
-        self._before_sync = before_sync
         self._name = str(path)
         self._is_copy_target = is_copy_target
         self._is_closing = is_closing
@@ -368,8 +358,6 @@ class _Connection:
             for start, end in chain.from_iterable(write.clears for write in applied):
                 self._clear(start, end, writes)
             self._apply(applied)
-            for callback in tuple(self._before_sync):  # other threads change it
-                callback()
             self._db.execute("COMMIT")
         if self._maintain_at is None:
             self._maintain_at = time.monotonic() + _MAINTAIN_S

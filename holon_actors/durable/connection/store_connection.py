@@ -6,7 +6,7 @@ import asyncio
 import logging
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from contextvars import Context, copy_context
 from dataclasses import dataclass
 from functools import partial
@@ -29,7 +29,6 @@ from holon_actors.storage.store import (
     locked_stores,
 )
 from holon_actors.util.backoff import backoff_s
-from holon_actors.util.green_threads import threads_are_green
 from holon_actors.util.loop_clock import is_simulated, precise_clock
 
 __all__ = ["POLL_S", "StoreClock", "StoreConnection", "connect"]
@@ -46,13 +45,11 @@ _PASSED_MAX = 1_000  # writes that the search for one batch skips
 
 T = TypeVar("T")
 CatchUp = Callable[[], Awaitable[bool]]
-Results = Sequence[tuple[asyncio.Future[bool], bool]]
 
 POLL_S = 0.2  # between two polls for what other engines have done
 UNAVAILABLE_S = 30.0  # after which a method raises `StoreUnavailable`
 _LARGE_BATCH = 16  # writes
 _PAGE = 1_000  # rows
-_DELAY_MAX_S = 0.003  # of results, as the next commit may have to wait for another process
 _STALLED_S = 30.0
 _NO_COMMIT = "no commit has finished"
 
@@ -246,7 +243,6 @@ class StoreConnection:
         self._clock = StoreClock()
         self._queue = WriteQueue()
         self._batch: list[QueuedWrite] = []  # in flight
-        self._results = CommitResults(store, loop)
         self._committer: asyncio.Task[None] | None = None
         self._last_commit = (0.0, 0.0)  # when it started and finished
         self._last_ordered = 0.0
@@ -499,14 +495,12 @@ class StoreConnection:
         writes = [queued.write for queued in batch]
         results = await self.store.commit(writes)
         self._notify(compress(writes, results))
-        known, unsure = [], []
+        unsure = []
         for queued, applied in zip(batch, results, strict=True):
             if queued.is_repeated and not applied:
                 unsure.append(queued)
-            else:
-                known.append((queued.applied, applied))
-        is_followed = not unsure and len(self._queue.waiting) >= _LARGE_BATCH
-        self._results.deliver(known, large_commit_follows=is_followed)
+            elif not queued.applied.done():
+                queued.applied.set_result(applied)
         if not unsure:
             return
         snapshot = await self.store.read([keys.only(queued.write.key) for queued in unsure])
@@ -532,7 +526,6 @@ class StoreConnection:
 
     def close(self) -> None:
         """Cancel the writes that are not committed yet, except those that a caller waits for."""
-        self._results.flush()
         while self._watched:
             self._watched.popitem()[1].cancel()
         unfinished = self._unfinished()
@@ -615,48 +608,3 @@ def _rng_of(loop: asyncio.AbstractEventLoop) -> random.Random:
         key = "holon_store_connections"
         seed = vars(loop)[key] = vars(loop).get(key, 0) + 1
     return random.Random(seed)  # noqa: S311  # unique, but no secret
-
-
-class CommitResults:
-    """Delivers results in the order of their commits. It never blocks the event loop.
-
-    The thread of a SQLite store needs the GIL between its statements. Writers that continued at
-    once would keep it until they all wait again, and the loop would then be idle during the commit.
-    """
-
-    def __init__(self, store: Store, loop: asyncio.AbstractEventLoop) -> None:
-        self._loop = loop
-        # See `SqliteStore.before_sync`.
-        self._before_sync: set[Callable[[], None]] | None = getattr(store, "before_sync", None)
-        self._delayed: Results = ()
-        self._timer: asyncio.TimerHandle | None = None
-
-    def deliver(self, results: Results, *, large_commit_follows: bool) -> None:
-        """Deliver results now, or when the commit that follows begins to wait for the disk."""
-        self.flush()
-        if large_commit_follows and self._before_sync is not None and not threads_are_green():
-            self._delayed = results
-            self._timer = self._loop.call_later(_DELAY_MAX_S, self.flush)
-            self._before_sync.add(self._flush_from_thread)
-        else:
-            _set_results(results)
-
-    def flush(self) -> None:
-        """Deliver the delayed results."""
-        if self._timer is None or self._before_sync is None:
-            return
-        self._before_sync.discard(self._flush_from_thread)
-        self._timer.cancel()
-        self._timer = None
-        results, self._delayed = self._delayed, ()
-        _set_results(results)
-
-    def _flush_from_thread(self) -> None:
-        with suppress(RuntimeError):  # the loop is closed
-            self._loop.call_soon_threadsafe(self.flush)
-
-
-def _set_results(results: Results) -> None:
-    for future, is_applied in results:
-        if not future.done():
-            future.set_result(is_applied)
