@@ -168,12 +168,12 @@ async def keys(fleet: Fleet) -> None:
 
 async def limit(fleet: Fleet) -> None:
     """A backlog of jobs of a fifth of a second, behind `global_concurrency=8`."""
-    await fleet.drain(fleet.job(0.2, global_concurrency=8), 400)
+    await fleet.drain(fleet.job(0.2, global_concurrency=8), 300)
 
 
 async def rate(fleet: Fleet) -> None:
     """The same behind `global_rate="40/s"`."""
-    await fleet.drain(fleet.job(0.2, global_rate="40/s"), 400)
+    await fleet.drain(fleet.job(0.2, global_rate="40/s"), 300)
 
 
 async def timers(fleet: Fleet) -> None:

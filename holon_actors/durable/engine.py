@@ -373,7 +373,7 @@ class DurableEngine(ScheduleClient):
             leases=runner.leases,
             capacity=runner.capacity,
             report=runner.report,
-            on_created=runner.poll_soon,
+            on_created=runner.poll_if_on_duty,
         )
         stored = StoredScheduler(
             connection=runner.connection,
@@ -381,9 +381,9 @@ class DurableEngine(ScheduleClient):
             leases=runner.leases,
             capacity=runner.capacity,
             report=runner.report,
-            on_created=runner.poll_soon,
+            on_created=runner.poll_if_on_duty,
         )
-        runner.poller.watchers.append(stored)
+        runner.poller.watchers += (scheduler, stored)
         runner.periodic_tasks += [*scheduler.periodic_tasks, stored.periodic_task]
         self._schedulers = (scheduler, stored)
         return scheduler

@@ -4,8 +4,7 @@
     v r STEP          the bucket of a `global_rate`
 
 These rows are never deleted, so that a late duplicate of a write has no effect. A demand only
-decides who is next: the limit holds without it. A wait with the priority `STANDBY` stores none, and
-gets only what the demands leave.
+decides who is next: the limit holds without it.
 """
 
 from __future__ import annotations
@@ -33,12 +32,9 @@ from holon_actors.durable.replay import Limit
 from holon_actors.durable.rows import Lease, keys, pack, unpack
 from holon_actors.storage.store import ABSENT, Row, Write
 
-__all__ = ["STANDBY", "GlobalRate", "GlobalSlots", "Grant", "HeldSlots", "SharedLimit", "Spawn"]
+__all__ = ["GlobalRate", "GlobalSlots", "Grant", "HeldSlots", "SharedLimit", "Spawn", "bucket_key"]
 
 Spawn = Callable[[Coroutine[Any, Any, None]], object]
-
-STANDBY = -sys.maxsize
-_STANDBY_S = 1.0  # between its tries, while nothing is left
 
 _STARVED_S = 1.0  # without a grant, after which an engine goes before the others of its priority
 
@@ -82,7 +78,6 @@ class SharedLimit(ABC):
         self._counts: Counter[int] = Counter()  # of these priorities
         self._unserved_since: float | None = None  # by the store's clock
         self._last_waited_at = 0.0
-        self._served_at = -math.inf  # by the local clock
         self._has_demands = False  # the store may have some of this engine
         self._is_serving = False
         self._has_changed = asyncio.Event()
@@ -116,19 +111,11 @@ class SharedLimit(ABC):
                 self._has_changed.clear()
                 delay_s = await self._take()
                 if self._priorities or self._has_demands:
-                    unserved_s = self._connection.local_time() - self._served_at
-                    if self._is_standby and unserved_s > _STANDBY_S:
-                        timer = self._connection.call_later(_STANDBY_S, self._has_changed.set)
-                    else:
-                        timer = self._plan_next_try(delay_s)
+                    timer = self._plan_next_try(delay_s)
                     await self._has_changed.wait()
                     timer.cancel()
         finally:
             self._is_serving = False
-
-    @property
-    def _is_standby(self) -> bool:
-        return self._counts.keys() == {STANDBY}
 
     def _plan_next_try(self, delay_s: float) -> Cancellable:
         return self._connection.call_later(min(delay_s, POLL_S), self._has_changed.set)
@@ -141,7 +128,6 @@ class SharedLimit(ABC):
 
     def _hand_over(self, grant: Grant) -> None:
         self._unserved_since = None
-        self._served_at = self._connection.local_time()
         if (future := self._waiters.pop()) is None:
             grant()
         else:
@@ -169,7 +155,6 @@ class SharedLimit(ABC):
     async def _publish(self, row: Row | None, now: float, own: list[Demand]) -> None:
         """Bring this engine's demands in the store up to date. `row` was read at `now`."""
         stored = [each for each in _demands_in(row, now) if each.engine == self._engine]
-        own = [each for each in own if each.priority != STANDBY]
         self._has_demands = bool(stored or own)
         if is_outdated(stored, own, now):
             demands = [list(each) for each in (*self._other_demands(row, now), *own)]
@@ -282,7 +267,7 @@ class GlobalSlots(SharedLimit):
         )
 
         is_alone = len(snapshot.rows[0]) == 1
-        own = [] if is_alone or self._is_standby else self._own_demands(now)
+        own = [] if is_alone else self._own_demands(now)
         await self._publish(stored, now, own)
         is_starved = any(each.starved_since is not None for each in own)
         await self._ask_for_turn(turn, now, is_starved and is_first(engine, [*own, *others]))
@@ -391,7 +376,7 @@ class GlobalRate(SharedLimit):
         others = self._other_demands(stored, now)
         demands = [*self._own_demands(now), *others]
         # One that is not first does not write at all, or a distant engine would never succeed.
-        if self._is_standby or is_first(self._engine, demands):
+        if is_first(self._engine, demands):
             starts = min(share_of(self._engine, bucket.free(rate), demands, {}), self._room)
             bucket = bucket._replace(used=bucket.used + starts)
             if starts and await self._commit(write := self._write(self._key, row, *bucket)):

@@ -70,6 +70,8 @@ __all__ = ["JobRunner", "StagedWatcher", "delete_expired"]
 
 _EXPIRED = 200  # in one call
 _EVERY_S = 1.0
+_AGE_S = 5.0  # of what has expired, for each engine
+_STAGED_S = 0.1  # for each newer engine, for which a call from a transaction is left to those
 _LATE_S = 30.0  # by which the commit of a pause may follow its time
 
 T = TypeVar("T")
@@ -87,14 +89,23 @@ _log = logging.getLogger("holon_actors.durable")
 # Deletes the jobs and rows whose retention has expired, and the jobs that are marked for that.
 
 
-def expired_range(connection: StoreConnection, limit: int) -> Range:
-    """Return the range of what has expired."""
-    return keys.until(keys.EXPIRIES, connection.now(), limit)
+def expired_range(connection: StoreConnection, leases: Leases | None, limit: int) -> Range:
+    """Return this engine's range of what has expired. A row passes from one engine to the next as
+    it ages, so that they share the work when there is much, and the oldest takes all the rest.
+    """
+    newer = leases.peers.newer_than(leases.engine_id) if leases else 0
+    until = connection.now() - newer * _AGE_S
+    expired = keys.until(keys.EXPIRIES, until, limit)
+    is_oldest = leases is None or newer >= len(leases.peers.leases) - 1
+    start = keys.EXPIRIES + keys.time(until - _AGE_S)
+    return expired if is_oldest else expired._replace(start=start)
 
 
-async def delete_expired(connection: StoreConnection, unreadable: Unreadable) -> float | Idle:
+async def delete_expired(
+    connection: StoreConnection, unreadable: Unreadable, leases: Leases | None = None
+) -> float | Idle:
     """Delete some jobs and rows that have expired. Returns the seconds until the next call."""
-    snapshot = await connection.read([expired_range(connection, _EXPIRED)])
+    snapshot = await connection.read([expired_range(connection, leases, _EXPIRED)])
     (rows,) = snapshot.rows
     at = len(keys.EXPIRIES) + 8
     writes = [
@@ -308,11 +319,11 @@ class JobRunner:
         self._polling = PeriodicTask("poller", self.poller.poll, topics.JOBS)
         self._polling.wait_s = self._notification_wait_s
         upkeep = self.poller.upkeep
-        retention = partial(delete_expired, connection, claimer.unreadable)
+        retention = partial(delete_expired, connection, claimer.unreadable, leases)
         self.periodic_tasks = [
             leases.renewal,
             self._polling,
-            upkeep("retention", retention, lambda: [expired_range(connection, 1)]),
+            upkeep("retention", retention, lambda: [expired_range(connection, leases, 1)]),
             upkeep("paused-jobs", self.changed_jobs.retry, self.changed_jobs.ranges),
             PeriodicTask("ownership", takeover.recover_own),
             upkeep("children", children.check, children.ranges),
@@ -342,6 +353,11 @@ class JobRunner:
         wait_s = self.leases.notification_wait_s()
         only_sleep = (run.operations.waits.has_only_timers for run in self._waiting)
         return wait_s if wait_s and all(only_sleep) else 0.0
+
+    def poll_if_on_duty(self) -> None:
+        """Poll for jobs that this engine has stored, unless that has woken another one."""
+        if not self.leases.rotation.wait_s(self.connection.now()):
+            self.poll_soon()
 
     def note_suspended(self, flow: str) -> None:
         """Start no further job of a flow, without waiting for a poll."""
@@ -571,6 +587,7 @@ class StagedWatcher:
     def __init__(self, calls: StagedCalls, runner: JobRunner) -> None:
         self._connection = runner.connection
         self._calls = calls
+        self._leases = runner.leases
         self._last_keys: set[bytes] = set()
         self._tasks = runner.tasks
         self._on_applied = runner.poll_soon
@@ -579,7 +596,11 @@ class StagedWatcher:
 
     def ranges(self) -> list[Range]:
         """Return what the next poll reads for it."""
-        return [] if self._is_busy else [self._calls.next_range()]
+        calls = self._calls.next_range()
+        if newer := self._leases.peers.newer_than(self._leases.engine_id):
+            until = self._connection.now() - newer * _STAGED_S
+            calls = calls._replace(end=calls.start + keys.time(until))
+        return [] if self._is_busy else [calls]
 
     def note_rows(self, rows: Sequence[Sequence[Row]]) -> None:
         """Take the rows of those ranges."""

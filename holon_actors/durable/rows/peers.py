@@ -22,9 +22,11 @@ class Peers:
         self.leases = sorted(leases, key=lambda lease: (lease.started_at, lease.engine))
         # By flow: the versions that some engine has, with the one registered last at the end.
         self._versions: dict[str, list[str | None]] = {}
+        self._engines: dict[str | None, list[str]] = {None: [e.engine for e in self.leases]}
         for lease in self.leases:
             for name, version in lease.flows:
                 self._versions.setdefault(name, []).append(version)
+                self._engines.setdefault(name, []).append(lease.engine)
 
     @classmethod
     def of(cls, rows: Sequence[Row], now: float) -> Peers:
@@ -58,6 +60,13 @@ class Peers:
         """Return the leases of the engines that run the same jobs as one, with its own."""
         own = [(each.flows, each.labels) for each in self.leases if each.engine == engine]
         return [each for each in self.leases if (each.flows, each.labels) in own]
+
+    def newer_than(self, engine: str, flow: str | None = None) -> int:
+        """Return how many engines, or those with a flow, have started after one of them. The newest
+        does the work that needs only one engine, and the others follow in this order if it is late.
+        """
+        engines = self._engines.get(flow, [])
+        return len({*engines[engines.index(engine) :]}) - 1 if engine in engines else 0
 
     def has_only(self, flow: str, version: str | None) -> bool:
         """Return whether no engine has another version of a flow."""

@@ -1,7 +1,7 @@
 """Fires the schedules that an engine declares, and those that clients have stored.
 
-All engines that declare a schedule try to. One write advances the schedule's row and stores the
-jobs, so that one of them succeeds, and a crash loses nothing.
+The newest engine that can fire a schedule does, and the others if it is late. One write advances
+the schedule's row and stores the jobs, so that one of them succeeds, and a crash loses nothing.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextvars import Context
 from dataclasses import astuple, dataclass, field, replace
+from itertools import takewhile
 from typing import Any
 
 from holon_actors.durable.claiming import IDLE_POLL_S, Capacity, FlowRanges, Leases
@@ -28,6 +29,7 @@ from holon_actors.durable.rows import (
     JobInput,
     Peers,
     ScheduleRow,
+    Times,
     declared_by,
     job_id_of,
     keys,
@@ -64,6 +66,19 @@ _ANY_VERSION = keys.version(None, is_any=True)
 _POLL_INTERVAL_S = 10.0  # the longest sleep, as a clock may be set
 
 _log = logging.getLogger("holon_actors.durable")
+
+
+def _delay_s(newer: int) -> float:
+    """Return for how long an engine leaves a due time to so many newer ones."""
+    return min(newer * 0.2, 1.0)
+
+
+async def _alive(connection: StoreConnection, leases: Leases, now: float) -> Peers:
+    """Return the running engines. Those of the last poll do, unless a lease may have expired."""
+    if leases.engine_id in leases.holders and leases.next_expiry > now:
+        return leases.peers
+    snapshot = await connection.read([keys.under(keys.LEASES)])
+    return Peers.of(snapshot.rows[0], snapshot.now)
 
 
 # Creates the jobs of stored schedules.
@@ -106,6 +121,7 @@ class StoredScheduler:
         self._report = report
         self._on_created = on_created
         self._flows = FlowRanges(schedule_rows.DUE)
+        self._delays: dict[bytes, float] = {}  # by prefix, see `_delay_s`
         self._gaps = 0  # among the ranges of the current poll
         self._has_any = False  # the store has had a schedule, of any flow
         self._is_due = False
@@ -148,10 +164,17 @@ class StoredScheduler:
         return [] if self._capacity.is_draining else [*self._flows.in_use.values()]
 
     def _due_ranges(self, limit: int) -> dict[bytes, Range]:
-        """Return the schedules of each flow that are due before the next poll, by their prefix."""
+        """Return the schedules of each flow that are due before the next poll, by their prefix.
+        Only the two newest engines look ahead.
+        """
         connection = self._connection
         soon = connection.in_seconds(IDLE_POLL_S if connection.is_listening else POLL_S)
-        ranges = {prefix: keys.until(prefix, soon, limit) for prefix in self._prefixes()}
+        ranges = {}
+        for flow, prefix in () if self._capacity.is_draining else self._flows.in_use.items():
+            newer = self._leases.peers.newer_than(self._leases.engine_id, flow)
+            self._delays[prefix] = _delay_s(newer)
+            until = soon if newer < 2 else connection.now()
+            ranges[prefix] = keys.until(prefix, until - self._delays[prefix], limit)
         for prefix, (last, until) in self._skipped.items():
             if prefix in ranges and connection.local_time() < until:
                 ranges[prefix] = ranges[prefix]._replace(start=last + b"\x00")
@@ -172,7 +195,7 @@ class StoredScheduler:
         snapshot = await self._connection.read(list(ranges.values()))
         delays = []
         for prefix, rows in zip(ranges, snapshot.rows, strict=True):
-            times = [keys.time_of(row.key[len(prefix) :]) for row in rows]
+            times = [keys.time_of(row.key[len(prefix) :]) + self._delays[prefix] for row in rows]
             due = {
                 unpack(row.value)[0]: row.key
                 for row, at in zip(rows, times, strict=True)
@@ -209,15 +232,14 @@ class StoredScheduler:
 
     async def _fire_batch(self, names: Sequence[str]) -> list[str]:
         ranges = [keys.only(schedule_rows.stored_key(name)) for name in names]
-        ranges.append(keys.under(keys.LEASES))
         snapshot = await self._connection.read(ranges)
         now = time_of(snapshot.now)
         if now - self._last_batch_at > _STALL:
             self._working_since = now
         self._last_batch_at = now
-        firings = self._due_among(names, snapshot.rows[:-1], now)
+        firings = self._due_among(names, snapshot.rows, now)
         await self._find_waiting(firings)
-        self._plan(firings, Peers.of(snapshot.rows[-1], snapshot.now), now)
+        self._plan(firings, await _alive(self._connection, self._leases, snapshot.now), now)
         changed = []
         for group in _groups([each for each in firings if _needs_write(each, now)]):
             changed += await self._write(group, now)
@@ -382,8 +404,10 @@ def _job(firing: _Firing, job_id: str, time: int, given: Row | None, nonce: byte
 
 class Scheduler:
     """The schedules that one engine declares. Each has a periodic task, so that one that fails
-    delays no other.
+    delays no other. It is a `Watcher` for those that it leaves to newer engines.
     """
+
+    timers: Sequence[bytes] = ()
 
     def __init__(
         self,
@@ -398,11 +422,15 @@ class Scheduler:
     ) -> None:
         self._each: list[_Declared] = []
         for number, (schedule, flow) in enumerate(flows.items()):
-            each = _Declared(schedule, flow, connection, context, capacity, report, on_created)
+            each = _Declared(
+                schedule, flow, connection, context, leases, capacity, report, on_created
+            )
             each.periodic_task = PeriodicTask(f"schedule-{number}", each.check)
             leases.capabilities.setdefault(SCHEDULING, {})[each.name] = astuple(each.times)
             report.missed[each.name] = 0
             self._each.append(each)
+        self._connection = connection
+        self._watched: list[_Declared] = []  # by the current poll
         self._by_name = {each.name: each for each in self._each}
         self.periodic_tasks = [each.periodic_task for each in self._each]
 
@@ -413,11 +441,22 @@ class Scheduler:
             if isinstance(result, BaseException):
                 raise result
 
+    def ranges(self) -> list[Range]:
+        """Return the rows of the schedules that newer engines should have fired by now."""
+        now = self._connection.now()
+        self._watched = [each for each in self._each if each.is_watched(now)]
+        return [keys.only(schedule_key(each.name)) for each in self._watched]
+
+    def note_rows(self, rows: Sequence[Sequence[Row]]) -> None:
+        """Take the rows that a poll has read."""
+        for each, found in zip(self._watched, rows, strict=True):
+            each.note_row(found)
+
     def job_unloaded(self, head: Head) -> None:
         """Note a job that this engine has unloaded. The next job of a schedule may wait for it."""
         each = self._by_name.get(head.id.rpartition("@")[0])
         if each is not None and each.is_waiting:
-            each.periodic_task.trigger()
+            each.wake()
 
 
 class _Declared:
@@ -431,6 +470,7 @@ class _Declared:
         flow: NamedFlow,
         connection: StoreConnection,
         context: Context,
+        leases: Leases,
         capacity: Capacity,
         report: Report,
         on_created: Callable[[], None],
@@ -447,35 +487,73 @@ class _Declared:
         self._flow = flow
         self._since: int | None = None
         self._logged = 0  # the last time that was logged as waiting
+        self._leases = leases
+        self._watch_at: float | None = None  # while it is left to newer engines
+        self._peers: Peers | None = None  # at that time
+        self._newer = 0  # among those, that declare it
+
+    def is_watched(self, now: float) -> bool:
+        """Return whether a poll has to read the row."""
+        if self._watch_at is not None and self._peers is not self._leases.peers:
+            self._declared_in(self._leases.peers)
+            if self._newer < 2:
+                self.wake()
+        return self._watch_at is not None and self._watch_at <= now
+
+    def note_row(self, found: Sequence[Row]) -> None:
+        """Take the row from a poll, and check the schedule if the newer engines are late."""
+        try:
+            due = self.times.next_after(ScheduleRow.of(found[0].value).decided) if found else 0
+        except ConfigError:  # the check reports it
+            due = 0
+        self._watch_at = math.inf if due is None else due / SECOND + _delay_s(self._newer)
+        if self._watch_at <= self._connection.now():
+            self.wake()
+
+    def wake(self) -> None:
+        """Check the schedule now."""
+        self._watch_at = None
+        self.periodic_task.trigger()
+
+    def _declared_in(self, peers: Peers) -> list[Times]:
+        """Return the times with which engines declare it, and count the newer ones."""
+        found = {each.engine: at for each in peers.leases if (at := declared_by(each, self.name))}
+        self._peers = peers
+        self._newer = len([*takewhile(self._leases.engine_id.__ne__, reversed(found))])
+        return [*found.values()]
 
     async def check(self, *, is_start: bool = False) -> float | Idle:
         """Do what is due. Returns the seconds until the next check. The engine's start only stores
         the schedule, and gets the store's errors.
         """
         connection = self._connection.foreground if is_start else self._connection
-        ranges = [
-            keys.only(schedule_key(self.name)),
-            keys.under(keys.LEASES),
-            keys.only(schedule_rows.stored_key(self.name)),
-        ]
+        if self._watch_at is not None:
+            if (left_s := self._watch_at + 2 * IDLE_POLL_S - connection.now()) > 0:
+                return Idle(min(left_s + 1e-3, _POLL_INTERVAL_S), left_s)
+            self._watch_at = None  # no poll has come
+        ranges = [keys.only(key(self.name)) for key in (schedule_key, schedule_rows.stored_key)]
         snapshot = await connection.read(ranges)
         now = time_of(snapshot.now)
         found = next(iter(snapshot.rows[0]), None)
         self._since = now if self._since is None else self._since
-        leases = Peers.of(snapshot.rows[1], snapshot.now).leases
-        declared = [times for each in leases if (times := declared_by(each, self.name))]
+        row = None if found is None else ScheduleRow.of(found.value)
+        is_changed = row is None or (row.times, row.flow) != (self.times, self._flow.name)
+        fresh_at = math.inf if is_changed else snapshot.now
+        declared = self._declared_in(await _alive(connection, self._leases, fresh_at))
         if self._capacity.is_draining or (declared and declared[-1] != self.times):
             return Idle(1.0)  # in a rolling deploy, the times of the newest engine apply
-        row = None if found is None else ScheduleRow.of(found.value)
-        if found is None or row is None or (row.times, row.flow) != (self.times, self._flow.name):
+        if found is None or row is None or is_changed:
             await connection.write(self._definition(found, now))
             return 0.0
-        stored_row = next(iter(snapshot.rows[2]), None)
+        stored_row = next(iter(snapshot.rows[1]), None)
         if (last := schedule_rows.last_in(stored_row) or 0) > (row.last or 0):
             row = replace(row, decided=max(row.decided, last), last=last)
         due = self.times.next_after(row.decided)
-        if due is None or due > now or is_start:
-            due_s = math.inf if due is None else max(due / SECOND - snapshot.now, 1e-3)
+        due_at = math.inf if due is None else due / SECOND + _delay_s(self._newer)
+        if self._newer > 1 and not is_start:
+            self._watch_at = max(due_at, snapshot.now + _delay_s(self._newer))
+        if due is None or due_at > now / SECOND or is_start:
+            due_s = max(due_at - snapshot.now, 1e-3)
             return Idle(min(due_s, _POLL_INTERVAL_S), due_s)
         if len(declared) > 1 and now - SECOND < due <= self._since:
             return POLL_S  # an engine that was running at that time is about to create the job
