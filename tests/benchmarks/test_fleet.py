@@ -1,0 +1,56 @@
+"""A job costs the store about the same in a fleet of any size. The counts are exact."""
+
+from functools import cache
+
+import pytest
+
+from benchmarks import fleet
+
+measure = cache(fleet.measure)
+
+
+def assert_is_flat(workload, engines, *, statements=2.0, failed=0.5):
+    one, many = measure(workload, 1), measure(workload, engines)
+    assert many.statements <= statements * one.statements
+    assert many.rows <= 15 * one.rows
+    assert many.failed < failed
+
+
+@pytest.mark.parametrize("workload", ["slow", "trickle", "timers", "schedules"])
+def test_a_job_costs_little_more_with_four_engines(workload):
+    assert_is_flat(workload, 4)
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("workload", ["slow", "trickle", "stored-schedules"])
+def test_a_job_costs_at_most_twice_the_statements_with_32_engines(workload):
+    assert_is_flat(workload, 32)
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("workload", ["schedules", "entities"])
+def test_32_engines_do_not_all_ask_for_the_same_work(workload):
+    assert_is_flat(workload, 32, statements=2.5)
+
+
+@pytest.mark.system
+def test_a_job_costs_at_most_three_times_the_statements_with_100_engines():
+    assert measure("trickle", 100).statements <= 3 * measure("trickle", 1).statements
+
+
+@pytest.mark.system
+def test_an_idle_engine_makes_about_as_many_statements_in_a_large_fleet():
+    assert measure("idle", 32).statements <= 2 * measure("idle", 1).statements
+
+
+def test_engines_do_not_race_to_delete_what_has_expired():
+    assert measure("retention", 4).failed < 0.05
+
+
+def test_the_command_prints_the_counts_of_each_fleet(monkeypatch, capsys):
+    monkeypatch.setattr("sys.argv", ["fleet", "--only", "idle", "--engines", "1,2"])
+    monkeypatch.setattr("logging.disable", lambda level: None)
+    fleet.main()
+    _, *lines = capsys.readouterr().out.splitlines()
+    expected = [["idle", str(size), f"{measure('idle', size).statements:.2f}"] for size in (1, 2)]
+    assert [line.split()[:3] for line in lines] == expected
