@@ -34,6 +34,15 @@ def test_32_engines_do_not_all_ask_for_the_same_work(workload):
 
 
 @pytest.mark.system
+@pytest.mark.parametrize("workload", ["limit", "rate"])
+def test_few_of_32_engines_wait_for_a_global_limit_and_they_keep_it_in_use(workload):
+    one, many = measure(workload, 1), measure(workload, 32)
+    assert many.statements <= 3.5 * one.statements
+    assert many.failed < 0.6
+    assert many.per_second >= 0.85 * one.per_second
+
+
+@pytest.mark.system
 def test_a_job_costs_at_most_three_times_the_statements_with_100_engines():
     assert measure("trickle", 100).statements <= 3 * measure("trickle", 1).statements
 

@@ -17,6 +17,7 @@ from holon_actors.durable.claiming.shared_limits import (
     SharedLimit,
     Spawn,
 )
+from holon_actors.durable.claiming.sharing import may_leave_to_others
 from holon_actors.durable.claiming.slots import CrashedSlots, CrashedSteps, Release, Slots
 from holon_actors.durable.connection import BackgroundTasks, StoreConnection
 from holon_actors.durable.replay import Limit, Permit
@@ -125,6 +126,15 @@ class Limits:
         while usage.grants and usage.grants[0] < since:
             usage.grants.popleft()
         return int(len(usage.grants) * share) - usage.waiting
+
+    def is_served_by_others(self, limit: Limit, priority: int, hosts: Sequence[str]) -> bool:
+        """Return whether another engine with a flow waits for a global limit of its jobs."""
+        slots = self._usage_of(limit).slots
+        if not isinstance(slots, SharedLimit):
+            return False
+        read_at, demands = slots.last_read
+        age_s = self._connection.now() - read_at
+        return may_leave_to_others(self._engine, priority, hosts, demands, age_s)
 
     def give_back(self, permit: Permit) -> None:
         """Free a slot that no step has used, so that its limit does not seem quicker than it is."""

@@ -81,6 +81,7 @@ class SharedLimit(ABC):
         self._has_demands = False  # the store may have some of this engine
         self._is_serving = False
         self._has_changed = asyncio.Event()
+        self.last_read: tuple[float, Sequence[Demand]] = 0.0, ()  # with those of other engines
 
     async def acquire(self, priority: int, queue: Hashable = None) -> Release:
         """Wait for a grant, and return the function that gives it back."""
@@ -150,7 +151,9 @@ class SharedLimit(ABC):
         ]
 
     def _other_demands(self, row: Row | None, now: float) -> list[Demand]:
-        return [each for each in _demands_in(row, now) if each.engine != self._engine]
+        others = [each for each in _demands_in(row, now) if each.engine != self._engine]
+        self.last_read = now, others
+        return others
 
     async def _publish(self, row: Row | None, now: float, own: list[Demand]) -> None:
         """Bring this engine's demands in the store up to date. `row` was read at `now`."""

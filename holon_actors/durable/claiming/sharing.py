@@ -9,9 +9,20 @@ from typing import NamedTuple
 
 from holon_actors.flows.rates import Rate
 
-__all__ = ["DEMAND_S", "Bucket", "Demand", "is_first", "is_outdated", "share_of"]
+__all__ = [
+    "DEMAND_S",
+    "Bucket",
+    "Demand",
+    "is_first",
+    "is_outdated",
+    "may_leave_to_others",
+    "share_of",
+]
 
 DEMAND_S = 2.0  # after which a demand expires, as that of a dead engine
+
+_FEW_HOSTS = 3  # all of which keep waiting for a limit
+_RETURN_S = 0.5  # for each earlier host, after which an engine looks whether one still waits
 
 
 class Demand(NamedTuple):
@@ -57,6 +68,17 @@ def is_first(engine: str, demands: Sequence[Demand]) -> bool:
     """Return whether an engine has a demand, and no other one has a better rank."""
     best = min((each.rank for each in demands), default=None)
     return any(each.engine == engine and each.rank == best for each in demands)
+
+
+def may_leave_to_others(
+    engine: str, priority: int, hosts: Sequence[str], demands: Sequence[Demand], age_s: float
+) -> bool:
+    """Return whether an engine need not wait for a limit on behalf of jobs in the store, as each
+    one that does polls. `hosts` can run those jobs, and the first of them keeps waiting.
+    """
+    before = hosts[: hosts.index(engine)] if engine in hosts and len(hosts) > _FEW_HOSTS else ()
+    is_waiting = any(each.priority == priority and each.engine in before for each in demands)
+    return is_waiting and 0 <= age_s < _RETURN_S * len(before)
 
 
 def is_outdated(stored: Sequence[Demand], current: Sequence[Demand], now: float) -> bool:

@@ -68,6 +68,10 @@ class Peers:
         engines = self._engines.get(flow, [])
         return len({*engines[engines.index(engine) :]}) - 1 if engine in engines else 0
 
+    def hosts_of(self, flow: str, version: str | None) -> list[str]:
+        """Return the engines with a version of a flow, in the order in which they started."""
+        return [each.engine for each in self.leases if [flow, version] in each.flows]
+
     def has_only(self, flow: str, version: str | None) -> bool:
         """Return whether no engine has another version of a flow."""
         known = self._versions.get(flow, ())
