@@ -19,6 +19,7 @@ from holon_actors.util.deprecation import deprecated
 
 if TYPE_CHECKING:
     from holon_actors.flows import Flow
+    from holon_actors.flows.read_once import Readers
     from holon_actors.runtime.isolation import Placement
     from holon_actors.runtime.planner import SlotLease
     from holon_actors.runtime.queues import Limits, Permit
@@ -158,6 +159,7 @@ class Execution(asyncio.Future[T]):
         "permits",
         "placement",
         "rank",
+        "readers",
         "retried_above",
         "retry_timer",
         "started",
@@ -217,6 +219,7 @@ class Execution(asyncio.Future[T]):
         self.attempts = 0  # number of starts
         self.crashes = 0  # number of worker processes that died while they ran the flow
         self.may_retry = False  # False without error recovery, or if an outer execution retries
+        self.readers: Readers | None = None  # of an input that a retry has to read again
         self.retried_above = False  # an engine retries this execution or an outer one
         # Submitted by a flow that runs in the same engine. It needs its own lease, as the parent
         # takes its slot back as soon as the child ends.

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows import Flow, FlowOutputError, Isolation, coerce_input, flow
 from holon_actors.flows.function_calls import internal
+from holon_actors.flows.read_once import readers_of
 from holon_actors.flows.shape import is_async_generator, outcome_chain
 from holon_actors.runtime.errors import WrongIsolation
 from holon_actors.runtime.execution import Execution, OutsideWait
@@ -88,9 +89,16 @@ def submit_stream(
     """
     engine._check_open()
     placement = engine._isolations.placement_of(streamed, isolation, True)
-    outlet = _Outlet(put, keeps_slot)
-    pump = _pump(streamed, coerce_input(streamed, value), placement, engine, outlet)
-    execution = make_execution(
+    value = coerce_input(streamed, value)
+    readers = readers_of(value, streamed.label) if engine._retries else None
+
+    def deliver(item: Any) -> Awaitable[None]:
+        execution.may_retry = False  # the reader would get this item again
+        return put(item)
+
+    outlet = _Outlet(deliver, keeps_slot)
+    pump = _pump(streamed, readers.next if readers else lambda: value, placement, engine, outlet)
+    execution: Execution[None] = make_execution(
         engine,
         pump,
         None,
@@ -98,7 +106,7 @@ def submit_stream(
         placement=placement.of_wrapper(pump, pump.meta.isolation),
         **options,
     )
-    execution.called = streamed
+    execution.called, execution.readers = streamed, readers
     engine._workload.accept(execution, execution.submitted)
     execution.add_done_callback(outlet.close)
     return execution
@@ -175,7 +183,11 @@ def _own_isolations(streamed: Flow[Any, Any]) -> list[str]:
 
 
 def _pump(
-    streamed: Flow[Any, Any], value: Any, placement: Placement, engine: Engine, outlet: _Outlet
+    streamed: Flow[Any, Any],
+    next_input: Callable[[], Any],
+    placement: Placement,
+    engine: Engine,
+    outlet: _Outlet,
 ) -> Flow[Any, None]:
     name, hops = streamed.meta.name, engine._engine_state.hops
     # The generator runs where it is read, not where its stage has made it.
@@ -191,10 +203,11 @@ def _pump(
 
     def in_its_thread() -> None:
         outlet.open()
-        pass_on(placement.apply(value))
+        pass_on(placement.apply(next_input()))
 
     async def on_the_loop() -> None:
         outlet.open()
+        value = next_input()
         if in_thread and placement.is_staged and not streamed.is_async:
             made = await hops.awaited(partial(hops.in_thread, placement.apply), value)
         else:

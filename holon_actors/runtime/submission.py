@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from holon_actors.actors.kernel._tasks import steps_in
 from holon_actors.flows import Flow, Isolation, coerce_input
 from holon_actors.flows.durations import Duration
+from holon_actors.flows.read_once import readers_of
 from holon_actors.runtime.attempt import Outcome, begin, drive, perform
 from holon_actors.runtime.errors import EngineOverloaded
 from holon_actors.runtime.execution import Execution, PriorityLevel, level_of
@@ -109,6 +110,10 @@ def _new(
     execution.may_retry = execution.retried_above = engine._retries
     if retried_elsewhere.get():
         execution.may_retry, execution.retried_above = False, True
+    if execution.may_retry and where != "process":  # which reads a copy
+        execution.readers = readers_of(value, flow.label)
+        if execution.readers is not None:
+            execution.value = execution.readers.next()
     if engine._calls.is_on:
         execution.timed_from = engine._calls.clock()
     if engine._flow_watch is not None:

@@ -280,6 +280,8 @@ class Workload:
         assert recovery is not None
         if not recovery.covers(error, execution.attempts, execution.crashes):
             return False
+        if execution.readers is not None and not execution.readers.can_repeat(error):
+            return False
         now = self.loop.time()
         if (asked := asked_backoff(error)) is None:
             delay_s = recovery.next_delay(execution.attempts, self._rng)
@@ -318,6 +320,8 @@ class Workload:
     def _try_again(self, execution: Execution[Any]) -> None:
         del self.retrying[execution]
         execution.retry_timer = None
+        if execution.readers is not None:
+            execution.value = execution.readers.next()
         # Without `check_room`, as the execution has been accepted before.
         self.planner.push(execution, execution.level, self.loop.time())
         self._wake()

@@ -165,17 +165,19 @@ class FileResponse:
             return file.read()
 
     def _open(self) -> IO[bytes]:
-        """Open the path. Readers of a deleted file share their position. Raises `OSError`."""
+        """Open the file. Readers of a deleted one share their position. Raises `OSError`."""
         assert self.path is not None
-        try:
+        if self._held is None:
             return _open_regular(self.path)
-        except FileNotFoundError:
-            if self._held is None:
-                raise
-            return os.fdopen(os.dup(self._held.fileno()), "rb")
+        with suppress(OSError):
+            file = _open_regular(self.path)
+            if os.path.sameopenfile(file.fileno(), self._held.fileno()):
+                return file
+            file.close()
+        return os.fdopen(os.dup(self._held.fileno()), "rb")
 
     def __reduce__(self) -> tuple[Any, ...]:
-        is_deleted = self._held is not None and self.path is not None and not self.path.exists()
+        is_deleted = self._held is not None and not _is_at(self._held, self.path)
         source = self.read() if self.path is None or is_deleted else self.path
         return FileResponse, (source, self.content_type, self.filename)
 
@@ -191,6 +193,13 @@ class FileResponse:
     @classmethod
     def __get_pydantic_json_schema__(cls, schema: Any, handler: Any) -> dict[str, Any]:
         return {"type": "string", "format": "binary"}
+
+
+def _is_at(file: IO[bytes], path: Any) -> bool:
+    try:
+        return os.path.samestat(os.fstat(file.fileno()), path.stat())
+    except OSError:
+        return False
 
 
 def _open_regular(path: Path) -> IO[bytes]:

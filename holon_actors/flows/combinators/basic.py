@@ -18,6 +18,7 @@ from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, SyncFunction, bui
 from holon_actors.flows.function_calls import internal
 from holon_actors.flows.inputs import single
 from holon_actors.flows.meta import FlowMeta
+from holon_actors.flows.read_once import in_turn
 from holon_actors.typed_values.setting_checks import require
 
 
@@ -67,9 +68,10 @@ class TapBody(Body):
         (call,) = wiring.calls
 
         def run(value: Any) -> Any:
-            result = single(value, label)
+            single(value, label)
+            value, again = in_turn(value, label)
             call(value)
-            return result
+            return single(again(), label)
 
         return run
 
@@ -78,9 +80,10 @@ class TapBody(Body):
         (call,) = wiring.calls
 
         async def run(value: Any) -> Any:
-            result = single(value, label)
+            single(value, label)
+            value, again = in_turn(value, label)
             await call(value)
-            return result
+            return single(again(), label)
 
         return run
 
@@ -129,10 +132,11 @@ class ValidateBody(Body):
         (holds,) = wiring.calls
 
         def run(value: Any) -> Any:
-            result = single(value, label)
+            single(value, label)
+            value, again = in_turn(value, label)
             if not holds(value):
                 raise self._error(label)
-            return result
+            return single(again(), label)
 
         return run
 
@@ -141,10 +145,11 @@ class ValidateBody(Body):
         (holds,) = wiring.calls
 
         async def run(value: Any) -> Any:
-            result = single(value, label)
+            single(value, label)
+            value, again = in_turn(value, label)
             if not await holds(value):
                 raise self._error(label)
-            return result
+            return single(again(), label)
 
         return run
 

@@ -14,9 +14,11 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows.combinators._types import A, B, C, D, FunctionOf
 from holon_actors.flows.combinators.group import first_of, first_success, gather_parts
+from holon_actors.flows.combinators.streams import covers_first_item
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowOutputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
+from holon_actors.flows.read_once import inputs_for
 from holon_actors.flows.results import Ok
 
 Names = tuple[str, ...]
@@ -47,22 +49,21 @@ class ParallelBody(Body):
         return results if self.names is None else dict(zip(self.names, results, strict=True))
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
-        calls = wiring.calls
         collect, together = self._collect, wiring.together
 
         def run(value: Any) -> Any:
-            return collect([call(value) for call in calls])
+            work = _with_inputs(wiring, value)
+            if together is None:
+                return collect([call(given) for call, given in work])
+            return collect(together(enumerate(partial(*each) for each in work)))
 
-        if together is None:
-            return run
-        return lambda value: collect(together(enumerate(partial(call, value) for call in calls)))
+        return run
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
-        calls = wiring.calls
         collect = self._collect
 
         async def run(value: Any) -> Any:
-            return collect(await gather_parts(wiring.blocking, [(call, value) for call in calls]))
+            return collect(await gather_parts(wiring.blocking, _with_inputs(wiring, value)))
 
         return run
 
@@ -122,12 +123,17 @@ def parallel(flows: Iterable[Callable[..., Any]] | None = None, /, **named: Any)
     return build(ParallelBody(_branches("parallel", flows)))
 
 
+def _with_inputs(wiring: Wiring[Any], value: Any) -> list[tuple[Any, Any]]:
+    return list(zip(wiring.calls, inputs_for(len(wiring.calls), value, wiring.label), strict=True))
+
+
 def _branches(where: str, flows: Any) -> tuple[Flow[Any, Any], ...]:
     if callable(flows) or not isinstance(flows, Iterable):
         raise ConfigError(f"{where}(...): expected a list of flows, got {flows!r}")
     return tuple(to_flow(branch) for branch in flows)
 
 
+@covers_first_item
 @dataclass(frozen=True, eq=False, repr=False)
 class RaceBody(Body):
     """Returns the result of the first branch that succeeds."""
@@ -147,13 +153,12 @@ class RaceBody(Body):
         return self.is_async
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
-        calls = wiring.calls
 
         def run(value: Any) -> Any:
             errors: list[Exception] = []
-            for call in calls:
+            for call, given in _with_inputs(wiring, value):
                 try:
-                    return call(value)
+                    return call(given)
                 except Exception as error:  # noqa: BLE001  the next branch may succeed
                     errors.append(error)
             raise first_of(errors)
@@ -161,10 +166,10 @@ class RaceBody(Body):
         return run
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
-        calls = wiring.calls
 
         async def run(value: Any) -> Any:
-            outcome = await first_success([call(value) for call in calls])
+            work = _with_inputs(wiring, value)
+            outcome = await first_success([call(given) for call, given in work])
             if isinstance(outcome, Ok):
                 return outcome.value
             raise first_of(outcome)

@@ -15,6 +15,7 @@ from holon_actors.flows.combinators.basic import identity
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
 from holon_actors.flows.inputs import single
+from holon_actors.flows.read_once import in_turn
 from holon_actors.typed_values.setting_checks import check_integer
 
 
@@ -44,13 +45,19 @@ class WhenBody(Body):
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         holds, then, otherwise = wiring.calls
-        return lambda value: then(value) if holds(value) else otherwise(value)
+
+        def run(value: Any) -> Any:
+            value, again = in_turn(value, wiring.label)
+            return (then if holds(value) else otherwise)(again())
+
+        return run
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         holds, then, otherwise = wiring.calls
 
         async def run(value: Any) -> Any:
-            return await (then(value) if await holds(value) else otherwise(value))
+            value, again = in_turn(value, wiring.label)
+            return await (then if await holds(value) else otherwise)(again())
 
         return run
 
@@ -183,10 +190,10 @@ class LoopBody(Body):
         label = wiring.label
 
         def run(value: Any) -> Any:
-            value = single(value, label)
+            value, again = in_turn(single(value, label), label)
             while holds(value):
-                value = call(value)
-            return value
+                value, again = in_turn(call(again()), label)
+            return again()
 
         return run
 
@@ -195,10 +202,10 @@ class LoopBody(Body):
         label = wiring.label
 
         async def run(value: Any) -> Any:
-            value = single(value, label)
+            value, again = in_turn(single(value, label), label)
             while await holds(value):
-                value = await call(value)
-            return value
+                value, again = in_turn(await call(again()), label)
+            return again()
 
         return run
 

@@ -24,11 +24,13 @@ from holon_actors.flows.combinators._types import (
     FunctionOf,
     P,
 )
+from holon_actors.flows.combinators.streams import covers_first_item
 from holon_actors.flows.decorator import Several, to_flow
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, SyncFlow, SyncFunction, build
 from holon_actors.flows.job_output import current_sink
+from holon_actors.flows.read_once import in_turn, readers_of
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.results import Err, Ok
 from holon_actors.flows.retrying import (
@@ -69,6 +71,7 @@ class RetryPolicy:
         return wait * random() if self.jitter else wait
 
 
+@covers_first_item
 @dataclass(frozen=True, eq=False, repr=False)
 class RetryBody(Body):
     """Runs a flow again after a failure."""
@@ -132,16 +135,18 @@ class RetryBody(Body):
         has_inner_retry = self.has_inner_retry
 
         def run(value: Any) -> Any:
-            failed = 0
+            failed, readers = 0, readers_of(value, wiring.label)
             is_tracked = has_inner_retry or current_sink.get() is not None
             numbers = AttemptNumbers(has_inner_retry=has_inner_retry) if is_tracked else None
             try:
                 while True:
                     try:
-                        return call(value)
+                        return call(value if readers is None else readers.next())
                     except Exception as error:
                         failed += 1
                         if not self.may_retry(failed, error):
+                            raise
+                        if readers is not None and not readers.can_repeat(error):
                             raise
                         clock = current_clock()
                         backoff = self.next_backoff(failed, error, clock.monotonic())
@@ -162,16 +167,18 @@ class RetryBody(Body):
         has_inner_retry = self.has_inner_retry
 
         async def run(value: Any) -> Any:
-            failed = 0
+            failed, readers = 0, readers_of(value, wiring.label)
             is_tracked = has_inner_retry or current_sink.get() is not None
             numbers = AttemptNumbers(has_inner_retry=has_inner_retry) if is_tracked else None
             try:
                 while True:
                     try:
-                        return await call(value)
+                        return await call(value if readers is None else readers.next())
                     except Exception as error:
                         failed += 1
                         if not self.may_retry(failed, error):
+                            raise
+                        if readers is not None and not readers.can_repeat(error):
                             raise
                         backoff = self.next_backoff(failed, error, get_running_loop().time())
                     await sleep(backoff.seconds_from(unix_time()))
@@ -298,6 +305,7 @@ def retry_policy(
     return RetryPolicy(max_retries, delay_s, backoff, bool(jitter), delay_max_s)
 
 
+@covers_first_item
 @dataclass(frozen=True, eq=False, repr=False)
 class FallbackBody(Body):
     """Runs a second flow on the same input if the first one fails."""
@@ -320,10 +328,11 @@ class FallbackBody(Body):
         first, other = wiring.calls
 
         def run(value: Any) -> Any:
+            value, again = in_turn(value, wiring.label)
             try:
                 return first(value)
             except Exception:  # noqa: BLE001  any failure is what it is for
-                return other(value)
+                return other(again())
 
         return run
 
@@ -331,10 +340,11 @@ class FallbackBody(Body):
         first, other = wiring.calls
 
         async def run(value: Any) -> Any:
+            value, again = in_turn(value, wiring.label)
             try:
                 return await first(value)
             except Exception:  # noqa: BLE001  any failure is what it is for
-                return await other(value)
+                return await other(again())
 
         return run
 
@@ -360,6 +370,7 @@ def fallback(f: Callable[..., Any], other: Callable[..., Any]) -> Any:
     return build(FallbackBody(to_flow(f), to_flow(other)))
 
 
+@covers_first_item
 @dataclass(frozen=True, eq=False, repr=False)
 class HandledBody(Body):
     """A flow with a handler that turns errors into results."""

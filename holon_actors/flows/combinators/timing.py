@@ -5,8 +5,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import aclosing, closing
 from dataclasses import dataclass
+from inspect import isasyncgen, isgenerator
 from typing import Any, ClassVar, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
@@ -24,6 +26,7 @@ from holon_actors.flows.decorator import Several, to_flow
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import FlowTimeout
 from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, SyncFlow, SyncFunction, build
+from holon_actors.flows.shape import is_generator
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -49,28 +52,69 @@ class TimeoutBody(Body):
     def details(self) -> dict[str, Any]:
         return {"seconds": self.limit_s}
 
+    def _limited(self, made: Any, used_s: float) -> Any:
+        """Return a generator with the rest of the time. Its reader's time does not count."""
+        if isasyncgen(made):
+            return self._items_async(made, self.limit_s - used_s)
+        return self._items(made, self.limit_s - used_s) if isgenerator(made) else made
+
+    def _items(self, made: Any, left_s: float) -> Iterator[Any]:
+        now = current_clock().monotonic
+        with closing(made):
+            while True:
+                started, item = now(), next(made, made)
+                if (left_s := left_s - (now() - started)) < 0:
+                    raise FlowTimeout(self.flow.label, self.limit_s)
+                if item is made:
+                    return
+                yield item
+
+    async def _items_async(self, made: Any, left_s: float) -> AsyncIterator[Any]:
+        from asyncio import get_running_loop  # noqa: PLC0415
+
+        now, step = get_running_loop().time, self._awaited(lambda _: anext(made, made))
+        async with aclosing(made):
+            while True:
+                started, item = now(), await step(None, left_s)
+                if item is made:
+                    return
+                left_s -= now() - started
+                yield item
+
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         (call,) = wiring.calls
+        has_items = is_generator(self.flow)
         name, limit_s = self.flow.label, self.limit_s
 
         def run(value: Any) -> Any:
             clock = current_clock()
             started = clock.monotonic()
             result = call(value)
-            if clock.monotonic() - started > limit_s:
+            if (used_s := clock.monotonic() - started) > limit_s:
                 raise FlowTimeout(name, limit_s)
-            return result
+            return self._limited(result, used_s) if has_items else result
 
         return run
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
-        import asyncio  # noqa: PLC0415
+        from asyncio import get_running_loop  # noqa: PLC0415
 
-        (call,) = wiring.calls
-        name, limit_s = self.flow.label, self.limit_s
+        call = self._awaited(wiring.calls[0])
 
         async def run(value: Any) -> Any:
-            limit = asyncio.timeout(limit_s)
+            now = get_running_loop().time
+            started, made = now(), await call(value)
+            return self._limited(made, now() - started)
+
+        return run if is_generator(self.flow) else call
+
+    def _awaited(self, call: Callable[[Any], Any]) -> Callable[..., Any]:
+        import asyncio  # noqa: PLC0415
+
+        name, limit_s = self.flow.label, self.limit_s
+
+        async def run(value: Any, left_s: float = limit_s) -> Any:
+            limit = asyncio.timeout(left_s)
             around = time_limits.get()
             if around is not None:
                 time_limits.set((*around, limit))
@@ -110,7 +154,7 @@ def timeout(f: Callable[..., Any], seconds: Duration) -> Any:
     An async `f` is cancelled at its next await. A sync `f` cannot be interrupted: it runs to
     completion, and then the time is checked. The `timeout=` of an engine does more: with
     `isolation="thread"` the caller gets the error in time, and with `isolation="process"` the
-    worker process is killed as well.
+    worker process is killed as well. The time of a generator is that of making all its items.
 
     Args:
         f: the flow or function.

@@ -1,0 +1,133 @@
+"""Makes a combinator around a generator cover its iteration.
+
+An attempt lasts until the generator's first item. After that, the stream is never started again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from contextlib import aclosing, closing
+from dataclasses import replace
+from functools import partial, wraps
+from inspect import isasyncgen, isgenerator
+from itertools import islice
+from typing import Any, TypeVar, cast
+
+from holon_actors.flows._body import AsyncCall, Body, SyncCall, Wiring, lift
+from holon_actors.flows.errors import FlowOutputError
+from holon_actors.flows.read_once import readers_of
+from holon_actors.flows.shape import is_async_generator, is_generator, outcome_chain
+
+B = TypeVar("B", bound=type[Body])
+
+
+def covers_first_item(cls: B) -> B:
+    """Make a body that recovers from errors also recover from those before the first item."""
+    plain_sync, plain_async = cls.sync, cls.asynchronous
+
+    @wraps(plain_async)
+    def asynchronous(body: Body, wiring: Wiring[AsyncCall]) -> AsyncCall:
+        calls = [
+            partial(_started_async, call) if _starts_on_loop(part.flow) else call
+            for part, call in zip(body.parts, wiring.calls, strict=True)
+        ]
+        return plain_async(body, replace(wiring, calls=calls))
+
+    @wraps(plain_sync)
+    def sync(body: Body, wiring: Wiring[SyncCall]) -> SyncCall:
+        if not is_generator(body.parts[0].flow):
+            return plain_sync(body, wiring)
+        (first, *others), label = wiring.calls, wiring.label
+
+        def run(value: Any) -> Any:
+            # The first generator is made now, and nothing of it runs until it is read.
+            readers = readers_of(value, label, together=True)
+            made, failure = None, None
+            try:
+                made = first(value if readers is None else readers.next())
+            except Exception as error:  # noqa: BLE001  # raised by the first attempt
+                failure = error
+            pending = [made]
+
+            def attempt(given: Any) -> Any:
+                if pending and failure is not None:
+                    pending.clear()
+                    raise failure
+                return pending.pop() if pending else first(given)
+
+            calls, again = [attempt, *others], value if readers is None else readers.next()
+            if isasyncgen(made):
+                awaited: Any = [partial(_started_async, lift(call)) for call in calls]
+                whole = plain_async(body, cast("Any", replace(wiring, calls=awaited)))
+                return _later_async(partial(whole, again), label)
+            started = replace(wiring, calls=[partial(_started, call) for call in calls])
+            start = partial(plain_sync(body, started), again)
+            return _later(start, label) if isgenerator(made) else start()
+
+        return run
+
+    cls.sync, cls.asynchronous = sync, asynchronous  # type: ignore[method-assign, assignment]
+    return cls
+
+
+def _starts_on_loop(flow: Any) -> bool:
+    isolations = {each.settings.isolation for each in outcome_chain(flow)}
+    return is_generator(flow) and (is_async_generator(flow) or "thread" not in isolations)
+
+
+def _started(call: SyncCall, value: Any) -> Any:
+    return _with_first(call(value))
+
+
+def _with_first(made: Any) -> Any:
+    if not isgenerator(made):
+        return made
+
+    def items() -> Iterator[Any]:
+        with closing(made):
+            first = [*islice(made, 1)]
+            yield None
+            yield from first
+            yield from made
+
+    next(started := items())
+    return started
+
+
+async def _started_async(call: AsyncCall, value: Any) -> Any:
+    made = await call(value)
+    if not isasyncgen(made):
+        return _with_first(made)
+
+    async def items() -> AsyncIterator[Any]:
+        async with aclosing(made):
+            first = await anext(made, made)
+            yield None
+            if first is not made:
+                yield first
+            async for item in made:
+                yield item
+
+    await anext(started := items())
+    return started
+
+
+def _later(start: Callable[[], Any], label: str) -> Iterator[Any]:
+    yield from _checked(start(), label)
+
+
+async def _later_async(start: Callable[[], Any], label: str) -> AsyncIterator[Any]:
+    made = await start()
+    if not isasyncgen(made):
+        for item in _checked(made, label):
+            yield item
+        return
+    async with aclosing(made):
+        async for item in made:
+            yield item
+
+
+def _checked(made: Any, label: str) -> Iterable[Any]:
+    if isinstance(made, Iterable) and not isinstance(made, str | bytes | dict):
+        return made
+    raise FlowOutputError(label, f"a stream needs a generator or a list; got {made!r:.80}")

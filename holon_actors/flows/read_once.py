@@ -1,0 +1,369 @@
+"""Gives an input that can be read only once to several readers or attempts, each from its start.
+
+A file is rewound. An iterator keeps its latest items, and a reader that needs an older one fails.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections import deque
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import suppress
+from copy import copy
+from functools import lru_cache, partial
+from io import SEEK_END
+from itertools import islice
+from threading import RLock
+from typing import Any
+
+from holon_actors.flows.errors import FlowInputError, add_note
+from holon_actors.flows.inputs import CallArguments
+from holon_actors.flows.results import Ok
+
+__all__ = ["Readers", "in_turn", "inputs_for", "readers_of"]
+
+ITEMS_MAX = 10_000
+BYTES_MAX = 32 * 2**20
+_SCALARS = frozenset({int, str, bool, float, bytes, type(None)})
+_IN_MEMORY = frozenset(type(iter(each)) for each in ([], (), range(0)))
+_READS = ("read", "fetch", "recv", "send", "asend", "iter_")  # methods that bypass the kept items
+_LOST = (
+    "the input can be read only once, and an earlier reader has used it up (at most"
+    f" {ITEMS_MAX:,} items or {BYTES_MAX >> 20} MiB are kept); pass a list"
+)
+
+Maker = Callable[[], Any]
+
+
+class _Source:
+    """An iterator, and the latest items that its readers have taken from it."""
+
+    def __init__(self, items: Any, label: str) -> None:
+        self.items, self.label = items, label
+        self.kept: deque[tuple[Any, int]] = deque()  # with their sizes
+        self.count = self.size = 0
+        self.end: BaseException | None = None  # what each reader gets after the last item
+        self.owner: object = None  # the reader that has bypassed `kept`
+        self.lock = RLock()
+        self.turn: Any = None  # the lock of async readers
+
+    def is_lost(self, at: int, reader: object = None) -> bool:
+        return at < self.count - len(self.kept) or (self.owner or reader) is not reader
+
+    def keep(self, item: Any) -> None:
+        kept, size = self.kept, sys.getsizeof(item, 0)
+        if kept and kept[-1][0] is item and type(item).__hash__ is None:
+            kept.clear()  # one object is refilled, so its earlier content is gone
+            self.size = 0
+        kept.append((item, size))
+        self.count += 1
+        self.size += size
+        while len(kept) > ITEMS_MAX or (self.size > BYTES_MAX and len(kept) > 1):
+            self.size -= kept.popleft()[1]
+
+    def stop(self, error: BaseException) -> None:
+        is_interrupted = not isinstance(error, Exception)
+        self.end = FlowInputError(self.label, None, _LOST) if is_interrupted else error
+
+
+class _View:
+    """Stands for an object that others read too, and therefore does not close it."""
+
+    _target: Any
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:
+        return self._target.__class__  # type: ignore[no-any-return]
+
+    def __bool__(self) -> bool:
+        return True
+
+    def __enter__(self) -> Any:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        pass
+
+    def close(self) -> None:
+        pass
+
+    async def aclose(self) -> None:
+        pass
+
+
+class _Reader(_View):
+    def __init__(self, source: _Source, at: int) -> None:
+        self._source, self._at, self._target = source, at, source.items
+
+    def __getattr__(self, name: str) -> Any:
+        found = getattr(self._target, name)
+        if name.startswith(_READS) and name != "readable" and callable(found):
+            self._check(self._at == self._source.count)
+            self._source.owner = self
+        return found
+
+    def __reduce_ex__(self, protocol: Any) -> Any:
+        self._check(self._at == self._source.count)
+        return copy, (self._target,)
+
+    def _check(self, holds: bool = True) -> None:
+        if not holds or self._source.is_lost(self._at, self):
+            raise FlowInputError(self._source.label, None, _LOST)
+
+    def _is_ahead(self) -> bool:
+        self._check()
+        return self._at == self._source.count and self._source.end is None
+
+    def _take(self) -> Any:
+        source = self._source
+        if self._at == source.count:
+            assert source.end is not None
+            raise source.end
+        self._at += 1
+        return source.kept[self._at - 1 - source.count][0]
+
+
+class _SyncReader(_Reader):
+    def __iter__(self) -> Any:
+        return self
+
+    def __next__(self) -> Any:
+        source = self._source
+        with source.lock:
+            if self._is_ahead():
+                try:
+                    source.keep(next(source.items))
+                except BaseException as error:
+                    source.stop(error)
+                    raise
+            return self._take()
+
+
+class _AsyncReader(_Reader):
+    def __aiter__(self) -> Any:
+        return self
+
+    async def __anext__(self) -> Any:
+        source = self._source
+        if source.turn is None:
+            from asyncio import Lock  # noqa: PLC0415
+
+            source.turn = Lock()
+        if not self._is_ahead():
+            return self._take()
+        async with source.turn:
+            if self._is_ahead():
+                try:
+                    source.keep(await anext(source.items))
+                except BaseException as error:
+                    source.stop(error)
+                    raise
+            return self._take()
+
+
+class _FileReader(_View):
+    """A file with a position of its own."""
+
+    def __init__(self, file: Any, at: int, lock: RLock) -> None:
+        self._target, self._at, self._lock = file, at, lock
+
+    def __getattr__(self, name: str) -> Any:
+        found = getattr(self._target, name)
+        return partial(self._call, found) if callable(found) else found
+
+    def __reduce_ex__(self, protocol: Any) -> Any:
+        self._target.seek(self._at)
+        return copy, (self._target,)
+
+    def _call(self, method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+        with self._lock:
+            if self._target.tell() != self._at:
+                self._target.seek(self._at)
+            result = method(*args, **kwargs)
+            self._at = self._target.tell()
+            return result
+
+    def __iter__(self) -> Any:
+        return self
+
+    def __next__(self) -> Any:
+        if line := self.readline():
+            return line
+        raise StopIteration
+
+
+@lru_cache(1024)
+def _kind_of(cls: Any) -> str | None:
+    if issubclass(cls, list | tuple | dict):
+        return "items"
+    if any(each.__module__ == "holon_actors.typed_values.files" for each in cls.__mro__):
+        return "upload" if hasattr(cls, "_append") else None
+    is_file = cls.__module__ in ("_io", "tempfile") or hasattr(cls, "seekable")
+    if cls is _FileReader or (is_file and hasattr(cls, "__iter__")):
+        return "file"
+    if issubclass(cls, Iterator | AsyncIterator):
+        # A cursor or a subscription is passed on to be used, and not for its items.
+        is_handle = any(hasattr(cls, name) for name in ("execute", "__enter__", "__aenter__"))
+        return "iterator" if issubclass(cls, _Reader) or not is_handle else None
+    has_fields = hasattr(cls, "__dataclass_fields__") or hasattr(cls, "__pydantic_fields__")
+    return "fields" if has_fields or cls in (CallArguments, Ok) else None
+
+
+class Readers:
+    """The inputs of the readers of one value. Unless they read `together`, one after the other
+    gets the same dicts, lists and models, so that each sees what the earlier ones have changed.
+    """
+
+    def __init__(self, value: Any, label: str, together: bool) -> None:
+        self._label, self._together = label, together
+        self._starts: list[tuple[_Source, int]] = []
+        self._seen: dict[int, Maker | None] = {}
+        self._is_last = False
+        self.make = self._maker(value, 0)
+
+    def next(self, *, is_last: bool = False) -> Any:
+        """Return the input of another reader. With `is_last`, all others have finished."""
+        assert self.make is not None
+        self._is_last = is_last
+        return self.make()
+
+    def can_repeat(self, error: BaseException) -> bool:
+        """Return whether another attempt would get the whole input. If not, `error` says so."""
+        is_lost = any(source.is_lost(at) for source, at in self._starts)
+        if is_lost:
+            add_note(error, f"not retried: {_LOST}")
+        return not is_lost
+
+    def _maker(self, value: Any, depth: int) -> Maker | None:
+        kind = _kind_of(type(value))  # type: ignore[arg-type]
+        if kind is None or depth > 6:
+            return None
+        if id(value) not in self._seen:
+            self._seen[id(value)] = None  # it may contain itself
+            if kind == "iterator":
+                made = self._of_iterator(value)
+            elif kind in ("file", "upload"):
+                made = self._of_file(value) if kind == "file" else self._of_upload(value)
+            else:
+                made = self._of_container(value, kind == "fields", depth)
+            self._seen[id(value)] = made
+        return self._seen[id(value)]
+
+    def _of_iterator(self, items: Any) -> Maker | None:
+        if type(items) in _IN_MEMORY:
+            start, unused = copy(items), [items]
+            return lambda: unused.pop() if unused else copy(start)
+        is_reader = issubclass(type(items), _Reader)
+        source, at = (items._source, items._at) if is_reader else (_Source(items, self._label), 0)
+        if source.owner is not None:
+            source, at = _Source(items, self._label), 0
+        self._starts.append((source, at))
+        reader = _SyncReader if hasattr(type(items), "__next__") else _AsyncReader
+
+        def make() -> Any:
+            is_unread = source.count == at and source.end is None and source.owner is None
+            return items if self._is_last and is_unread else reader(source, at)
+
+        return make
+
+    def _of_file(self, file: Any, *, is_shared: bool = False) -> Maker | None:
+        try:
+            if not hasattr(file, "__enter__") or not file.readable():
+                return None
+            if not file.seekable():
+                return None if file.writable() else self._of_iterator(file)
+            at = file.tell()
+            is_output = file.writable() and file.seek(0, SEEK_END) == file.seek(at)
+        except ValueError:  # it is closed
+            return None
+        except (OSError, AttributeError):  # a text file has no position while it is iterated
+            return self._of_iterator(file) if isinstance(file, Iterator) else None
+        if is_output:
+            return None
+        lock = RLock()
+
+        def make() -> Any:
+            if (self._together or is_shared) and not self._is_last:
+                return _FileReader(file, at, lock)
+            with suppress(ValueError):  # the reader of a closed file gets this error itself
+                file.seek(at)
+            return file
+
+        return make
+
+    def _of_upload(self, upload: Any) -> Maker | None:
+        file_for = self._of_file(upload.file, is_shared=True)
+
+        def make() -> Any:
+            assert file_for is not None
+            if (file := file_for()) is upload.file:
+                return upload
+            made = object.__new__(type(upload))
+            vars(made).update(vars(upload), file=file, _original=upload)  # which owns the file
+            return made
+
+        return file_for and make
+
+    def _of_container(self, value: Any, has_fields: bool, depth: int) -> Maker | None:
+        if has_fields:
+            names = getattr(value, "__dict__", None) or getattr(value, "__match_args__", ())
+            entries: Any = [(name, getattr(value, name, None)) for name in names]
+        else:
+            entries = value.items() if isinstance(value, dict) else enumerate(value)
+        makers: dict[Any, Maker] = {}
+        given: dict[Any, Any] = {}
+        effort = 0
+        for key, item in entries:
+            if type(item) in _SCALARS:
+                effort += 1
+            elif (maker := self._maker(item, depth + 1)) is not None:
+                makers[key], given[key] = maker, item
+            else:
+                effort += 50 if isinstance(value, list) else 10
+            if effort > 1000 and not makers:  # much plain data is not searched to its end
+                break
+        return partial(self._filled, value, has_fields, makers, given) if makers else None
+
+    def _filled(
+        self, value: Any, has_fields: bool, makers: dict[Any, Maker], given: dict[Any, Any]
+    ) -> Any:
+        if isinstance(value, tuple):
+            items = [makers[at]() if at in makers else item for at, item in enumerate(value)]
+            return tuple.__new__(type(value), items)
+        made = copy(value) if self._together else value
+        for key, maker in makers.items():
+            with suppress(LookupError):  # what a reader has removed or replaced stays so
+                held = getattr(made, key, None) if has_fields else made[key]
+                if self._together or held is given[key]:
+                    given[key] = maker()
+                    (object.__setattr__ if has_fields else type(made).__setitem__)(
+                        made, key, given[key]
+                    )
+        return made
+
+
+def readers_of(value: Any, label: str, *, together: bool = False) -> Readers | None:
+    """Return the readers of a value, or None if it can be given to all as it is."""
+    cls: Any = type(value)
+    if cls in _SCALARS or _kind_of(cls) is None:
+        return None
+    if cls is dict or cls is list or cls is tuple:
+        items = value.values() if cls is dict else value
+        if _SCALARS.issuperset(map(type, islice(items, 1000))):
+            return None
+    readers = Readers(value, label, together)
+    return None if readers.make is None else readers
+
+
+def in_turn(value: Any, label: str) -> tuple[Any, Maker]:
+    """Return the input of a first reader, and what makes that of the second one after it."""
+    readers = readers_of(value, label)
+    if readers is None:
+        return value, lambda: value
+    return readers.next(), partial(readers.next, is_last=True)
+
+
+def inputs_for(count: int, value: Any, label: str) -> list[Any]:
+    """Return the inputs of `count` branches, which may read at the same time."""
+    readers = readers_of(value, label, together=True) if count > 1 else None
+    return [value] * count if readers is None else [readers.next() for _ in range(count)]
