@@ -23,6 +23,7 @@ from holon_actors.flows.function_calls import (
 )
 from holon_actors.flows.inputs import CALLS, CallArguments, Parameters, bind_input
 from holon_actors.flows.resources import Resource
+from holon_actors.flows.stopping import raise_if_stopped
 from holon_actors.interprocess.module_places import portable
 from holon_actors.typed_values.field_defaults import with_field_defaults
 from holon_actors.typed_values.hints import mentions
@@ -87,6 +88,7 @@ def inlined_pipe(
         at = 0
         try:
             for at, function, invoke, label, own in stages:  # noqa: B007  read by the handler
+                raise_if_stopped()
                 enter(own)
                 value = invoke(value) if type(value) in CALLS else function(value)
                 if type(value) is CoroutineType:

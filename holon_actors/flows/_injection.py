@@ -58,12 +58,20 @@ class CallResources:
             if each not in self._own:
                 instance = Instance(each, await self.open_async(each.needs, stack), self._flow)
                 self._own[each] = (
-                    await stack.enter_async_context(instance)
+                    await _enter_async(instance, stack)
                     if each.is_async
                     else stack.enter_context(instance)
                 )
             values[name] = self._own[each]
         return values
+
+
+async def _enter_async(instance: Instance, stack: AsyncExitStack) -> Any:
+    from holon_actors.flows._closing import Cleanup  # noqa: PLC0415  # loads asyncio
+
+    value = await instance.__aenter__()
+    stack.push_async_exit(lambda *error: Cleanup(instance.__aexit__(*error)))
+    return value
 
 
 def injecting(body: FunctionBody, flow: str) -> Callable[..., Any]:

@@ -19,7 +19,7 @@ from holon_actors.errors import builtin_base
 from holon_actors.flows.combinators.group import HoldingExits, original_of
 from holon_actors.flows.context import Context, context_variable
 from holon_actors.flows.errors import failure_path, set_failure_path
-from holon_actors.flows.function_calls import running_function
+from holon_actors.flows.function_calls import PLAIN_CALLS, running_function
 from holon_actors.flows.job_output import current_sink
 from holon_actors.flows.resource_set import current_resources
 from holon_actors.flows.running import (
@@ -30,6 +30,7 @@ from holon_actors.flows.running import (
     earlier_attempts,
     shared_step,
 )
+from holon_actors.flows.stopping import stops
 from holon_actors.trace_context import current_trace
 
 __all__ = ["SharedError"]
@@ -150,6 +151,7 @@ def start_for(
             context.run(current_sink.set, callers[0].get(current_sink))
     if earlier := max(caller.get(earlier_attempts, 0) for caller in callers):
         context.run(earlier_attempts.set, earlier)
+    context.run(stops.set, ())
     executions = [caller.get(current_execution) for caller in callers]
     return asyncio.get_running_loop().create_task(
         HoldingExits(_run(work, executions, open_ended)), context=context
@@ -161,6 +163,9 @@ async def _run(
 ) -> Any:
     first = next((each for each in executions if each is not None), None)
     if first is not None:
+        calls = first.host.common_resources.function_calls()
+        if calls is not PLAIN_CALLS:  # the resources around a caller may close before this run ends
+            running_function.set(calls)
         return await first.host.shared_runs.run(first, work, executions, open_ended=open_ended)
     resources = current_resources()
     if resources is None:

@@ -12,8 +12,10 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows._body import AsyncCall, Part, SyncCall, Wiring, lift
 from holon_actors.flows.errors import add_note, failure_path, set_failure_path
+from holon_actors.flows.function_calls import FunctionCalls, running_function
 from holon_actors.flows.probe import active_probe
 from holon_actors.flows.stages import summary_of
+from holon_actors.flows.stopping import raise_if_stopped, stops, without_due_stops
 
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
@@ -116,6 +118,7 @@ def locate_sync(call: SyncCall, prefix: str, child: Flow[Any, Any]) -> SyncCall:
     """Return `call` with `prefix` added to the path of its failures."""
 
     def run(value: Any) -> Any:
+        raise_if_stopped()
         try:
             return call(value)
         except Exception as error:
@@ -129,6 +132,7 @@ def locate_async(call: AsyncCall, prefix: str, child: Flow[Any, Any]) -> AsyncCa
     """Return `call` with `prefix` added to the path of its failures."""
 
     async def run(value: Any) -> Any:
+        raise_if_stopped()
         try:
             return await call(value)
         except Exception as error:
@@ -216,9 +220,18 @@ def rooted(call: Any, flow: Flow[Any, Any]) -> Any:
     return _rooted_async(call, flow) if flow.is_async else _rooted_sync(call, flow)
 
 
+def _is_cleanup() -> bool:
+    """Return whether a function calls a flow although it has to stop, as its cleanup may."""
+    is_called_by_engine = isinstance(running_function.get(), FunctionCalls)
+    return not is_called_by_engine and any(stop.applies() for stop in stops.get())
+
+
 def _rooted_sync(call: SyncCall, flow: Flow[Any, Any]) -> SyncCall:
     def root(value: Any) -> Any:
         try:
+            if stops.get() and _is_cleanup():
+                with without_due_stops():
+                    return call(value)
             return call(value)
         except Exception as error:
             note_path(error, flow)
@@ -230,6 +243,9 @@ def _rooted_sync(call: SyncCall, flow: Flow[Any, Any]) -> SyncCall:
 def _rooted_async(call: AsyncCall, flow: Flow[Any, Any]) -> AsyncCall:
     async def root(value: Any) -> Any:
         try:
+            if stops.get() and _is_cleanup():
+                with without_due_stops():
+                    return await call(value)
             return await call(value)
         except Exception as error:
             note_path(error, flow)

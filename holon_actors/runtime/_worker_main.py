@@ -21,6 +21,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
+from holon_actors.flows.stopping import Stop, stops
 from holon_actors.interprocess.error_parts import error_text, pack_error, type_name
 from holon_actors.interprocess.log_records import Levels, LogSender
 from holon_actors.interprocess.pinned_sources import pin_sources
@@ -98,6 +99,7 @@ class _Worker:
 
     def serve(self) -> None:
         """Handle requests until the engine closes the link, or terminates the process."""
+        stops.set((Stop(lambda: self._term.has_raised, in_thread=True),))
         try:
             with suppress(BrokenPipeError, ConnectionResetError):  # the engine was killed
                 self._serve()
@@ -121,6 +123,8 @@ class _Worker:
             for (body,) in self._reader.feed(data):
                 sent = self._logs.sent
                 reply = self._answer(WorkerRequest(*pickle.loads(body)))  # noqa: S301  # see processes.py
+                if self._term.has_raised:  # and the flow's cleanup has replaced it
+                    raise Terminated
                 flush_output()
                 if self._logs.sent != sent:
                     reply = reply._replace(has_logged=True)

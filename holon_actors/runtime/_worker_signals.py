@@ -28,7 +28,7 @@ class TermHandler(ParentHandler):
     def __init__(self, notice: int) -> None:
         os.set_blocking(notice, False)
         self._notice = notice
-        self._is_served = self._has_resources = False
+        self._is_served = self._has_resources = self.has_raised = False
         self.reset()  # the engine's process may ignore the signal
 
     def ignore_others(self) -> None:
@@ -52,6 +52,7 @@ class TermHandler(ParentHandler):
             return
         self.reset()
         if self._has_resources:
+            self.has_raised = True
             raise Terminated
         signal.raise_signal(signal.SIGTERM)
 

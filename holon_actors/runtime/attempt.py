@@ -15,6 +15,7 @@ from types import CoroutineType
 from typing import Any
 
 from holon_actors.flows.function_calls import PLAIN_CALLS, running_function
+from holon_actors.flows.stopping import Stop, stops
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.nesting import current_execution
 from holon_actors.runtime.planner import SlotLease
@@ -43,7 +44,7 @@ def perform(execution: Execution[Any]) -> Any:
     loop.
     """
     context = context_of(execution)
-    result = context.run(_apply, execution)
+    result = context.run(_apply, execution, (Stop(_is_withdrawn, in_thread=True),))
     if type(result) is CoroutineType:
         with asyncio.Runner() as runner:
             return runner.run(result, context=context)
@@ -61,7 +62,7 @@ async def drive(execution: Execution[Any]) -> Outcome:
         if placement is not None and placement.opens_first:
             name = execution.flow.meta.name
             await execution.host.resources.open_all_async(placement.resources, name)
-        result = _apply(execution)
+        result = _apply(execution, _ON_LOOP)
         if type(result) is CoroutineType or execution.flow.is_async:
             result = await result
     except BaseException as error:
@@ -78,8 +79,17 @@ def context_of(execution: Execution[Any]) -> Context:
     return execution.context if execution.attempts == 1 else execution.context.copy()
 
 
-def _apply(execution: Execution[Any]) -> Any:
+def _is_withdrawn() -> bool:
+    execution = current_execution.get()
+    return execution is not None and (execution.withdrawn or execution.is_stopping)
+
+
+_ON_LOOP = (Stop(_is_withdrawn),)
+
+
+def _apply(execution: Execution[Any], own_stops: tuple[Stop, ...]) -> Any:
     current_execution.set(execution)
+    stops.set(own_stops)
     placement = execution.placement
     assert placement is not None
     calls = execution.host.common_resources.function_calls()

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.flows import FlowTimeout
 from holon_actors.flows.function_calls import thread_work
 from holon_actors.flows.stages import StageCancelled
+from holon_actors.flows.stopping import Stop, stops
 from holon_actors.runtime.attempt import Outcome
 from holon_actors.runtime.errors import EngineClosed
 from holon_actors.runtime.hop_threads import CancelScope, HopThreads, current_scope
@@ -86,7 +87,7 @@ class Hops:
         scope, context = CancelScope(), copy_context()
         context.run(current_scope.set, scope)
         work = partial(_run_own_loop, call, scope) if is_async else partial(thread_work, call)
-        done = self._threads.run(partial(context.run, _attempt, work, value))
+        done = self._threads.run(partial(context.run, _attempt, partial(_in, scope, work), value))
         return await self._until(done, scope.cancel)
 
     async def in_process(self, stage: Stage, limit: Limit | None, value: Any) -> Outcome:
@@ -346,6 +347,11 @@ def _attempt(call: Call, value: Any) -> Outcome:
         return True, call(value)
     except BaseException as error:  # noqa: BLE001  # handed to the composition
         return False, error
+
+
+def _in(scope: CancelScope, work: Call, value: Any) -> Any:
+    stops.set((Stop(lambda: scope.is_cancelled, in_thread=True),))
+    return work(value)
 
 
 def _run_own_loop(call: Call, scope: CancelScope, value: Any) -> Any:

@@ -259,7 +259,7 @@ class Workload:
         if isinstance(error, WorkerCrashed):
             self.counters.worker_crashes += 1
             execution.crashes += 1
-        if execution.may_retry and self._retry(execution, error):
+        if execution.may_retry and not execution.is_stopping and self._retry(execution, error):
             return
         execution.lease = execution.stop = None
         _release_context(execution)

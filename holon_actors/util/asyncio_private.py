@@ -8,6 +8,7 @@ Other modules import them from here. The exception is the simulation's loop, whi
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import Awaitable, Callable, Sequence
 from contextvars import Context
 from functools import partial
@@ -37,7 +38,9 @@ __all__ = [
     "set_running_loop",
     "shielded_in",
     "silence_destruction",
+    "take_over",
     "task_group_in",
+    "uncancel_owner",
 ]
 
 T = TypeVar("T")
@@ -141,6 +144,19 @@ def task_group_in(frame: FrameType) -> asyncio.TaskGroup | None:
 def owner_of(group: asyncio.TaskGroup) -> asyncio.Task[Any]:
     """Return the task that has entered a group."""
     return group._parent_task  # type: ignore[attr-defined, no-any-return]
+
+
+def uncancel_owner(group: asyncio.TaskGroup) -> None:
+    """Take back the cancellation with which a failed task has woken the owner of its group in
+    `__aexit__`. Python does that itself from 3.13 on.
+    """
+    if sys.version_info < (3, 13) and group._parent_cancel_requested:  # type: ignore[attr-defined]
+        owner_of(group).uncancel()
+
+
+def take_over(future: asyncio.Future[Any]) -> None:
+    """Accept a future that a coroutine has yielded, as its task would."""
+    future._asyncio_future_blocking = False
 
 
 def is_exiting(group: asyncio.TaskGroup) -> bool:

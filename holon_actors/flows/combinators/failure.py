@@ -43,6 +43,7 @@ from holon_actors.flows.retrying import (
     is_covered,
 )
 from holon_actors.flows.stages import NO_SETTINGS
+from holon_actors.flows.stopping import cancellations, raise_if_replaced, raise_if_stopped
 from holon_actors.typed_values.setting_checks import (
     check_integer,
     invalid_setting,
@@ -148,10 +149,12 @@ class RetryBody(Body):
                             raise
                         if readers is not None and not readers.can_repeat(error):
                             raise
+                        raise_if_stopped()
                         clock = current_clock()
                         backoff = self.next_backoff(failed, error, clock.monotonic())
                     if (wait := backoff.seconds_from(unix_time())) > 0:
                         clock.sleep(wait)
+                    raise_if_stopped()
                     numbers = numbers or AttemptNumbers()
                     numbers.start_next()
             finally:
@@ -167,7 +170,7 @@ class RetryBody(Body):
         has_inner_retry = self.has_inner_retry
 
         async def run(value: Any) -> Any:
-            failed, readers = 0, readers_of(value, wiring.label)
+            failed, readers, before = 0, readers_of(value, wiring.label), cancellations()
             is_tracked = has_inner_retry or current_sink.get() is not None
             numbers = AttemptNumbers(has_inner_retry=has_inner_retry) if is_tracked else None
             try:
@@ -180,8 +183,10 @@ class RetryBody(Body):
                             raise
                         if readers is not None and not readers.can_repeat(error):
                             raise
+                        raise_if_replaced(error, before)
                         backoff = self.next_backoff(failed, error, get_running_loop().time())
                     await sleep(backoff.seconds_from(unix_time()))
+                    raise_if_stopped()
                     numbers = numbers or AttemptNumbers()
                     numbers.start_next()
             finally:
@@ -341,9 +346,11 @@ class FallbackBody(Body):
 
         async def run(value: Any) -> Any:
             value, again = in_turn(value, wiring.label)
+            before = cancellations()
             try:
                 return await first(value)
-            except Exception:  # noqa: BLE001  any failure is what it is for
+            except Exception as error:  # noqa: BLE001  any failure is what it is for
+                raise_if_replaced(error, before)
                 return await other(again())
 
         return run
@@ -413,11 +420,13 @@ class HandledBody(Body):
         call, handle = wiring.calls
 
         async def run(value: Any) -> Any:
+            before = cancellations()
             try:
                 return await call(value)
             except FlowInputError:
                 raise
             except Exception as error:  # noqa: BLE001  any failure is what it is for
+                raise_if_replaced(error, before)
                 return await handle(error)
 
         return run
@@ -476,9 +485,11 @@ class ResultBody(Body):
         async def run(value: Any) -> Any:
             if type(value) is InvalidInput:
                 return Err(value.error)
+            before = cancellations()
             try:
                 return Ok(await call(value))
             except Exception as error:  # noqa: BLE001  any failure is what it is for
+                raise_if_replaced(error, before)
                 return Err(error)
 
         return run

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows.errors import add_note
 from holon_actors.flows.results import Ok
+from holon_actors.flows.stopping import Stop, cancellations, chain, stops
 from holon_actors.util.interrupts import EXITS, is_from_user
 
 if TYPE_CHECKING:
@@ -72,19 +73,26 @@ async def gather_all(branches: Sequence[Coroutine[Any, Any, Any]]) -> list[Any]:
     """Run all branches and return their results in order. The first failure cancels the other
     branches, and its error is raised unchanged.
     """
-    from asyncio import TaskGroup  # noqa: PLC0415
+    from asyncio import CancelledError, TaskGroup, current_task  # noqa: PLC0415
+
+    from holon_actors.util.asyncio_private import uncancel_owner  # noqa: PLC0415
 
     failure: BaseExceptionGroup[BaseException] | None = None
     tasks = []
+    owner, before = current_task(), cancellations()
     try:
-        async with TaskGroup() as group:
-            tasks = [group.create_task(HoldingExits(branch)) for branch in branches]
+        with Stop(lambda: cancellations(owner) > before):  # as it is when a branch fails
+            async with TaskGroup() as group:
+                tasks = [group.create_task(HoldingExits(branch)) for branch in branches]
     except BaseExceptionGroup as errors:
         failure = errors
     if failure is None:
         return [task.result() for task in tasks]
     # Raised outside the except block, so that the group does not show up as its context.
-    raise first_of([original_of(error) for error in failure.exceptions])
+    first = first_of([original_of(error) for error in failure.exceptions])
+    if cancellations() > before:
+        uncancel_owner(group)
+    raise chain(first, CancelledError()) if cancellations() > before else first
 
 
 class FailureOrder:
@@ -157,7 +165,10 @@ async def first_success(
     """
     from asyncio import FIRST_COMPLETED, create_task, wait  # noqa: PLC0415
 
+    is_over = False
+    token = stops.set((*stops.get(), Stop(lambda: is_over)))
     tasks = [create_task(HoldingExits(branch)) for branch in branches]
+    stops.reset(token)
     running = set(tasks)
     try:
         while running:
@@ -171,6 +182,7 @@ async def first_success(
                 if isinstance(failure, EXITS):  # no failure that another branch could make up for
                     raise failure
     finally:
+        is_over = True
         for task in running:
             task.cancel()
         if running:

@@ -20,6 +20,7 @@ from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
 from holon_actors.flows.inputs import single
+from holon_actors.flows.stopping import raise_if_stopped
 from holon_actors.flows.wiring import extend_path
 from holon_actors.typed_values.setting_checks import check_integer
 
@@ -68,6 +69,7 @@ class MapBody(Body):
             results: list[Any] = []
             items = iter(items_of(value, label))
             for item in items:
+                raise_if_stopped()
                 try:
                     results.append(call(item))
                 except Exception as error:
@@ -257,6 +259,7 @@ def _each_sync(wiring: Wiring[SyncCall], part: Flow[Any, Any]) -> Callable[[int,
     label = wiring.label
 
     def each(at: int, item: Any) -> Any:
+        raise_if_stopped()
         try:
             return call(item)
         except Exception as error:
@@ -280,6 +283,7 @@ def _each_async(wiring: Wiring[AsyncCall], part: Flow[Any, Any]) -> _EachAsync:
     label = wiring.label
 
     async def each(at: int, item: Any) -> Any:
+        raise_if_stopped()
         try:
             return await call(item)
         except Exception as error:

@@ -16,6 +16,7 @@ from holon_actors.flows.combinators.basic import identity
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.flow import Flow, P, SyncFlow, SyncFunction, build
 from holon_actors.flows.generators import closing_inputs
+from holon_actors.flows.stopping import raise_if_stopped
 from holon_actors.flows.wiring import extend_path
 
 A = TypeVar("A")
@@ -89,6 +90,7 @@ class PipeBody(Body):
             at = 0
             try:
                 for at, call in stages:  # noqa: B007  read by the handler
+                    raise_if_stopped()
                     value = call(value)
             except Exception as error:
                 locate(error, at)
@@ -105,6 +107,7 @@ class PipeBody(Body):
             at = 0
             try:
                 for at, call in stages:  # noqa: B007  read by the handler
+                    raise_if_stopped()
                     value = await call(value)
             except Exception as error:
                 extend_path(error, f"{label}[{self.first + at}]/", self.stages[at])

@@ -15,6 +15,7 @@ from holon_actors.flows.combinators.group import HoldingExits, original_of
 from holon_actors.flows.combinators.waiting import AroundBody, called_as_its_part
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, P, SyncFunction
+from holon_actors.flows.stopping import chain, stops
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -29,6 +30,7 @@ class ShieldBody(AroundBody):
         (call,) = wiring.calls
 
         async def protected(value: Any) -> Any:
+            stops.set(())
             return await call(value)
 
         async def run(value: Any) -> Any:
@@ -40,7 +42,8 @@ class ShieldBody(AroundBody):
                 except asyncio.CancelledError as error:
                     cancellation = error
             if not work.cancelled() and (failure := work.exception()) is not None:
-                raise original_of(failure)
+                failure = original_of(failure)
+                raise failure if cancellation is None else chain(failure, cancellation)
             if cancellation is not None:
                 raise cancellation
             return work.result()

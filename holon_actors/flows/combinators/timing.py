@@ -27,6 +27,8 @@ from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import FlowTimeout
 from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, SyncFlow, SyncFunction, build
 from holon_actors.flows.shape import is_generator
+from holon_actors.flows.stages import StageCancelled
+from holon_actors.flows.stopping import Stop
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -89,7 +91,13 @@ class TimeoutBody(Body):
         def run(value: Any) -> Any:
             clock = current_clock()
             started = clock.monotonic()
-            result = call(value)
+            with Stop(lambda: clock.monotonic() - started > limit_s, in_thread=True) as stop:
+                try:
+                    result = call(value)
+                except StageCancelled as error:
+                    if stop.applies():
+                        raise FlowTimeout(name, limit_s) from error.__context__
+                    raise
             if (used_s := clock.monotonic() - started) > limit_s:
                 raise FlowTimeout(name, limit_s)
             return self._limited(result, used_s) if has_items else result
@@ -122,7 +130,8 @@ class TimeoutBody(Body):
             try:
                 async with limit:
                     try:
-                        return await call(value)
+                        with Stop(limit.expired):
+                            return await call(value)
                     except asyncio.CancelledError:
                         is_cancelled = True  # before Python 3.11.3, the TimeoutError has no cause
                         raise
@@ -151,8 +160,8 @@ def timeout(f: Callable[P, B], seconds: Duration) -> SyncFunction[P, Several, B]
 def timeout(f: Callable[..., Any], seconds: Duration) -> Any:
     """Run `f`, and fail with `FlowTimeout` if it takes longer than `seconds`.
 
-    An async `f` is cancelled at its next await. A sync `f` cannot be interrupted: it runs to
-    completion, and then the time is checked. The `timeout=` of an engine does more: with
+    An async `f` is cancelled at its next await. A sync function cannot be interrupted: it runs to
+    completion, but no further stage or attempt starts. The `timeout=` of an engine does more: with
     `isolation="thread"` the caller gets the error in time, and with `isolation="process"` the
     worker process is killed as well. The time of a generator is that of making all its items.
 
