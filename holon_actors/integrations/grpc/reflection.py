@@ -36,7 +36,11 @@ from holon_actors.typed_values.requests import request_value, with_unset_where
 __all__ = ["Method", "Service"]
 
 _REFLECTION = "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo"
-_OPTIONS = [("grpc.max_receive_message_length", -1)]  # a result has the size that it has
+_OPTIONS = [
+    ("grpc.max_receive_message_length", -1),  # a result has the size that it has
+    # Without a retry policy from DNS, gRPC repeats only a call that no server has read.
+    ("grpc.service_config_disable_resolution", 1),
+]
 
 
 class Method:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from errno import ECONNREFUSED
@@ -43,6 +44,7 @@ T = TypeVar("T")
 
 TIMEOUT_S = 30.0
 _EVENTS = "text/event-stream"
+_PATH_FIELD = re.compile(r"\{\w+(:path)?\}")
 _WITHOUT_BODY = ("GET", "DELETE")
 _PAUSE_S = 0.2  # where the server names none
 _POLL_MAX_S = 1.0
@@ -78,6 +80,8 @@ class _Request:
         self.ends_at = asyncio.get_running_loop().time() + timeout_s
         self.key = key
         self.again = again
+        self.is_repeatable = key is not None  # also if it may have been handled
+        self.redirect: aiohttp.ClientResponse | None = None  # the last one of this attempt
         self.accept = accept
 
     def take(self, sent: Any, operation: Operation | None = None) -> None:
@@ -85,7 +89,7 @@ class _Request:
         if sent is NO_INPUT:
             return
         if self.method in _WITHOUT_BODY:
-            self.query = _query_of(sent or {}, operation)
+            self.query = _query_of(self.path, sent or {}, operation)
         elif sent is None and operation is not None:
             self.body = served_json(operation.body_for_none()).encode()
         else:
@@ -94,21 +98,74 @@ class _Request:
     def depends_on_schema(self, sent: Any) -> bool:
         """Return whether only the server's schema tells how to send these JSON values."""
         if self.method in _WITHOUT_BODY:
-            return None in (sent or {}).values() or has_unset(sent)
+            return has_unset(sent) or not all(map(_is_plain_text, (sent or {}).values()))
         return sent is None or has_unset(sent)
 
     @property
     def left_s(self) -> float:
         return max(0.0, self.ends_at - asyncio.get_running_loop().time())
 
+    def may_repeat(self, error: HttpCallError | HttpServerUnreachable) -> bool:
+        """Return whether another attempt may succeed, and cannot run the flow a second time."""
+        if isinstance(error, HttpServerUnreachable):
+            has_not_started = _was_refused(error)
+        elif not (has_not_started := error.code in _AGAIN) and not _is_of_proxy(error):
+            return False
+        # A redirect may be the flow's result. What follows it is about another request.
+        return self.again and (self.is_repeatable or (has_not_started and self.redirect is None))
 
-def _query_of(fields: Any, operation: Operation | None) -> list[tuple[str, str]]:
+    async def send_once(
+        self, sent: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
+    ) -> aiohttp.ClientResponse:
+        """A middleware of aiohttp, which by itself follows redirects, and repeats a GET, PUT or
+        DELETE whose connection broke.
+        """
+        import aiohttp  # noqa: PLC0415  # an extra, which is there
+
+        if self.redirect is not None and self._loses_input(self.redirect, sent):
+            status = self.redirect.status
+            text = f"{self.path}: the {status} redirect to {sent.url.with_query(None)}"
+            raise HttpCallError(f"{text} would drop the input", status, Code.FAILED)
+        try:
+            response = await send(sent)
+        except aiohttp.ClientConnectorError:
+            raise
+        except (aiohttp.ClientOSError, aiohttp.ServerDisconnectedError) as error:
+            raise aiohttp.ClientConnectionError(str(error)) from error
+        if 300 <= response.status < 400:
+            self.redirect = response
+        return response
+
+    def _loses_input(self, redirect: aiohttp.ClientResponse, sent: aiohttp.ClientRequest) -> bool:
+        """Return whether a redirect asks for the same flow elsewhere, without its input."""
+        old, new = redirect.url.with_query(None), sent.url.with_query(None)
+        is_moved = old != new and new.path.rstrip("/").endswith(old.path.rstrip("/"))
+        if self.body is not None and sent.method != redirect.method:
+            return redirect.status == 301 or (is_moved and redirect.status == 302)
+        return is_moved and redirect.status != 303 and bool(self.query) and not sent.url.query
+
+
+def _is_plain_text(value: Any) -> bool:
+    """Return whether a query field is read in one way, whatever the type of its parameter."""
+    if not isinstance(value, str):
+        return not isinstance(value, list | dict | None)
+    try:
+        json.loads(value)
+    except (ValueError, RecursionError):
+        return value != ""
+    return False
+
+
+def _query_of(path: str, fields: Any, operation: Operation | None) -> list[tuple[str, str]]:
     query = []
     for name, value in served_plain(fields).items():
-        if value is None:
-            query += [] if operation is None else operation.query_for_none(name)
+        if operation is not None and not _is_plain_text(value):
+            query += operation.query_for(name, value)
             continue
-        items = [each for each in value if each is not None] if isinstance(value, list) else [value]
+        items = value if isinstance(value, list) else [value]
+        if not items or None in items:
+            reason = "a query cannot hold None or an empty list, as the server has no schema for it"
+            raise FlowInputError(path, name, reason)
         query += [(name, each if isinstance(each, str) else json.dumps(each)) for each in items]
     return query
 
@@ -118,11 +175,12 @@ class HttpClient(ClosedByBlock):
 
     The client retries a call that the server has not started, or whose connection was refused,
     until the call times out. It also retries a call whose connection broke, if the call has an
-    idempotency key: the flow still runs only once. Use the client in `async with`, or call `close`
-    when you are done.
+    idempotency key: the flow still runs only once. The same goes for a proxy's 503, and for a
+    failure after a redirect. Use the client in `async with`, or call `close` when you are done.
 
-    `headers` are sent with each call. `tls` is an `ssl.SSLContext`, for a private certificate
-    authority or a client certificate.
+    `headers` are sent with each call, and so are the cookies that a server with a host name has
+    set: do not share a client between users. `tls` is an `ssl.SSLContext`, for a private
+    certificate authority or a client certificate.
     """
 
     def __init__(
@@ -170,26 +228,38 @@ class HttpClient(ClosedByBlock):
 
         Raises `HttpCallError`, `HttpCallTimeout` and `HttpServerUnreachable`.
         """
+        request = _Request(path, to_seconds("timeout", timeout), idempotency_key, again)
+        await self._fill(request, data)
+        return await self._call(request)
 
+    async def _get(self, path: str, timeout_s: float, *, again: bool = True) -> Any:
+        """Return a page of the server itself, which runs no flow."""
+        request = _Request(f"GET {path}", timeout_s, None, again)
+        request.is_repeatable = True
+        return await self._call(request)
+
+    async def _call(self, request: _Request) -> Any:
         async def read(response: aiohttp.ClientResponse) -> Any:
             async with response:
                 content = await response.read()
             if "Content-Disposition" in response.headers:  # a `FileResponse`
                 return content
-            value = _value_of(path, response.status, response.content_type, content)
+            value = _value_of(request.path, response.status, response.content_type, content)
             is_job = response.status == 202 and "/jobs/" in response.headers.get("Location", "")
             # A flow's own `Response` may have this status and such a location too.
             is_job = is_job and isinstance(value, dict) and value.keys() >= {"id", "flow", "status"}
             return _Job(value) if is_job else value
 
-        request = _Request(path, to_seconds("timeout", timeout), idempotency_key, again)
-        await self._fill(request, data)
         found = await self._answered(request, read)
         return await self._result_of(request, found.fields) if isinstance(found, _Job) else found
 
     async def _fill(self, request: _Request, data: Any) -> None:
         """Put an input in a request. Raises `HttpCallError` if the request cannot hold it."""
         try:
+            if not {".", ".."}.isdisjoint(request.path.split("/")):
+                raise FlowInputError(request.path, None, 'a path cannot hold "." or ".."')
+            if type(data) is not Args and _PATH_FIELD.search(request.path):
+                data = await self._with_path_fields(request, data)
             if type(data) is Args:
                 request.target, request.query, body = (await self._operation(request)).place(data)
                 request.take(body)
@@ -197,6 +267,14 @@ class HttpClient(ClosedByBlock):
                 await self._fill_plain(request, data)
         except FlowInputError as error:
             raise HttpCallError(str(error), 422, Code.INVALID_INPUT) from None
+
+    async def _with_path_fields(self, request: _Request, data: Any) -> Any:
+        """Return the input for a path with braces, which may also be a part of a value."""
+        if not (await self._operation(request)).lacks_path_fields:
+            return data
+        if not isinstance(data, Mapping):
+            raise FlowInputError(request.path, None, "fill in the path, or pass a dict or Args")
+        return Args(**data)
 
     async def _fill_plain(self, request: _Request, data: Any) -> None:
         if request.method in _WITHOUT_BODY and not isinstance(data, Mapping | None):
@@ -209,7 +287,7 @@ class HttpClient(ClosedByBlock):
                 with suppress(FlowInputError):
                     operation = await self._operation(request)
             except HttpCallError as error:
-                if error.code in (*_AGAIN, Code.TIMED_OUT):
+                if error.code in (*_AGAIN, Code.TIMED_OUT) or _is_of_proxy(error):
                     raise
         request.take(sent if operation is None else operation.with_needed_unset(sent), operation)
 
@@ -226,9 +304,7 @@ class HttpClient(ClosedByBlock):
     async def _document_for(self, request: _Request) -> Any:
         now = asyncio.get_running_loop().time()
         if now >= self._document_ends_at:
-            document = await self.call(
-                "GET /openapi.json", timeout=request.left_s, again=request.again
-            )
+            document = await self._get("/openapi.json", request.left_s, again=request.again)
             if not (isinstance(document, dict) and "paths" in document):
                 text = f"{request.path}: Args needs the server's OpenAPI document, and it has none"
                 raise HttpCallError(text, 404, Code.NOT_FOUND)
@@ -237,7 +313,7 @@ class HttpClient(ClosedByBlock):
 
     async def _result_of(self, request: _Request, job: dict[str, Any]) -> Any:
         """Poll a job until it has finished or paused."""
-        path, pause_s = f"GET /jobs/{job['id']}", _PAUSE_S / 4
+        path, pause_s = f"/jobs/{job['id']}", _PAUSE_S / 4
         while "result" not in job:
             if "error" in job:
                 raise _error_of(request.path, None, {}, json.dumps(job["error"]).encode())
@@ -245,7 +321,7 @@ class HttpClient(ClosedByBlock):
             pause_s = min(2 * pause_s, _POLL_MAX_S)
             try:
                 with suppress(HttpServerUnreachable):  # the job outlives its server
-                    job = await self.call(path, timeout=request.left_s)
+                    job = await self._get(path, request.left_s)
             except HttpCallTimeout:
                 request.ends_at = 0.0
             if not request.left_s and job.keys().isdisjoint(("result", "error")):
@@ -302,12 +378,11 @@ class HttpClient(ClosedByBlock):
                         return await read(await self._attempt(request))
             except HttpCallError as error:
                 pause_s = error.retry_after or _PAUSE_S
-                if not request.again or error.code not in _AGAIN or request.left_s <= pause_s:
+                if not request.may_repeat(error) or request.left_s <= pause_s:
                     raise
             except HttpServerUnreachable as error:
                 pause_s = _PAUSE_S
-                is_safe = request.key is not None or _was_refused(error)
-                if not request.again or not is_safe or request.left_s <= 2 * pause_s:
+                if not request.may_repeat(error) or request.left_s <= 2 * pause_s:
                     raise
             await asyncio.sleep(pause_s)
 
@@ -341,13 +416,14 @@ class HttpClient(ClosedByBlock):
         trace = current_trace.get()
         if trace is not None:
             headers |= trace.headers()
-        path = request.path
+        path, request.redirect = request.path, None
         response = await self._opened().request(
             request.method,
             f"{self._url}/{request.target.lstrip('/')}",
             params=request.query,
             data=request.body,
             headers=headers,
+            middlewares=(request.send_once,),
         )
         if response.ok:
             return response
@@ -365,6 +441,11 @@ class HttpClient(ClosedByBlock):
         """Close the connections."""
         if (session := self._sessions.get()) is not None:
             await session.close()
+
+
+def _is_of_proxy(error: HttpCallError) -> bool:
+    """Return whether an error is a 503 that does not say what became of the call."""
+    return error.status == 503 and error.instance is None
 
 
 def _was_refused(error: HttpServerUnreachable) -> bool:

@@ -79,6 +79,7 @@ class Operation:
     ) -> None:
         self._path = path
         self._in_path = in_path
+        self.lacks_path_fields = not in_path.keys() >= {*_FIELD.findall(path)}
         listed = described.get("parameters", ())
         self._fields = {
             each["name"]: each for each in listed if each.get("in") in ("path", "query")
@@ -109,10 +110,14 @@ class Operation:
         first = next(iter(self._body.get("properties", ())), None)
         return {first: None} if has_names and first is not None else None
 
-    def query_for_none(self, name: str) -> list[tuple[str, str]]:
-        """Return the query for a field that is None. It is empty if the field takes no None, or if
-        that is its default. Raises `FlowInputError`.
+    def query_for(self, name: str, value: Any) -> list[tuple[str, str]]:
+        """Return the query for a field of a plain input. For None it is empty if the field takes no
+        None, or if that is its default. Raises `FlowInputError`.
         """
+        if isinstance(value, str) and self._texts(name, value) is None:
+            return [(name, value)]  # the text of a value, as for `int | None`
+        if value is not None:
+            return self._query(name, value)
         schema = (self._members() | self._schemas).get(name)
         if schema is None or not _takes_none(schema):
             return []

@@ -158,10 +158,11 @@ def _spread(seconds: float) -> int:
 
 def code_of(status: int, kind: str) -> Code:
     """Return what became of a call, as its problem tells."""
-    name = kind.rpartition(":")[2]
-    known_names = {code.value: code for code in Code}
-    if name in known_names:
-        return known_names[name]
+    known_names = {f"urn:holon:{code.value}": code for code in Code}
+    if kind in known_names:
+        return known_names[kind]
+    if status in (409, 503) and not kind.startswith("urn:holon:"):  # the flow may have started
+        return Code.OUTCOME_UNKNOWN if status == 503 else Code.REJECTED
     return next((code for code, known in CODES.items() if known == status), Code.FAILED)
 
 
