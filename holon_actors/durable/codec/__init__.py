@@ -1,7 +1,13 @@
 """Converts values, errors and inputs to the bytes in a store, and computes their digests."""
 
 from holon_actors.durable.codec import values
-from holon_actors.durable.codec.digests import globals_named, input_digest, names_in, value_digest
+from holon_actors.durable.codec.digests import (
+    globals_named,
+    input_digest,
+    names_in,
+    value_digest,
+    wire_digest,
+)
 from holon_actors.durable.codec.histories import Histories
 from holon_actors.durable.codec.job_input import encode_input, plain_form
 from holon_actors.durable.codec.output_values import OutputCodec
@@ -28,4 +34,5 @@ __all__ = [
     "plain_form",
     "value_digest",
     "values",
+    "wire_digest",
 ]

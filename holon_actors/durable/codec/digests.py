@@ -32,6 +32,7 @@ from uuid import UUID
 
 from holon_transports import CodecError
 from holon_transports.codec.adapters import adapter_for
+from holon_transports.codec.registry import wire_name
 from msgpack import ExtType, Packer
 
 from holon_actors.durable.codec.histories import ITEMS_MIN, Histories, ItemReader, Piece
@@ -42,8 +43,9 @@ from holon_actors.flows.schema import ExternalInput
 from holon_actors.flows.shape import entry_of
 from holon_actors.interprocess.error_parts import error_text
 from holon_actors.util.lazy_items import with_lists
+from holon_actors.util.wire_names import stable_name
 
-__all__ = ["globals_named", "input_digest", "names_in", "value_digest"]
+__all__ = ["globals_named", "input_digest", "names_in", "value_digest", "wire_digest"]
 
 
 _SIZE = 16
@@ -83,6 +85,7 @@ _CONSTANT_CLASSES = (
 Reducer = Callable[[Any, int], Any]
 
 _histories: ContextVar[Histories | None] = ContextVar("histories", default=None)  # in a digest
+_has_names = ContextVar("has_names", default=False)  # in `wire_digest`
 
 
 # Packs and hashes the content of a value, which `digests` defines. The bytes must never change.
@@ -202,6 +205,31 @@ def value_digest(value: object) -> bytes:
         return _value_digest(value)
     except CodecError as error:
         return _value_digest(_with_lists(value, error))
+
+
+def wire_digest(value: object) -> bytes:
+    """Return a digest that also has the wire name of each class in a value. Raises `CodecError`."""
+    digest: bytes = _with_names(value_digest, value)
+    return digest
+
+
+def _with_names(function: Callable[[Any], Any], value: object) -> Any:
+    context = Context()
+    context.run(_has_names.set, True)
+    return context.run(function, value)
+
+
+def _of_class(cls: type, content: Any) -> Any:
+    """Return the content of an object, with the name of its class if the digest has those."""
+    if not _has_names.get() or not (issubclass(cls, Enum) or _is_record(cls)):
+        return content
+    name = wire_name(cls) or stable_name(cls)
+    module, _, rest = name.partition(".")
+    if module in ("__main__", "__mp_main__"):  # another process imports the script
+        script = sys.modules.get(module)
+        stem = PurePath(getattr(script, "__file__", module)).stem
+        name = f"{getattr(getattr(script, '__spec__', None), 'name', stem)}.{rest}"
+    return tagged("class", name, content)
 
 
 def _value_digest(value: object) -> bytes:
@@ -337,21 +365,23 @@ class _Default:
     """The default of a field or parameter. `opaque` is the value if it has no content."""
 
     def __init__(self, value: Any = _NOTHING, *, empty_of: type | None = None) -> None:
-        self.opaque = self._content = _NOTHING
+        self.opaque = self._content = self._named_content = _NOTHING
         self._empty_of = empty_of  # a class whose value is the default if all its fields are
         if value is not _NOTHING:
             try:
                 self._content = Context().run(_checked, "", value)  # it is no job's history
+                self._named_content = _with_names(partial(_checked, ""), value)
             except CodecError:
                 self.opaque = value
 
     def matches(self, value: Any, content: Any) -> bool:
         """Return whether a value with this content is the default."""
         if self._empty_of is not None:
-            return type(value) is self._empty_of and content == {}
-        if [content] != [self._content]:  # in lists, where NaN equals itself
+            return type(value) is self._empty_of and content == _of_class(self._empty_of, {})
+        own = self._named_content if _has_names.get() else self._content
+        if [content] != [own]:  # in lists, where NaN equals itself
             return False
-        return content is self._content or packed(content) == packed(self._content)
+        return content is own or packed(content) == packed(own)
 
 
 def _factory_default(factory: Any) -> _Default | None:
@@ -449,7 +479,8 @@ def _content(value: Any, depth_left: int) -> Any:
         return value
     if depth_left <= 0:
         raise CodecError(f"it contains itself, or has more than {_DEPTH_MAX} levels")
-    return _reducer_for(cls)(value, depth_left - 1)
+    content = _reducer_for(cls)(value, depth_left - 1)
+    return _of_class(cls, content) if _has_names.get() else content
 
 
 def _float(value: Any, depth_left: int) -> float:

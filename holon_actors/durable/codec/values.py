@@ -62,10 +62,12 @@ __all__ = [
     "load",
     "load_as",
     "load_error",
+    "load_event",
     "load_exact",
     "load_for_caller",
     "load_for_operator",
     "load_input",
+    "load_message",
     "load_plain",
     "load_untyped",
     "plain_of_dumped",
@@ -300,6 +302,16 @@ def load(data: bytes) -> Any:
 def load_exact(data: bytes) -> Any:
     """Return a stored value as `load` does, but raise `CodecError` rather than drop a field."""
     return _load(data, "exact")
+
+
+def load_message(data: bytes) -> Any:
+    """Return a stored value as `load` does, but raise `CodecError` if a field was renamed."""
+    return _load(data, "message")
+
+
+def load_event(data: bytes) -> Any:
+    """Return a stored value, with a dict for each object that `load_message` would reject."""
+    return _load(data, "event")
 
 
 def has_classes(data: bytes) -> bool:

@@ -108,7 +108,7 @@ class HeldAsks(Generic[T]):
 
 def _first_reply(ask: AskEntity, used: UsedId) -> Reply:
     """Return the reply to an ask whose id has been used."""
-    if used.digest != ask.digest:
+    if not used.is_for(ask.digest, ask.wire_digest):
         return failed(reused(ask.id or ""))
     if used.reply is None:
         return failed(reused(ask.id or "", "a send, which has no reply"))
@@ -266,7 +266,7 @@ class Asks:
             sender = None if ask.sender is None else [*ask.sender]
             now = self._host.connection.now()
             stored = Stored(
-                ask.data, now, sender, id=given_id, version=ask.version, trace=ask.trace
+                ask.data, now, sender, None, given_id, ask.version, ask.trace, ask.wire_digest
             )
             activation.add_dead_letter("ask", stored, error, ask.crashes)
         self._reply(turn, failed(error))
@@ -315,7 +315,7 @@ class Asks:
     def _conclude(self, turn: Turn, handled: Handled) -> None:
         ask = turn.ask
         activation = self._activation
-        used = UsedId(ask.digest, handled.reply, ask.job)
+        used = UsedId(ask.digest, handled.reply, ask.job, wire_digest=ask.wire_digest)
         is_changed = activation.apply(handled)
         if ask.id is not None and turn.id_key is not None:
             activation.use_id(turn.id_key, used)

@@ -40,11 +40,14 @@ class NewReminder(NamedTuple):
 
 
 class Effects:
-    """The effects of one turn. `name_of` returns the name under which a flow is registered."""
+    """The effects of one turn. `name_of` returns the name under which a flow is registered, and
+    `version_of` the version of an entity class of this host, or 0.
+    """
 
     __slots__ = (
         "_name_of",
         "_rng",
+        "_version_of",
         "entity",
         "events",
         "is_deleted",
@@ -56,7 +59,11 @@ class Effects:
     )
 
     def __init__(
-        self, entity: Name, rng: random.Random, name_of: Callable[[object], str | None]
+        self,
+        entity: Name,
+        rng: random.Random,
+        name_of: Callable[[object], str | None],
+        version_of: Callable[[str], int],
     ) -> None:
         self.entity = entity
         self.is_open = True  # the handler has not returned
@@ -68,12 +75,14 @@ class Effects:
         self.trace: list[str] | None = None  # of the turn, for its messages and reminders
         self._rng = rng
         self._name_of = name_of
+        self._version_of = version_of
 
     def __bool__(self) -> bool:
         return bool(self.messages or self.reminders or self.jobs or self.events or self.is_deleted)
 
     def send(self, to: Name, message: object, version: int) -> None:
         """See `Entity.send`."""
+        version = version or self._version_of(to.type)
         self.messages.append(NewMessage(to, values.dump(message), version))
 
     def emit(self, event: object) -> None:

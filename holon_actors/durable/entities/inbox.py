@@ -30,6 +30,8 @@ if TYPE_CHECKING:
 __all__ = ["PAGE", "CheckInbox", "Inbox", "message_of"]
 
 PAGE = 64  # turns, after which the inbox is read again
+_FIRST_PAGE = 4  # messages, which show how large those of a backlog are
+_PAGE_BYTES = 8 * 1024 * 1024
 _PAGE_S = 1.0
 _PAGE_WITH_ASKS_S = 0.05
 _MARKERS_MAX = 1_000
@@ -81,6 +83,7 @@ class Inbox:
         self._activation = activation
         self._buffer = activation.buffer
         self._host = activation.host
+        self._page_size = _FIRST_PAGE
         self._markers: dict[bytes, None] = {}  # deleted once all that they announce is handled
 
     def check_soon(self, key: bytes | None = None) -> None:
@@ -130,7 +133,7 @@ class Inbox:
         """Return the next messages, or None if the entity is lost."""
         name = self._buffer.name
         failure = self._buffer.head.failure
-        ranges = [keys.only(name.head), keys.under(name.inbox, PAGE)]
+        ranges = [keys.only(name.head), keys.under(name.inbox, self._page_size)]
         if failure is not None and failure[0].startswith(name.inbox):
             ranges.append(keys.only(failure[0]))
         snapshot = await self._host.reads.read(*ranges)
@@ -140,7 +143,11 @@ class Inbox:
         first = [row for found in failed for row in found]
         ordered = [*first, *(row for row in rows if row not in first)]
         messages = deque(_Due(row.key, Stored.of(row.value)) for row in ordered)
-        later_at = messages[-1].stored.sent_at if len(rows) == PAGE else inf
+        later_at, fitting = inf, _FIRST_PAGE
+        if len(rows) == self._page_size:
+            later_at = messages[-1].stored.sent_at
+            fitting = _PAGE_BYTES // max(len(row.value) for row in rows)
+        self._page_size = max(1, min(PAGE, fitting))
         id_keys = [name.id_key(each.stored.id[0]) for each in messages if each.stored.id]
         id_rows = (await self._host.reads.read(*map(keys.only, id_keys))).rows if id_keys else ()
         return _Page(snapshot.now, messages, later_at, dict(zip(id_keys, id_rows, strict=True)))
@@ -225,7 +232,7 @@ class Inbox:
         if due.reminder is None:
             self._markers.pop(entity_layouts.marker_of(self._buffer.name, due.key), None)
         if due.stored.id is not None:
-            self._renew_id(SendId(*due.stored.id), due.stored.sent_at, is_applied=is_applied)
+            self._renew_id(SendId(*due.stored.id), due.stored, is_applied=is_applied)
 
     # --- ids ---
 
@@ -236,7 +243,7 @@ class Inbox:
         if used is None or (used.reply is None and not used.is_applied):
             return False
         without_id = due._replace(stored=replace(due.stored, id=None))
-        if used.digest == given.digest:
+        if used.is_for(given.digest, due.stored.wire_digest):
             self._consume(without_id, page, is_applied=False)
         else:
             self._give_up(without_id, page, reused(given.id), attempts=1)
@@ -244,14 +251,14 @@ class Inbox:
             self._buffer.put(entity_layouts.id_expiry(key, given.expires_at), None)
         return True
 
-    def _renew_id(self, given: SendId, sent_at: float, *, is_applied: bool) -> None:
+    def _renew_id(self, given: SendId, stored: Stored, *, is_applied: bool) -> None:
         """Keep the id for the retention of this host, or a longer one that its sender has set."""
         key = self._buffer.name.id_key(given.id)
         if given.expires_at is not None:
             self._buffer.put(entity_layouts.id_expiry(key, given.expires_at), None)
-        used = UsedId(given.digest, None, given.job, is_applied)
+        used = UsedId(given.digest, None, given.job, is_applied, stored.wire_digest)
         until = given.expires_at or 0.0
-        is_default = round(until - sent_at) == _DEFAULT_RETENTION_S
+        is_default = round(until - stored.sent_at) == _DEFAULT_RETENTION_S
         self._activation.use_id(key, used, 0.0 if is_default else until)
 
     # --- failures ---

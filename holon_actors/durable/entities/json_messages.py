@@ -38,5 +38,5 @@ def _no_ref(address: str) -> Any:
 
 def load_ask(data: bytes, entity_class: type | None) -> Any:
     """Return the message of an ask. Raises `CodecError` and `MessageRejected`."""
-    loaded = values.load(data)
+    loaded = values.load_message(data)
     return loaded.built(entity_class) if type(loaded) is JsonMessage else loaded

@@ -71,6 +71,7 @@ class AskEntity(Request[Reply]):
     version: int = 0  # of the entity's class, in the code of the caller
     crashes: int = 0  # the hosts that were lost during earlier attempts
     trace: list[str] | None = None  # traceparent, tracestate and baggage
+    wire_digest: bytes = b""  # see `UsedId`
 
 
 # Each ask makes one of both, and a frozen `@message` takes several times as long to make.

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeVar, get_args, get
 
 from holon_actors.actors import Request, register_message
 from holon_actors.durable.client import Driver, JobStore, check_id
-from holon_actors.durable.codec import values
+from holon_actors.durable.codec import values, wire_digest
 from holon_actors.durable.connection import StoreConnection, current_engine
 from holon_actors.durable.entities.sends import (
     SendMark,
@@ -71,6 +71,13 @@ class CallOptions:
     after: Sequence[SendMark] = ()  # the caller's sends, for an ask
     sent: Sequence[Sent] = ()  # where a send notes its time
     job: str | None = None
+    has_step_id: bool = False  # no other message can have it, though a deploy may move a class
+
+    def digests_of(self, message: object) -> tuple[bytes, bytes]:
+        """Return the `digest` and the `wire_digest` for a `UsedId`."""
+        if self.id is None:
+            return b"", b""
+        return digest_of(message), b"" if self.has_step_id else wire_digest(message)
 
 
 # Those of an ask or a send in a job. They are no part of the step's input.
@@ -262,7 +269,7 @@ class EntityRef:
         call = StagedSend(self.type, self.key, stored, None, b"", engine._retention_s)
         if message_id is not None:
             call.id = checked_text("send(id)", message_id)
-            call.digest = digest_of(message)
+            call.digest, call.wire_digest = digest_of(message), wire_digest(message)
         await engine._stage("send", connection, [call])
 
     async def _send(self, message: object, message_id: str | None, of_caller: Sent) -> None:
@@ -368,9 +375,9 @@ def _other_loop(engine: EntityEngine) -> asyncio.AbstractEventLoop | None:
     return loop
 
 
-def load_with_refs(data: bytes, engine: EntityEngine) -> Any:
+def load_with_refs(data: bytes, engine: EntityEngine, *, is_event: bool = False) -> Any:
     """Return a stored value whose references use an engine."""
-    value = values.load_as(data, Any)
+    value = values.load_event(data) if is_event else values.load_as(data, Any)
     if b"EntityRef" in data:
         for ref in refs_in(value):
             vars(ref)["_bound"] = engine
@@ -417,7 +424,7 @@ def _step_flow(entity_type: str, verb: str) -> Flow[Any, Any]:
         step = current_step.get()
         assert step is not None
         router = ref._engine._entities.router
-        options = replace(given, id=given.id or step.key, job=step.job_id)
+        options = replace(given, id=given.id or step.key, job=step.job_id, has_step_id=not given.id)
         return await getattr(router, verb)(ref._name, message, options)
 
     made: Flow[Any, Any] = flow(internal(run), name=f"{entity_type}.{verb}", isolation="loop")

@@ -38,7 +38,7 @@ from holon_actors.durable.entities.messages import (
 )
 from holon_actors.durable.entities.placement import HostInfo, Hosts
 from holon_actors.durable.entities.refs import CallOptions, EntityEngine, load_with_refs
-from holon_actors.durable.entities.sends import RecentSends, SendMark, digest_of, stored_message
+from holon_actors.durable.entities.sends import RecentSends, SendMark, stored_message
 from holon_actors.durable.entities.states import EntityType
 from holon_actors.durable.entities.used_ids import reused
 from holon_actors.durable.entities.waits import ClosingWaits, Deadlines, RemoteCalls
@@ -78,7 +78,7 @@ class _Search:
     name: Name
     data: bytes
     id: str | None
-    digest: bytes
+    digests: tuple[bytes, bytes]
     job: str | None
     sender: tuple[str, str] | None
     after_sends: bool
@@ -167,7 +167,7 @@ class Router:
             name,
             values.dump(message),
             options.id,
-            b"" if options.id is None else digest_of(message),
+            options.digests_of(message),
             options.job,
             None if options.sender is None else (options.sender.type, options.sender.key),
             bool(marks) or options.job is not None or recent is not None,
@@ -257,7 +257,7 @@ class Router:
             number,
             remaining_s,
             search.id,
-            search.digest,
+            search.digests[0],
             search.job,
             search.sender,
             search.after_sends,
@@ -265,6 +265,7 @@ class Router:
             search.version,
             len(search.lost),
             None if trace is None else trace._parts(),
+            search.digests[1],
         )
         return search.last
 
@@ -293,7 +294,7 @@ class Router:
         snapshot = await self.connection.read(ranges)
         heads, leases, *applied = snapshot.rows
         for used in (UsedId.of(row.value) for rows in applied for row in rows):
-            if last is not None and used.digest == last.digest and used.reply is not None:
+            if used.is_for(*search.digests) and used.reply is not None:
                 return Reply("ok", used.reply)  # an earlier attempt was applied
         head = EntityHead.of(heads[0].value) if heads else EntityHead(*name)
         hosts = Hosts(Lease.of(row.value) for row in leases)
@@ -413,12 +414,13 @@ class Router:
         """See `EntityRef.send`."""
         version = options.version or self._versions.get(name.type, 0)
         stored = stored_message(message, version)
-        digest = b"" if options.id is None else digest_of(message)
+        digest, wire_digest = options.digests_of(message)
+        used = UsedId(digest, None, options.job, wire_digest=wire_digest)
         limit = self.connection.time_limit(options.id) if options.job is None else nullcontext()
         self._sends.note(name)
         try:
             async with limit:
-                await self._store(name, stored, options.id, UsedId(digest, None, options.job))
+                await self._store(name, stored, options.id, used)
         finally:
             self._note_send(name, stored.sent_at, options)
         if self.host is not None:
@@ -434,7 +436,7 @@ class Router:
             snapshot = await connection.read([] if key is None else [keys.only(key)])
             stored.sent_at = connection.ordered(snapshot.now)
             if key is not None and snapshot.rows[0]:
-                if UsedId.of(snapshot.rows[0][0].value).digest != used.digest:
+                if not UsedId.of(snapshot.rows[0][0].value).is_for(used.digest, used.wire_digest):
                     raise reused(message_id or "")
                 return
             row_version = connection.new_row_version()
@@ -465,7 +467,7 @@ class Router:
             for row in rows:
                 after = int.from_bytes(row.key[len(prefix) :])
                 if after <= newest:
-                    yield after, load_with_refs(row.value, self._engine)
+                    yield after, load_with_refs(row.value, self._engine, is_event=True)
 
 
 async def _ask_host(host: ActorRef[Any], request: Activate | AskEntity) -> Reply | NodeUnreachable:

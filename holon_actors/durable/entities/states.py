@@ -5,7 +5,7 @@ of its type hint, and its value. A number, a string, a bool and None stand for t
 other value is the bytes of `values.dump`. The name of the state's class is not stored. The checksum
 of a field that the class hides is negative.
 
-A field is validated only if its hint has changed, or after an upgrade, so the code that wrote a
+A field is validated only if its hint or an upgrade has changed it, so the code that wrote a
 state can read it. A stored field is never dropped: an unknown one at the top is written back as it
 is, and one further down makes the state unreadable.
 """
@@ -19,6 +19,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from enum import Enum
 from functools import cache
+from inspect import isasyncgenfunction, isgeneratorfunction
 from types import FunctionType, ModuleType, UnionType
 from typing import Annotated, Any, NamedTuple, Optional, TypeVar, Union, cast, get_args, get_origin
 from zlib import crc32
@@ -27,7 +28,7 @@ from holon_transports.codec.registry import hinted_classes
 from holon_transports.codec.stored import is_found_by_name, record_of, stored_name
 from holon_transports.errors import CodecError, UnknownEnumMember
 
-from holon_actors.durable.codec import globals_named, names_in, values
+from holon_actors.durable.codec import globals_named, names_in, value_digest, values
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.refs import allow_reply
 from holon_actors.durable.errors import StateUnreadable
@@ -53,6 +54,7 @@ _UNSET = object()
 _NO_HINT = 0  # the checksum of a field that its next reader has to validate
 
 Fields = dict[str, tuple[int, Any]]  # by name: the checksum and the stored value
+Digests = dict[str, bytes | None]  # by attribute; None for one without content, such as a lock
 
 
 class Loaded(NamedTuple):
@@ -101,8 +103,12 @@ class EntityType:
                 self._checksums[name] *= -1
         self._classes = {name: hinted_classes([hint]) for name, hint in self._hints.items()}
         self._checks: dict[str, Callable[[Any], Any]] = {}
-        # The fields, and the attributes that a constructor has derived from them.
-        self._attributes = {*self._hints, *_attributes_of(self.new_state().state)}
+        self._attributes = {*self._hints}  # and those that a constructor has derived from them
+        self.derived = _unhinted_containers(self._state_class)  # and the public ones of those
+        self._note_attributes(self.new_state().state)
+        for hook in ("started", "receive", "stopped"):
+            if isgeneratorfunction(method := getattr(cls, hook)) or isasyncgenfunction(method):
+                raise ConfigError(f"{where}: {hook} must not have a `yield`, or it would not run")
         self.needs = {hook: _needs(where, getattr(cls, hook)) for hook in ("started", "receive")}
         _check_call(f"{where}: __init__", "no arguments", self.cls)
         _check_call(f"{where}: receive", "(self, message, sender)", self.cls.receive, 3)
@@ -148,11 +154,41 @@ class EntityType:
 
     def _check_attributes(self, state: Any) -> None:
         for name in sorted(_attributes_of(state).keys() - self._attributes):
-            if not name.startswith("_") and not hasattr(type(state), name):  # a cached property
-                raise CodecError(
-                    f"the state of entity {self.name} has an attribute {name!r}, which cannot be"
-                    f" stored: it is not a field of {type(state).__name__}"
-                )
+            is_cached = hasattr(getattr(type(state), name, None), "__get__")  # a cached property
+            if not name.startswith("_") and not is_cached:
+                raise self._not_a_field(name)
+
+    def _not_a_field(self, name: str) -> CodecError:
+        return CodecError(
+            f"the state of entity {self.name} has an attribute {name!r}, which cannot be stored: it"
+            f" is not a field of {self._state_class.__name__}, with a type hint"
+        )
+
+    def _note_attributes(self, state: Any) -> None:
+        added = _attributes_of(state).keys() - self._attributes
+        self._attributes |= added
+        self.derived |= {name for name in added if not name.startswith("_")}
+
+    def digests_of_derived(self, state: Any) -> Digests:
+        """Return the digests of the public attributes that are not stored."""
+        digests: Digests = dict.fromkeys(self.derived)
+        for name in digests:
+            with suppress(CodecError):
+                digests[name] = value_digest(getattr(state, name, None))
+        return digests
+
+    def check_derived(self, entity: Name, state: Any, data: bytes, before: Digests) -> Digests:
+        """Return those digests after a turn. Raises `CodecError` if it has changed an attribute to
+        a value that loading `data` would not derive again.
+        """
+        after = self.digests_of_derived(state)
+        if changed := sorted(name for name in before if after[name] != before[name]):
+            loaded = self.load(entity, data, self.version).state
+            derived = self.digests_of_derived(loaded)
+            for name in changed:
+                if name not in _attributes_of(loaded) or derived[name] != after[name]:
+                    raise self._not_a_field(name)
+        return after
 
     def load(self, entity: Name, data: bytes, version: int) -> Loaded:
         """Return a stored state, upgraded to this version. Raises `StateUnreadable`."""
@@ -160,21 +196,24 @@ class EntityType:
             reason = f"it has version {version}, and this code has version {self.version}"
             raise StateUnreadable(*entity, None, reason)
         try:
-            fields = _fields_in(data)
+            fields = old = _fields_in(data)
             if version < self.version:
                 fields = self._upgraded(entity, fields, version)
         except CodecError as error:
             raise StateUnreadable(*entity, None, str(error)) from error
-        known = {
-            name: self._field(entity, name, *fields.pop(name), is_upgraded=version < self.version)
-            for name in self._hints
-            if name in fields
-        }
+        known = {}
+        for name in filter(fields.__contains__, self._hints):
+            checksum, stored = fields.pop(name)
+            value = self._field(entity, name, checksum, stored, is_upgraded=fields is not old)
+            if name in old and type(stored) is bytes and checksum == _NO_HINT:
+                plain = (_value(each, values.load_untyped) for each in (old[name][1], stored))
+                value = _with_untouched(value, *plain)
+            known[name] = value
         try:
             state = record_of(self._state_class).with_fields(known)
         except Exception as error:
             raise StateUnreadable(*entity, None, _reason_of(error)) from error
-        self._attributes.update(_attributes_of(state))
+        self._note_attributes(state)
         if (extra := getattr(state, "__pydantic_extra__", None)) is not None:
             for name, (_, stored) in tuple(fields.items()):
                 with suppress(CodecError):  # it stays unknown
@@ -183,8 +222,8 @@ class EntityType:
         return Loaded(state, fields)
 
     def _upgraded(self, entity: Name, fields: Fields, first: int) -> Fields:
-        """Run the upgrades. A value that they leave as it is keeps its classes, also under
-        another name.
+        """Run the upgrades. A value that they leave as it is keeps its classes and its checksum,
+        also under another name.
         """
         state: Any = {name: _value(each[1], values.load_untyped) for name, each in fields.items()}
         before = {name: _stored(value) for name, value in state.items()}
@@ -201,14 +240,11 @@ class EntityType:
         upgraded: Fields = {}
         for name, value in state.items():
             new = _stored(value, any_class=True)
-            upgraded[name] = _NO_HINT, new
-            if type(new) is not bytes:
-                continue
             moved = [old for old in given.keys() - state.keys() if given[old] is value]
-            if new == before.get(name):
-                upgraded[name] = fields[name]
-            elif len(moved) == 1 and new == before[moved[0]]:
-                upgraded[name] = _NO_HINT, fields[moved[0]][1]
+            upgraded[name] = _NO_HINT, new
+            for old in (*(moved if len(moved) == 1 else ()), name):
+                if old in before and type(new) is type(before[old]) and new == before[old]:
+                    upgraded[name] = fields[old]
         return upgraded
 
     def _field(
@@ -219,7 +255,7 @@ class EntityType:
         failure = None
         try:
             typed = _value(stored, values.load_exact)
-            if is_same and not is_upgraded and all(map(is_found_by_name, self._classes[name])):
+            if is_same and all(map(is_found_by_name, self._classes[name])):
                 return typed
             with suppress(Exception):  # of a validator, too
                 found = self._validated(name, typed)
@@ -289,6 +325,34 @@ def _value(stored: Any, load: Callable[[bytes], Any]) -> Any:
 
 def _plain(value: Any) -> Any:
     return _value(_stored(value, any_class=True), values.load_untyped)
+
+
+def _with_untouched(found: Any, before: Any, after: Any) -> Any:
+    """Return a validated value in which the parts that an upgrade has left alone are as they were
+    stored. `before` and `after` are its plain forms around the upgrade.
+    """
+    if isinstance(before, dict) and isinstance(after, dict):
+        for key in before.keys() & after.keys():
+            if isinstance(found, dict) and key in found:
+                found[key] = _with_untouched(found[key], before[key], after[key])
+            elif key in _attributes_of(found) or key in getattr(found, "__slots__", ()):
+                kept = _with_untouched(getattr(found, key), before[key], after[key])
+                object.__setattr__(found, key, kept)
+        return found
+    if type(found) is type(before) is type(after) is list and len(found) == len(after):
+        return [*map(_with_untouched, found, before, after), *found[len(before) :]]
+    is_scalar = type(found) is type(before) and isinstance(found, str | bytes | int | float)
+    return before if is_scalar and before == after else found
+
+
+def _unhinted_containers(cls: type) -> set[str]:
+    """Return the public lists, dicts and sets of a class that lack a hint, and so are no fields."""
+    hinted = {*resolved_hints(cls), *getattr(cls, "__dataclass_fields__", ())}
+    bases = cls.__mro__ if dataclasses.is_dataclass(cls) else ()
+    found = {
+        n for base in bases for n, each in vars(base).items() if isinstance(each, list | dict | set)
+    }
+    return {name for name in found - hinted if not name.startswith("_")}
 
 
 def _has_fewer_classes(value: Any, stored: bytes) -> bool:

@@ -19,7 +19,7 @@ from contextlib import suppress
 from contextvars import copy_context
 from dataclasses import dataclass
 from functools import partial
-from inspect import isawaitable, iscoroutine, iscoroutinefunction, unwrap
+from inspect import isasyncgen, isawaitable, iscoroutine, iscoroutinefunction, isgenerator, unwrap
 from math import inf
 from sys import getrefcount
 from typing import Any, Protocol
@@ -31,7 +31,13 @@ from holon_actors.durable.connection import StoreConnection, current_engine
 from holon_actors.durable.entities.effects import Effects, current_turn
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.refs import EntityEngine, allow_reply, bound_ref
-from holon_actors.durable.entities.states import STATE_BYTES_MAX, EntityType, Fields, Loaded
+from holon_actors.durable.entities.states import (
+    STATE_BYTES_MAX,
+    Digests,
+    EntityType,
+    Fields,
+    Loaded,
+)
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name
 from holon_actors.flows.current_time import store_clock
@@ -68,6 +74,7 @@ class TurnHost(Protocol):
     """What the user's code gets from the entity host."""
 
     owner: EntityEngine
+    types: dict[str, EntityType]
     connection: StoreConnection
     common_resources: CommonResources
     name_of_flow: Callable[[object], str | None]
@@ -162,6 +169,7 @@ class Turns:
         # The instance's state between turns. After a reload its bytes may differ from `state`,
         # for example in the order of a set.
         self._expected = self.state
+        self._derived: Digests = {}  # of that state's attributes that are no fields
         self._marker: Callable[[], _Marker | None] = _no_marker
         self._needs_check = False  # the state may have been changed since the last turn
 
@@ -188,6 +196,7 @@ class Turns:
                 instance, "started", await self._host.resources_of(self._kind, "started")
             )
             await self._host.resources_of(self._kind, "receive")  # opens them
+            self._derived = self._kind.digests_of_derived(instance.state)
         except BaseException as error:  # noqa: BLE001
             return self._error_of(error, "started")
         self._instance, self._retired = instance, None
@@ -251,6 +260,7 @@ class Turns:
         """Give an instance the state after the last turn that succeeded."""
         instance.state = self._kind.load(self._name, self.state, self._kind.version).state
         self._expected = self._kind.dump(instance.state, self._unknown, max_bytes=inf)
+        self._derived = self._kind.digests_of_derived(instance.state)
 
     # --- a turn ---
 
@@ -298,7 +308,7 @@ class Turns:
             if type(reply) not in _NOT_AWAITABLE and isawaitable(reply):
                 self._mark(effects)
                 return self._finish_later(instance, effects, reply, type(message), has_caller)
-            return self._finish(instance, effects, reply if has_caller else None, type(message))
+            return self._finish(instance, effects, reply, type(message), has_caller)
         except BaseException as error:  # noqa: BLE001
             return self._roll_back(instance, effects, error)
 
@@ -310,7 +320,7 @@ class Turns:
 
     def _start_turn(self, instance: Entity[Any] | None) -> Effects:
         host = self._host
-        effects = _Effects(self._name, host.connection.rng, host.name_of_flow)
+        effects = _Effects(self._name, host.connection.rng, host.name_of_flow, self._version_of)
         current_turn.set(effects)
         running_function.set(self._function)
         current_engine.set(host.owner)
@@ -318,6 +328,10 @@ class Turns:
         if instance is not None:
             instance._effects = effects
         return effects
+
+    def _version_of(self, entity_type: str) -> int:
+        kind = self._host.types.get(entity_type)
+        return 0 if kind is None else kind.version
 
     async def _finish_later(
         self,
@@ -335,8 +349,7 @@ class Turns:
             if not self.is_async and iscoroutine(reply) and not await self._durable():
                 reply.close()
                 return self._roll_back(instance, effects, HandlerCancelled(self._name, "receive"))
-            result = await reply
-            return self._finish(instance, effects, result if has_caller else None, handled)
+            return self._finish(instance, effects, await reply, handled, has_caller)
         except BaseException as error:  # noqa: BLE001
             return self._roll_back(instance, effects, error)
         finally:
@@ -347,13 +360,15 @@ class Turns:
         _log.warning(text, self._name, handled.__name__, _SLOW_TURN_S)
 
     def _finish(
-        self, instance: Entity[Any], effects: Effects, reply: Any, handled: type
+        self, instance: Entity[Any], effects: Effects, reply: Any, handled: type, has_caller: bool
     ) -> Handled:
+        if (isgenerator(reply) or isasyncgen(reply)) and reply.__name__ != "<genexpr>":
+            raise TypeError(f"{self._name}: {reply.__name__}() has not run, as it has a `yield`")
         instance._effects = None
         effects.is_open = False
         if self._host.on_turn is not None:
             self._host.on_turn(self._name, handled)
-        data = values.dump(reply, any_class=True)
+        data = values.dump(reply if has_caller else None, any_class=True)
         if effects.is_deleted:
             self._loaded = self._kind.new_state()
             self._unknown = {}
@@ -362,9 +377,12 @@ class Turns:
             return Handled(data, None, effects)
         # New code can load a state that exceeds the limit, which then must not grow.
         limit = max(len(self._expected), STATE_BYTES_MAX)
-        before = self.state
-        self.state = self._kind.dump(instance.state, self._unknown, max_bytes=limit)
-        self._expected = self.state
+        before, after = self.state, self._kind.dump(instance.state, self._unknown, max_bytes=limit)
+        if self._kind.derived:
+            self._derived = self._kind.check_derived(
+                self._name, instance.state, after, self._derived
+            )
+        self.state = self._expected = after
         return Handled(data, None if self.state == before else self.state, effects)
 
     def _roll_back(

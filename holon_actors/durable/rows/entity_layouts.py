@@ -158,6 +158,7 @@ def send_write(
         expires_at = message.sent_at + retention_s
         rows.append(id_rows(key, used, expires_at)[1])
         message.id = [*SendId(message_id, used.digest, used.job, expires_at)]
+        message.wire_digest = used.wire_digest
     rows += delivery(to, message, keys.number(row_version))
     return Write(key, ABSENT, row_version, used.packed(), rows)
 
@@ -210,6 +211,7 @@ class Stored(Layout):
     id: list[Any] | None = None  # a `SendId`
     version: int = 0  # of the entity's class, in the code of the sender
     trace: list[str] | None = None  # traceparent, tracestate and baggage
+    wire_digest: bytes = b""  # see `UsedId`
 
 
 @dataclass(slots=True)
@@ -231,6 +233,13 @@ class UsedId(Layout):
     reply: bytes | None  # None for a `send`
     job: str | None = None  # it is retained as long as this job is
     is_applied: bool = False  # the message of a `send` has been handled
+    wire_digest: bytes = b""  # with the wire names of all classes; 0.3.0 has only `digest`
+
+    def is_for(self, digest: bytes, wire_digest: bytes) -> bool:
+        """Return whether the id was used for the message with these digests."""
+        if self.wire_digest and wire_digest:
+            return self.wire_digest == wire_digest
+        return self.digest == digest
 
 
 @dataclass(slots=True)

@@ -59,6 +59,7 @@ class StagedSend(Layout):
     id: str | None
     digest: bytes
     retention_s: float
+    wire_digest: bytes = b""  # see `UsedId`
 
 
 StagedCall = StagedSubmit | StagedEvent | StagedSend

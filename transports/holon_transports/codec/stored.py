@@ -57,7 +57,9 @@ __all__ = [
 Classes = Literal[
     "all",  # a class that is unknown or does not fit is a `CodecError`
     "exact",  # as "all", and so is a stored field that its class no longer has
+    "message",  # as "all", and so is a stored field that its class has replaced by another
     "known",  # those that are known and fit
+    "event",  # as "known", if they have not replaced a stored field by another
     "checked",  # those that are known under exactly their stored name, and accept their fields
     "given",  # as "checked", and their loaded subclasses; only the types of fields are checked
     "none",
@@ -100,7 +102,7 @@ _idle_unframers: list[Unframer] = []
 _FLAT_BYTES = 1024
 _FIRST_CLASS = b"\x92\x01"  # the beginning of an item of the first defined class
 _FLAT_MIDDLE = b"\xa1+\x90" + _FIRST_CLASS  # from the definition's last field, `NOTES`, on
-_RESTORING = ("all", "exact", "known")
+_RESTORING = ("all", "exact", "message", "known", "event")
 _CHECKING = ("checked", "given")
 _flat_records: dict[object, Record] = {}
 
@@ -180,7 +182,7 @@ def decode(
     key = repr(definitions), extensions, classes, audience
     decoder = _idle_decoders.pop(key, None)
     if decoder is None:
-        kind = _Decoder if classes in ("all", "exact") else _LenientDecoder
+        kind = _Decoder if classes in ("all", "exact", "message") else _LenientDecoder
         decoder = kind(extensions, classes, definitions)
         decoder.audience = audience
     value = decoder.value(*item)
@@ -452,6 +454,11 @@ class _Decoder(Decoder):
         if len(kinds) > 1 and (self._classes in _CHECKING or "member" in kinds):
             reason = f"a {definition.kind} is stored, but the class is a {record.kind}"
             raise CodecError(reason, message=definition.name)
+        if self._classes in ("message", "event"):
+            lost = set(definition.fields) - {*record.fields, NOTES}
+            if lost and (added := set(record.fields) - {*definition.fields}):
+                reason = f"{_NO_SUCH_FIELD}, and {min(added)!r} would get its default instead"
+                raise CodecError(reason, message=definition.name, field=min(lost))
         return record
 
     def _record_maker(self, definition: Definition) -> Maker:
@@ -476,7 +483,7 @@ class _LenientDecoder(_Decoder):
 
     def _record_maker(self, definition: Definition) -> Maker:
         record = None
-        if self._classes in ("known", *_CHECKING):
+        if self._classes in ("known", "event", *_CHECKING):
             with suppress(CodecError):
                 record = self._record(definition)
         return partial(self._make, definition, record)

@@ -1,0 +1,179 @@
+"""What an entity stores, and what it is handed later, is what its handlers saw."""
+
+from dataclasses import dataclass, field, make_dataclass
+from typing import Annotated, Any
+
+import pytest
+from pydantic import AfterValidator, BaseModel
+
+from holon_actors import ConfigError, message
+from holon_actors.durable import CodecError, Entity, EntityRef
+from holon_actors.durable.codec import values, wire_digest
+from holon_actors.durable.entities import effects, inbox
+from holon_actors.durable.entities.sends import digest_of
+from holon_actors.durable.entities.states import EntityType
+from holon_actors.durable.rows import UsedId, pack
+from holon_actors.serving.errors import KeyReused
+from tests.durable.kit import simulated
+from tests.durable.test_state_format import holding, kind, read, stored
+
+Marked = Annotated[str, AfterValidator(lambda text: f"{text}!")]
+
+
+@message(name="tests.values.Credit")
+class Credit:
+    cents: int
+
+
+@message(name="tests.values.Debit")
+class Debit:
+    cents: int
+
+
+@dataclass
+class Basket:
+    items: list[int] = field(default_factory=list)
+    visits = 0
+    tags = []  # noqa: RUF012
+
+    def __post_init__(self):
+        self.total = sum(self.items)
+
+
+class Shop(Entity[Basket]):
+    def receive(self, message, sender):
+        match message:
+            case "add":
+                self.state.items.append(2)
+                self.state.total += 2
+            case "total" | "visits":
+                setattr(self.state, message, 7)
+            case "tags":
+                self.state.tags.append("new")
+            case "yield":
+                return self.steps()
+        return self.state.total
+
+    def steps(self):
+        yield
+
+
+@simulated
+async def test_an_id_is_reused_if_a_nested_class_differs(world):
+    await world.start(entities=[Shop])
+    ref = world.client.ref(Shop, "s")
+    for call, given in ((ref.ask, "a"), (ref.send, "s")):
+        for _ in range(2):
+            await call([Credit(5)], id=given)
+            await ref.ask("wait")
+        with pytest.raises(KeyReused):
+            await call([Debit(5)], id=given)
+
+
+def test_a_digest_keeps_to_the_wire_name_and_ignores_a_new_field_with_a_default():
+    fields = [("cents", int), ("fee", Debit, Debit(0))]
+    renamed = make_dataclass("Payment", fields, namespace={"__wire_name__": "tests.values.Credit"})
+    assert wire_digest(renamed(5)) == wire_digest(Credit(5))
+
+
+def test_an_id_that_was_stored_with_one_digest_matches_its_retry():
+    used = UsedId.of(pack(digest_of([Credit(5)]), None, None, True))
+    assert used.is_for(digest_of([Credit(5)]), wire_digest([Credit(5)]))
+    assert not used.is_for(digest_of([Credit(6)]), wire_digest([Credit(6)]))
+
+
+@simulated
+async def test_a_turn_fails_if_it_changes_what_would_not_be_loaded_again(world):
+    await world.start(entities=[Shop])
+    ref = world.client.ref(Shop, "s")
+    assert await ref.ask("add") == 2
+    for name in ("total", "visits", "tags"):
+        with pytest.raises(CodecError, match=f"attribute '{name}'"):
+            await ref.ask(name)
+    assert await ref.ask("add") == 4
+    with pytest.raises(TypeError, match=r"steps\(\) has not run"):
+        await ref.ask("yield")
+
+
+def test_a_handler_with_yield_is_rejected():
+    class Lazy(Entity[Basket]):
+        async def receive(self, message, sender):
+            yield
+
+    with pytest.raises(ConfigError, match="receive must not have a `yield`"):
+        EntityType(Lazy)
+
+
+def test_an_upgrade_validates_only_what_it_changes():
+    def state(*names):
+        return make_dataclass("State", [(name, Marked, "") for name in names])
+
+    data = stored(kind(state("kept", "old", "changed")), kept="a", old="b", changed="c")
+    later = kind(
+        state("kept", "new", "changed"),
+        lambda given: {"kept": given["kept"], "new": given["old"], "changed": "d"},
+    )
+    assert vars(read(later, data)) == {"kept": "a", "new": "b", "changed": "d!"}
+
+
+class Login(BaseModel):
+    password: Marked
+    name: Marked
+
+
+def test_an_upgrade_of_a_nested_field_leaves_its_neighbours_alone():
+    def upgrade(state):
+        state["value"][0]["name"] = "bob"
+        return state
+
+    data = stored(holding(list[Login]), value=[Login(password="p", name="ada")])
+    (login,) = read(holding(list[Login], upgrade), data).value
+    assert dict(login) == {"password": "p!", "name": "bob!"}
+
+
+def stored_fee(**fields):
+    names = {"__wire_name__": "tests.values.Fee"}
+    old = make_dataclass("Fee", [(name, Any) for name in fields], namespace=names)
+    return values.dump([old(**fields)], any_class=True)
+
+
+@message(name="tests.values.Fee")
+class Fee:
+    cents: int = 0
+
+
+def test_a_message_or_an_event_does_not_lose_a_renamed_field():
+    with pytest.raises(CodecError, match="'cents' would get its default"):
+        inbox.load_ask(stored_fee(euros=5), None)
+    assert values.load_event(stored_fee(euros=5)) == [{"euros": 5}]
+    assert inbox.load_ask(stored_fee(cents=5, note=""), None) == [Fee(5)]
+    assert inbox.load_ask(stored_fee(), None) == [Fee(0)]
+
+
+@simulated
+async def test_a_send_has_the_version_of_its_host_whatever_its_reference(world, monkeypatch):
+    class Echo(Entity[Fee], version=3):
+        upgrade = classmethod(lambda cls, state, version: state)
+
+        def receive(self, message, sender):
+            if sender is None:
+                self.send(EntityRef("Echo", "other"), "hello")
+
+    versions, made = [], effects.NewMessage
+    monkeypatch.setattr(effects, "NewMessage", lambda *got: versions.append(got[2]) or made(*got))
+    await world.start(entities=[Echo])
+    await world.client.ref(Echo, "e").ask("start")
+    assert versions == [3]
+
+
+@simulated
+async def test_a_backlog_of_large_messages_is_read_in_small_pages(world, monkeypatch):
+    sizes, page = [], inbox._Page
+    monkeypatch.setattr(inbox, "_PAGE_BYTES", 25_000)
+    monkeypatch.setattr(inbox, "_Page", lambda *got: sizes.append(len(got[1])) or page(*got))
+    ref = world.client.ref(Shop, "s")
+    for _ in range(12):
+        await ref.send(bytes(10_000))
+    await world.start(entities=[Shop])
+    await ref.ask("wait")
+    assert [each for each in sizes if each] == [4, 2, 2, 2, 2]
