@@ -19,7 +19,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from enum import Enum
 from functools import cache
-from inspect import isasyncgenfunction, isgeneratorfunction
 from types import FunctionType, ModuleType, UnionType
 from typing import Annotated, Any, NamedTuple, Optional, TypeVar, Union, cast, get_args, get_origin
 from zlib import crc32
@@ -35,6 +34,7 @@ from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name, pack, unpack
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
+from holon_actors.flows._callables import generator_kind
 from holon_actors.flows.resources import Resource, needs_of
 from holon_actors.typed_values.adapters import check_of
 from holon_actors.typed_values.hints import hints_of, resolved_hints, signature_of
@@ -107,7 +107,7 @@ class EntityType:
         self.derived = _unhinted_containers(self._state_class)  # and the public ones of those
         self._note_attributes(self.new_state().state)
         for hook in ("started", "receive", "stopped"):
-            if isgeneratorfunction(method := getattr(cls, hook)) or isasyncgenfunction(method):
+            if generator_kind(getattr(cls, hook)) is not None:
                 raise ConfigError(f"{where}: {hook} must not have a `yield`, or it would not run")
         self.needs = {hook: _needs(where, getattr(cls, hook)) for hook in ("started", "receive")}
         _check_call(f"{where}: __init__", "no arguments", self.cls)

@@ -120,7 +120,8 @@ async def test_the_wrong_verb_names_the_right_one(client: HttpClient) -> None:
 
 
 async def test_a_stream_that_was_refused_is_asked_for_again_and_needs_its_end() -> None:
-    answers = [web.Response(status=503), web.Response(body=b"data: 1\n\n", content_type=EVENTS)]
+    draining = web.json_response({"type": "urn:holon:draining", "detail": "later"}, status=503)
+    answers = [draining, web.Response(body=b"data: 1\n\n", content_type=EVENTS)]
 
     async def answer(_: web.BaseRequest) -> web.Response:
         return answers.pop(0)
