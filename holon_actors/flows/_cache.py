@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from holon_actors.flows.inputs import CallArguments
+from holon_actors.flows.read_once import readers_of
 from holon_actors.flows.results import Ok
 from holon_actors.typed_values.responses import Response
 
@@ -54,12 +55,15 @@ class Cache:
 
 def is_for_one_caller(result: Any) -> bool:
     """Return whether a result cannot be shared: it is a `Response` with cookies, or an iterator."""
-    return any(_is_iterator(part) or _sets_cookies(part) for part in _parts_of(result))
+    return is_read_once(result) or any(map(_sets_cookies, _parts_of(result)))
 
 
 def is_read_once(result: Any) -> bool:
-    """Return whether a result is an iterator, which its first reader would use up."""
-    return any(map(_is_iterator, _parts_of(result)))
+    """Return whether a result has an iterator, which its first reader would use up. A file,
+    cursor or subscription does not count: it is cached to be kept open.
+    """
+    parts = [part.value if type(part) is Response else part for part in _parts_of(result)]
+    return any((found := readers_of(part, "")) and found.has_iterator for part in parts)
 
 
 def _parts_of(result: Any) -> Iterator[Any]:
@@ -72,14 +76,6 @@ def _parts_of(result: Any) -> Iterator[Any]:
 
 def _sets_cookies(value: Any) -> bool:
     return type(value) is Response and bool(value.cookies)
-
-
-def _is_iterator(value: Any) -> bool:
-    """A file, cursor or subscription does not count: it is cached to be kept open."""
-    kind = type(value.value if type(value) is Response else value)
-    if not issubclass(kind, (Iterator, AsyncIterator)):
-        return False
-    return not (hasattr(kind, "__enter__") or hasattr(kind, "__aenter__"))
 
 
 # The most common types of input, which are hashable as they are.

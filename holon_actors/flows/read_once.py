@@ -13,6 +13,7 @@ from copy import copy
 from functools import lru_cache, partial
 from io import SEEK_END
 from itertools import islice
+from operator import getitem, setitem
 from threading import RLock
 from typing import Any
 
@@ -25,14 +26,15 @@ __all__ = ["Readers", "in_turn", "inputs_for", "readers_of"]
 ITEMS_MAX = 10_000
 BYTES_MAX = 32 * 2**20
 _SCALARS = frozenset({int, str, bool, float, bytes, type(None)})
-_IN_MEMORY = frozenset(type(iter(each)) for each in ([], (), range(0)))
+_IN_MEMORY = frozenset({type(iter([])), type(iter(())), type(iter(range(0)))})
 _READS = ("read", "fetch", "recv", "send", "asend", "iter_")  # methods that bypass the kept items
 _LOST = (
     "the input can be read only once, and an earlier reader has used it up (at most"
     f" {ITEMS_MAX:,} items or {BYTES_MAX >> 20} MiB are kept); pass a list"
 )
 
-Maker = Callable[[], Any]
+# Takes `is_last`. None refers to its `Readers`, as a cycle would keep a generator open.
+Maker = Callable[[bool], Any]
 
 
 class _Source:
@@ -218,14 +220,13 @@ class Readers:
         self._label, self._together = label, together
         self._starts: list[tuple[_Source, int]] = []
         self._seen: dict[int, Maker | None] = {}
-        self._is_last = False
+        self.has_iterator = False
         self.make = self._maker(value, 0)
 
     def next(self, *, is_last: bool = False) -> Any:
         """Return the input of another reader. With `is_last`, all others have finished."""
         assert self.make is not None
-        self._is_last = is_last
-        return self.make()
+        return self.make(is_last)
 
     def can_repeat(self, error: BaseException) -> bool:
         """Return whether another attempt would get the whole input. If not, `error` says so."""
@@ -241,7 +242,7 @@ class Readers:
         if id(value) not in self._seen:
             self._seen[id(value)] = None  # it may contain itself
             if kind == "iterator":
-                made = self._of_iterator(value)
+                made, self.has_iterator = self._of_iterator(value), True
             elif kind in ("file", "upload"):
                 made = self._of_file(value) if kind == "file" else self._of_upload(value)
             else:
@@ -252,7 +253,7 @@ class Readers:
     def _of_iterator(self, items: Any) -> Maker | None:
         if type(items) in _IN_MEMORY:
             start, unused = copy(items), [items]
-            return lambda: unused.pop() if unused else copy(start)
+            return lambda _: unused.pop() if unused else copy(start)
         is_reader = issubclass(type(items), _Reader)
         source, at = (items._source, items._at) if is_reader else (_Source(items, self._label), 0)
         if source.owner is not None:
@@ -260,9 +261,9 @@ class Readers:
         self._starts.append((source, at))
         reader = _SyncReader if hasattr(type(items), "__next__") else _AsyncReader
 
-        def make() -> Any:
+        def make(is_last: bool) -> Any:
             is_unread = source.count == at and source.end is None and source.owner is None
-            return items if self._is_last and is_unread else reader(source, at)
+            return items if is_last and is_unread else reader(source, at)
 
         return make
 
@@ -280,10 +281,10 @@ class Readers:
             return self._of_iterator(file) if isinstance(file, Iterator) else None
         if is_output:
             return None
-        lock = RLock()
+        lock, is_shared = RLock(), is_shared or self._together
 
-        def make() -> Any:
-            if (self._together or is_shared) and not self._is_last:
+        def make(is_last: bool) -> Any:
+            if is_shared and not is_last:
                 return _FileReader(file, at, lock)
             with suppress(ValueError):  # the reader of a closed file gets this error itself
                 file.seek(at)
@@ -294,9 +295,9 @@ class Readers:
     def _of_upload(self, upload: Any) -> Maker | None:
         file_for = self._of_file(upload.file, is_shared=True)
 
-        def make() -> Any:
+        def make(is_last: bool) -> Any:
             assert file_for is not None
-            if (file := file_for()) is upload.file:
+            if (file := file_for(is_last)) is upload.file:
                 return upload
             made = object.__new__(type(upload))
             vars(made).update(vars(upload), file=file, _original=upload)  # which owns the file
@@ -322,24 +323,29 @@ class Readers:
                 effort += 50 if isinstance(value, list) else 10
             if effort > 1000 and not makers:  # much plain data is not searched to its end
                 break
-        return partial(self._filled, value, has_fields, makers, given) if makers else None
+        if not makers:
+            return None
+        return partial(_filled, value, makers, None if self._together else given)
 
-    def _filled(
-        self, value: Any, has_fields: bool, makers: dict[Any, Maker], given: dict[Any, Any]
-    ) -> Any:
-        if isinstance(value, tuple):
-            items = [makers[at]() if at in makers else item for at, item in enumerate(value)]
-            return tuple.__new__(type(value), items)
-        made = copy(value) if self._together else value
-        for key, maker in makers.items():
-            with suppress(LookupError):  # what a reader has removed or replaced stays so
-                held = getattr(made, key, None) if has_fields else made[key]
-                if self._together or held is given[key]:
-                    given[key] = maker()
-                    (object.__setattr__ if has_fields else type(made).__setitem__)(
-                        made, key, given[key]
-                    )
-        return made
+
+def _filled(
+    value: Any, makers: dict[Any, Maker], given: dict[Any, Any] | None, is_last: bool
+) -> Any:
+    """Return a container with new readers in it: a copy, or itself if it has `given` in it."""
+    if isinstance(value, tuple):
+        items = [makers[at](is_last) if at in makers else item for at, item in enumerate(value)]
+        return tuple.__new__(type(value), items)
+    made = copy(value) if given is None else value
+    get: Any = getitem if isinstance(made, list | dict) else getattr
+    put: Any = setitem if get is getitem else object.__setattr__
+    for key, maker in makers.items():
+        with suppress(LookupError):  # what a reader has removed or replaced stays so
+            if given is None:
+                put(made, key, maker(is_last))
+            elif get(made, key) is given[key]:
+                given[key] = maker(is_last)
+                put(made, key, given[key])
+    return made
 
 
 def readers_of(value: Any, label: str, *, together: bool = False) -> Readers | None:
@@ -355,7 +361,7 @@ def readers_of(value: Any, label: str, *, together: bool = False) -> Readers | N
     return None if readers.make is None else readers
 
 
-def in_turn(value: Any, label: str) -> tuple[Any, Maker]:
+def in_turn(value: Any, label: str) -> tuple[Any, Callable[[], Any]]:
     """Return the input of a first reader, and what makes that of the second one after it."""
     readers = readers_of(value, label)
     if readers is None:

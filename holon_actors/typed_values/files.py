@@ -132,6 +132,8 @@ class FileResponse:
     A missing file is a 500. Under an idempotency key, the whole content is stored.
     """
 
+    _inode: int | None = None  # of the file that the original of a copy has held
+
     def __init__(
         self,
         content_or_path: bytes | str | os.PathLike[str],
@@ -168,6 +170,8 @@ class FileResponse:
         """Open the file. Readers of a deleted one share their position. Raises `OSError`."""
         assert self.path is not None
         if self._held is None:
+            if self._inode is not None:
+                raise FileNotFoundError(f"{self.path} was deleted before it could be sent")
             return _open_regular(self.path)
         with suppress(OSError):
             file = _open_regular(self.path)
@@ -179,7 +183,13 @@ class FileResponse:
     def __reduce__(self) -> tuple[Any, ...]:
         is_deleted = self._held is not None and not _is_at(self._held, self.path)
         source = self.read() if self.path is None or is_deleted else self.path
-        return FileResponse, (source, self.content_type, self.filename)
+        inode = os.fstat(self._held.fileno()).st_ino if self._held else self._inode
+        return FileResponse, (source, self.content_type, self.filename), {"_inode": inode}
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        self._inode = state["_inode"]
+        if self._held and self._inode not in (None, os.fstat(self._held.fileno()).st_ino):
+            self._held = None
 
     def __repr__(self) -> str:
         return f"<FileResponse {self.filename or self.path or self.content_type}>"

@@ -55,7 +55,7 @@ class ParallelBody(Body):
             work = _with_inputs(wiring, value)
             if together is None:
                 return collect([call(given) for call, given in work])
-            return collect(together(enumerate(partial(*each) for each in work)))
+            return collect(together(enumerate(partial(call, given) for call, given in work)))
 
         return run
 

@@ -24,6 +24,7 @@ from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import FlowOutputError
 from holon_actors.flows.flow import AsyncFlow, Flow, build
 from holon_actors.flows.inputs import single
+from holon_actors.flows.read_once import readers_of
 from holon_actors.flows.running import current_caller, current_execution
 from holon_actors.typed_values.setting_checks import check_integer
 
@@ -74,7 +75,7 @@ class _Burst:
     __slots__ = ("callers", "due", "is_taken", "run", "value")
 
     def __init__(self) -> None:
-        self.value: Any = None
+        self.value: Any = None  # makes the input of a run
         self.due = 0.0
         self.is_taken = False  # a caller has got the result
         self.callers: dict[object, Context] = {}  # those who still wait, and the last one
@@ -109,7 +110,7 @@ class DebounceBody(PacedBody):
             while (left := burst.due - get_running_loop().time()) > 0:  # noqa: ASYNC110
                 await sleep(max(left, 1e-9))  # a virtual clock counts whole nanoseconds
             close()
-            return await start_for([*burst.callers.values()], partial(call, burst.value))
+            return await start_for([*burst.callers.values()], partial(call, burst.value()))
 
         def open_burst(bursts: dict[str | None, _Burst], caller: str | None) -> _Burst:
             burst = bursts[caller] = _Burst()
@@ -124,7 +125,9 @@ class DebounceBody(PacedBody):
         async def run(value: Any) -> Any:
             bursts, caller = states.of_engine(), current_caller.get()
             burst = bursts.get(caller) or open_burst(bursts, caller)
-            burst.value, burst.due = value, get_running_loop().time() + self.quiet_s
+            readers = readers_of(value, wiring.label, together=True)
+            burst.value = (lambda: value) if readers is None else readers.next
+            burst.due = get_running_loop().time() + self.quiet_s
             ticket = object()
             # The input of the last caller is used even if that caller is cancelled.
             burst.callers[ticket] = burst.callers[None] = copy_context()
@@ -134,7 +137,7 @@ class DebounceBody(PacedBody):
             finally:
                 del burst.callers[ticket]
             was_taken, burst.is_taken = burst.is_taken, True
-            return await call(burst.value) if was_taken and is_read_once(result) else result
+            return await call(burst.value()) if was_taken and is_read_once(result) else result
 
         return run
 

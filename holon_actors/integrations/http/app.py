@@ -188,7 +188,11 @@ class FlowApp:
         if self._server.jobs is not None and is_durable(endpoint.served.flow):
             return await self._respond_with_job(endpoint, request, call, writing)
         if call.idempotency_key is None:
+            # A flow may go on after a timeout or a disconnect. Its files then end with their use.
+            kept = None if files is None else files.pop_all()
             answer, results = await self._server.answer(call), endpoint.results
+            if files is not None and kept is not None and answer.code is not Code.TIMED_OUT:
+                files.push(kept)
         else:
             call.convert = partial(_to_store, endpoint)
             running = self._server.detach(call)

@@ -1,0 +1,242 @@
+"""Inputs that can be read only once, and combinators around generators."""
+
+import asyncio
+import csv
+import io
+import pickle
+import tracemalloc
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Any
+
+import pytest
+from pydantic import BaseModel
+
+from holon_actors import Engine, FlowTimeout, flow, flows
+from holon_actors.flows import FlowInputError
+from holon_actors.flows.read_once import ITEMS_MAX
+from holon_actors.runtime import ErrorRecovery
+from holon_actors.typed_values.files import FileResponse, UploadFile
+
+LINES = [b"a\n", b"b\n", b"c\n"]
+
+
+@dataclass(frozen=True)
+class Box:
+    rows: Any
+
+
+class Model(BaseModel):
+    rows: Iterable[bytes]
+
+
+def lines():
+    yield from LINES
+
+
+INPUTS = {
+    "generator": (lines, list),
+    "iterator": (lambda: iter(LINES), list),
+    "file": (lambda: io.BytesIO(b"".join(LINES)), list),
+    "upload": (lambda: UploadFile(b"".join(LINES)), lambda upload: list(upload.file)),
+    "nested": (lambda: {"in": (1, [lines()])}, lambda value: list(value["in"][1][0])),
+    "dataclass": (lambda: Box(lines()), lambda box: list(box.rows)),
+    "model": (lambda: Model(rows=LINES), lambda model: list(model.rows)),
+}
+
+
+def failing_once(read):
+    failures = [ConnectionError()]
+
+    def attempt(value):
+        result = read(value)
+        if failures:
+            raise failures.pop()
+        return result
+
+    return attempt
+
+
+def awaited(function):
+    async def call(value):
+        return function(value)
+
+    return call
+
+
+COMPOSITIONS = {
+    "retry": lambda read, as_: flows.retry(as_(failing_once(read)), 1, delay=0),
+    "fallback": lambda read, as_: flows.fallback(as_(failing_once(read)), read),
+    "race": lambda read, as_: flows.race([as_(failing_once(read)), read]),
+    "parallel": lambda read, as_: flows.parallel([as_(read), read]) | (lambda both: both[1]),
+    "tap": lambda read, as_: flows.tap(as_(read)) | read,
+    "validate": lambda read, as_: flows.validate(as_(read), "empty") | read,
+    "when": lambda read, as_: flows.when(as_(read), read),
+    "loop": lambda read, as_: flows.loop(flows.identity, as_(lambda v: not read(v))) | read,
+    "engine": lambda read, as_: flow(as_(failing_once(read))),
+}
+
+
+@pytest.mark.parametrize("name", COMPOSITIONS)
+@pytest.mark.parametrize("as_", [lambda function: function, awaited], ids=["sync", "async"])
+async def test_each_reader_gets_the_whole_input(name, as_):
+    recovery = ErrorRecovery(delay=0) if name == "engine" else None
+    async with Engine(error_recovery=recovery) as engine:
+        for kind, (make, read) in INPUTS.items():
+            made = COMPOSITIONS[name](of_one(read), as_)
+            assert await engine.execute(made, make()) == LINES, kind
+
+
+def of_one(read):
+    return lambda value: read(value)  # a function with one parameter
+
+
+async def test_branches_read_an_async_generator_at_the_same_time():
+    async def source():
+        for line in LINES:
+            await asyncio.sleep(0)
+            yield line
+
+    async def read(items):
+        return [item async for item in items]
+
+    assert await flows.parallel([read, read])(source()) == [LINES, LINES]
+
+
+def test_a_reader_keeps_the_attributes_and_the_class_of_its_iterator():
+    look = flows.retry(lambda rows: (isinstance(rows, csv.DictReader), rows.fieldnames, [*rows]))
+    assert look(csv.DictReader(["a", "1"])) == (True, ["a"], [{"a": "1"}])
+
+
+def test_a_file_that_is_written_is_not_rewound():
+    out = io.StringIO()
+    flows.parallel([lambda file: file.write("a"), lambda file: file.write("b")])(out)
+    assert out.getvalue() == "ab"
+
+
+def test_a_failed_source_fails_every_attempt():
+    def broken():
+        yield 1
+        raise ConnectionError
+
+    with pytest.raises(ConnectionError):
+        flows.retry(list, 2, delay=0)(broken())
+
+
+def test_items_beyond_the_limit_are_an_error_for_the_next_reader():
+    with pytest.raises(FlowInputError, match="read only once"):
+        flows.parallel([sum, sum])(n for n in range(ITEMS_MAX + 1))
+    with pytest.raises(ConnectionError) as caught:
+        flows.retry(failing_once(sum), delay=0)(n for n in range(ITEMS_MAX + 1))
+    assert "not retried" in caught.value.__notes__[0]
+
+
+def test_a_refilled_item_is_not_given_again():
+    def refilled():
+        row = [0]
+        for row[0] in range(3):
+            yield row
+
+    with pytest.raises(FlowInputError, match="read only once"):
+        flows.parallel([flows.map(sum), flows.map(sum)])(refilled())
+
+
+def test_a_long_stream_needs_constant_memory():
+    tracemalloc.start()
+    try:
+        flows.retry(flows.reduce(lambda total, _: total, 0))(bytes(500) for _ in range(40_000))
+        assert tracemalloc.get_traced_memory()[1] < 8_000_000
+    finally:
+        tracemalloc.stop()
+
+
+def source_failing_at(at, kind):
+    failures = [ConnectionError()]
+
+    def numbers(count):
+        for number in range(count):
+            if number == at and failures:
+                raise failures.pop()
+            yield number
+
+    async def numbers_async(count):
+        for number in numbers(count):
+            yield number
+
+    source = flow(numbers_async if "async generator" in kind else numbers)
+    return flow(awaited(int)) | source if "pipe" in kind else source
+
+
+RECOVERIES = {
+    "retry": lambda source: source.retry(1, delay=0),
+    "fallback": lambda source: source.fallback(lambda count: range(count)),
+    "on_error": lambda source: flow(source, on_error=lambda _: [0, 1, 2]),
+    "engine": lambda source: source,
+}
+
+
+@pytest.mark.parametrize("name", RECOVERIES)
+@pytest.mark.parametrize("kind", ["generator", "async generator", "pipe", "pipe, async generator"])
+async def test_a_stream_is_started_again_only_before_its_first_item(name, kind):
+    recovery = ErrorRecovery(delay=0) if name == "engine" else None
+    async with Engine(error_recovery=recovery) as engine:
+        early = engine.stream(RECOVERIES[name](source_failing_at(0, kind)), 3)
+        assert [item async for item in early] == [0, 1, 2]
+        late = engine.stream(RECOVERIES[name](source_failing_at(1, kind)), 3)
+        assert await anext(late) == 0
+        with pytest.raises(ConnectionError):
+            await anext(late)
+
+
+async def test_a_timeout_ends_a_generator_that_stalls():
+    @flow
+    async def stalls(_):
+        await asyncio.Event().wait()
+        yield 1
+
+    with pytest.raises(FlowTimeout):
+        await anext(stalls.timeout(0.01)(None))
+
+
+def test_a_deleted_download_is_not_replaced_by_another_file(tmp_path):
+    path = tmp_path / "report.csv"
+    path.write_text("first")
+    response = FileResponse(path)
+    on_its_way = pickle.dumps(response)
+    path.unlink()
+    path.write_text("second")
+    assert response.read() == pickle.loads(pickle.dumps(response)).read() == b"first"
+    with pytest.raises(FileNotFoundError):
+        pickle.loads(on_its_way).read()
+
+
+def test_a_generator_is_closed_as_soon_as_its_readers_are_done():
+    closed = []
+
+    def source():
+        try:
+            yield from LINES
+        finally:
+            closed.append(True)
+
+    assert flows.retry(lambda value: next(value["in"]))({"in": source()}) == LINES[0]
+    assert closed
+
+
+def test_a_result_with_an_iterator_in_a_field_is_not_cached():
+    cached = flows.memoize(lambda _: Box(lines()))
+    assert list(cached(1).rows) == list(cached(1).rows) == LINES
+
+
+def test_an_attempt_that_closes_its_upload_leaves_it_open_for_the_next():
+    def read(upload):
+        with io.TextIOWrapper(upload.file, encoding="utf-8") as text:
+            return text.read()
+
+    assert flows.retry(failing_once(read), delay=0)(UploadFile(b"text")) == "text"
+
+
+async def test_each_caller_of_a_burst_gets_all_items_of_its_input():
+    passed_on = flows.debounce(lambda items: (item for item in items), 0.001)
+    results = await asyncio.gather(passed_on(lines()), passed_on(lines()))
+    assert [list(items) for items in results] == [LINES, LINES]
