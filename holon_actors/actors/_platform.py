@@ -24,6 +24,7 @@ from holon_actors.actors.kernel._log import KernelLog
 from holon_actors.actors.kernel._tasks import HandlerTasks, TaskStarter
 from holon_actors.actors.kernel._threads import ThreadCell
 from holon_actors.errors import ConfigError
+from holon_actors.util.random_source import new_rng
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
@@ -78,7 +79,7 @@ class RealPlatform:
     _KINDS: ClassVar[dict[str, type[Cell]]] = {"loop": Cell, "thread": ThreadCell}
 
     def rng(self, system: ActorSystem) -> random.Random:
-        return random.Random()  # noqa: S311  # for jitter and routing, not for secrets
+        return new_rng()
 
     def incarnation(self, system: ActorSystem) -> int:
         # Microseconds, so that a system that is made again at once has a higher number.

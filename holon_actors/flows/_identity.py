@@ -4,17 +4,17 @@ limit in another process are still the same one.
 
 from __future__ import annotations
 
-import os
 from itertools import count
+
+from holon_actors.util.random_source import this_process
 
 __all__ = ["Token", "new_token"]
 
 Token = tuple[int, bytes]  # later ones of a process are greater
 
-_PROCESS = os.urandom(8)
 _numbers = count()
 
 
 def new_token() -> Token:
     """Return a token that differs from all others, of any process."""
-    return next(_numbers), _PROCESS
+    return next(_numbers), this_process().encode()

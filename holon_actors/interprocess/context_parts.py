@@ -31,6 +31,10 @@ _CONTAINERS = frozenset({tuple, list, dict, set, frozenset})
 # Says which event loop runs. In a process without one, `anyio.run` would refuse to start it.
 _EVENT_LOOP = "sniffio:current_async_library_cvar"
 
+# Global random generators, by the module of their class. Functions such as `random.random` are
+# their methods, and a copy would give each process the same numbers.
+_GENERATORS = {"random": "random:_inst", "numpy.random.mtrand": "numpy.random.mtrand:_rand"}
+
 # The key of each variable seen: the places where it is a global variable, such as "app.log:user",
 # or "#" and a number; "" if the other process cannot know it.
 _keys: dict[ContextVar[Any], str] = {}
@@ -82,7 +86,9 @@ def _value_dumps(value: Any) -> bytes:
 
 @cache
 def code_pickler() -> Any:
-    """Return a subclass of cloudpickle's `Pickler` for context variables and lazy code."""
+    """Return a subclass of cloudpickle's `Pickler` for context variables, lazy code and the global
+    random generators.
+    """
     import dataclasses  # noqa: PLC0415  # slow to import
 
     from cloudpickle import Pickler  # noqa: PLC0415  # as above
@@ -96,10 +102,13 @@ def code_pickler() -> Any:
     class CodePickler(Pickler):  # type: ignore[misc]  # cloudpickle has no types
         dispatch_table: ClassVar[Any] = ChainMap(reducers, Pickler.dispatch_table)
 
-        if sys.version_info >= (3, 14):
-
-            def reducer_override(self, value: Any) -> Any:
+        def reducer_override(self, value: Any) -> Any:
+            place = _GENERATORS.get(type(value).__module__)
+            if place is not None and value is _imported(place):
+                return _imported, (place,)
+            if sys.version_info >= (3, 14):
                 return reduce_lazy_code(value, super().reducer_override)
+            return super().reducer_override(value)
 
     return CodePickler
 

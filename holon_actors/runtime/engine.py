@@ -63,6 +63,7 @@ from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.deprecation import deprecated
 from holon_actors.util.loop_clock import precise_clock
+from holon_actors.util.random_source import new_rng
 
 __all__ = ["Engine", "PriorityLevel"]
 
@@ -280,7 +281,7 @@ class Engine:
         self._ageing_s = ageing
         self._kill_grace_s = kill_grace
         self._given_system = system
-        self._rng = rng if rng is not None else random.Random()  # noqa: S311  # not for secrets
+        self._rng = rng if rng is not None else new_rng()
         self._state: Literal["new", "starting", "running", "draining", "closed"] = "new"
         self._closing: asyncio.Task[EngineStats] | None = None
         self._number = 0

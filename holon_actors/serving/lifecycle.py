@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import random
 import signal
 import threading
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
@@ -30,7 +29,7 @@ from holon_actors.serving.stored_answers import Encoding
 from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.fork_signals import ParentHandler
 from holon_actors.util.loop_clock import precise_clock
-from holon_actors.util.random_source import RandomSource
+from holon_actors.util.random_source import RandomSource, new_rng
 
 if TYPE_CHECKING:
     from holon_transports.security import Curve
@@ -151,7 +150,7 @@ def flow_server(
         catalog,
         engine,
         clock=precise_clock(loop),
-        rng=rng or random.Random(),  # noqa: S311  # for trace ids
+        rng=rng or new_rng(),  # for trace ids
         store=store or (MemoryStore(loop.time) if keeps_keys else None),
         encoding=encoding,
         timeout=timeout,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pickle
+import random
 import subprocess
 import sys
 import threading
@@ -98,3 +99,15 @@ def test_code_can_use_variables_that_no_module_has() -> None:
         check=True,
     )
     assert shown.stdout.decode().strip() == "('mine', 'given', 'unset', 'ada')"
+
+
+@pytest.mark.parametrize("module", ["random", "numpy.random"])
+def test_functions_of_a_global_generator_arrive_without_its_state(module: str) -> None:
+    draw = pytest.importorskip(module).random
+    data = code_dumps(draw)
+    assert pickle.loads(data)() != pickle.loads(data)()
+    assert pickle.loads(data).__self__ is draw.__self__
+
+
+def test_a_generator_of_the_user_keeps_its_seed() -> None:
+    assert pickle.loads(code_dumps(random.Random(7).random))() == random.Random(7).random()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import dis
 import io
-import os
 import pickle
 import pickletools
 import sys
@@ -26,10 +25,9 @@ from holon_actors.interprocess import module_places
 from holon_actors.interprocess.context_parts import code_pickler
 from holon_actors.runtime import UnpicklableFlow
 from holon_actors.serving.catalog import allow_hinted_classes
+from holon_actors.util.random_source import this_process
 
 __all__ = ["FlowCode", "LoadedFlow", "load_flow", "sources_in"]
-
-_PROGRAM = os.urandom(8).hex()
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +52,7 @@ class FlowCode:
             made = type(made)(body, made.given_meta, made.settings)
         try:
             code, named = _pickled((_script_classes(), made))
-            return cls(pack([_this_process(), _compressed(sources_of(named)), code]))
+            return cls(pack([this_process(), _compressed(sources_of(named)), code]))
         except Exception as error:  # code of users may run while it is pickled
             reason = f"{type(error).__name__}: {error}"
             raise UnpicklableFlow(made.meta.name, type(made).__name__, reason) from error
@@ -79,7 +77,7 @@ def sources_in(packed: Packed) -> tuple[Source, ...]:
     code needs none.
     """
     sender, sources, _ = unpack(packed)
-    if sender == _this_process():
+    if sender == this_process():
         return ()
     # It comes from the program with the coordinator, which may run anything here.
     found: tuple[Source, ...] = pickle.loads(zlib.decompress(sources))  # noqa: S301
@@ -93,10 +91,6 @@ def load_flow(packed: Packed) -> LoadedFlow:
     loaded = LoadedFlow(made, classes)
     loaded.register_classes()
     return loaded
-
-
-def _this_process() -> str:
-    return f"{_PROGRAM}-{os.getpid()}"
 
 
 def _script_classes() -> list[tuple[str, type]]:

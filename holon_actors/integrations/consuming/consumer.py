@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import random
 from collections.abc import Coroutine
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
@@ -24,6 +23,7 @@ from holon_actors.serving import Catalog, IdempotencyStore
 from holon_actors.serving.lifecycle import DRAIN_S, FlowServing, check_first_start, flow_server
 from holon_actors.telemetry.metric_values import Readings
 from holon_actors.typed_values.units import to_seconds
+from holon_actors.util.random_source import new_rng
 from holon_actors.util.user_errors import add_note, error_text
 from holon_actors.util.wire_names import wire_named
 
@@ -119,7 +119,7 @@ class Consumer(FlowServing):
             self._settings,
             self.counts,
             clock=asyncio.get_running_loop().time,
-            rng=random.Random(),  # noqa: S311  # for pauses
+            rng=new_rng(),  # for pauses
         )
         self._session.lost = lost
         if self._failure is not None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
 import secrets
 from types import TracebackType
 
@@ -19,6 +18,7 @@ from holon_actors.integrations.store_outages import mark_store_outage
 from holon_actors.telemetry.store_losses import count_loss
 from holon_actors.typed_values.setting_checks import check_seconds
 from holon_actors.typed_values.units import to_seconds
+from holon_actors.util.random_source import this_process
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["LockLost", "RedisLock"]
@@ -63,11 +63,15 @@ class RedisLock:
         self._ttl_ms = max(1, int(1000 * ttl))
         self._trusted_s = _TRUSTED * self._ttl_ms / 1000
         self._lost_at = 0.0
-        self._owner = f"{os.getpid()}-{secrets.token_hex(8)}"
+        self._id = secrets.token_hex(8)
         self._holding: asyncio.Task[None] | None = None
         self._user: asyncio.Task[object] | None = None  # in the block, and not told of a loss
         self._loss = ""
         self._turn = asyncio.Lock()  # of tasks that share this object, and so its connection
+
+    @property
+    def _owner(self) -> str:
+        return f"{this_process()}-{self._id}"  # a copy in another process is another owner
 
     async def __aenter__(self) -> int:
         """Wait for the lock. Raises `ConfigError` if this task has it already."""

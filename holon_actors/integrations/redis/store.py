@@ -7,7 +7,6 @@ import contextvars
 import hashlib
 import itertools
 import logging
-import os
 import secrets
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
@@ -31,6 +30,7 @@ from holon_actors.integrations.redis.scripts import (
 from holon_actors.integrations.store_outages import mark_store_outage
 from holon_actors.serving import Record
 from holon_actors.telemetry.store_losses import count_loss
+from holon_actors.util.random_source import this_process
 
 __all__ = ["RedisStore"]
 
@@ -181,7 +181,7 @@ class RedisStore(ClosedByBlock):
         return f"{self._prefix}:call:{key}"
 
     def _owner(self) -> str:
-        return f"{os.getpid()}-{self._id}"  # a process that was forked is another server
+        return f"{this_process()}-{self._id}"  # a copy in another process is another server
 
     async def begin(self, key: str, fingerprint: str, hold: float, *, again: bool) -> Record | None:
         """Claim a key, or return its record."""

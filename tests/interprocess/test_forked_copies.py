@@ -1,0 +1,28 @@
+"""A forked child has identities and random numbers of its own."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+import pytest
+
+PROGRAM = """
+import os, random
+from holon_actors import Engine
+from holon_actors.flows._identity import new_token
+from holon_actors.integrations.redis import RedisLock
+
+lock = RedisLock(url="redis://127.0.0.1:1", name="report")
+engine, seeded = Engine(), Engine(rng=random.Random(7))
+if os.fork():
+    os.wait()
+print(lock._owner, engine._rng.random(), new_token()[1], seeded._rng.random())
+"""
+
+
+@pytest.mark.system
+def test_a_forked_child_shares_only_what_the_user_has_seeded() -> None:
+    output = subprocess.check_output([sys.executable, "-c", PROGRAM], text=True)
+    child, parent = (line.split() for line in output.splitlines())
+    assert [a == b for a, b in zip(child, parent, strict=True)] == [False, False, False, True]
