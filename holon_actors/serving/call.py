@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from holon_actors.flows.running import NO_ORIGIN, Origin
-from holon_actors.runtime import PriorityLevel
+from holon_actors.runtime import Execution, PriorityLevel
 from holon_actors.runtime.outcomes import CallOutcome, is_rejection, outcome_of_error
 from holon_actors.runtime.scoped_calls import reported_to_sentry
 from holon_actors.trace_context import TraceContext
@@ -42,7 +42,7 @@ class Call:
     convert: Callable[[Any], Any] | None = None  # the result, before it is stored and sent
     baggage: str = ""  # W3C `baggage`, for the trace that begins here if the call has none
     on_span: Callable[[TraceContext], None] | None = None  # told the call's span, if it is recorded
-    stores_failure: bool = True  # False: a failure of the flow frees the key for the next attempt
+    stores_failure: bool = True  # False: an error or a timeout frees the key for the next attempt
     caller: str | None = None  # the authenticated identity
     origin: Origin = NO_ORIGIN
     key_input: Any = None  # stands for `input` under an idempotency key, if that has files in it
@@ -53,6 +53,15 @@ class Call:
     # `job_wait`, the answer is a `JobState`, at most so many seconds after the job is stored.
     job_id: str | None = None
     job_wait: float | None = None
+    # What 0.3.0 made of the key, or of the job's id, if that differs. It is only looked up.
+    earlier_key: str | None = None
+    execution: Execution[Any] | None = field(default=None, compare=False)  # set by the server
+
+    @property
+    def was_withdrawn(self) -> bool:
+        """True if the call has timed out or was cancelled in the queue, before any attempt."""
+        execution = self.execution
+        return execution is not None and execution.withdrawn and not execution.attempts
 
 
 @wire_named("holon_actors.serving.call.Code")

@@ -78,6 +78,7 @@ class Batch:
     origins: Sequence[Origin] | None = None  # one for each input, if they are consumed records
     # Once it runs in this process: when it began, its results so far, and how many run at once.
     progress: tuple[float, list[Any], int] | None = field(default=None, compare=False)
+    begun: int = field(default=0, compare=False)  # inputs of a sync flow, in this process
 
     def __reduce__(self) -> tuple[Any, ...]:
         # Another process has a clock of its own, and cannot be told to stop: it is ended.
@@ -146,13 +147,16 @@ def _each_sync(served: Flow[Any, Any], apply: Apply | None, external: bool) -> A
         began = batch.clock()
         ends = began + batch.seconds
         origins = batch.origins
-        batch.progress = began, results, 1
+        batch.progress, batch.begun = (began, results, 1), 1
         for value in map(ExternalInput, batch.inputs) if external else batch.inputs:
             if origins is not None:
                 current_origin.set(origins[len(results)])
             if (error := copy_context().run(one, value, results, batch)) is not None:
                 return Part(results, error)
-            if batch.stopped or batch.clock() > ends:
+            if batch.clock() > ends:
+                break
+            batch.begun += 1  # before `stopped` is read: whoever sets that misses no input
+            if batch.stopped:
                 break
         return Part(results, seconds=batch.clock() - began)
 

@@ -14,6 +14,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextvars import Context as VariableContext
 from contextvars import copy_context
 from copy import deepcopy
+from dataclasses import replace
 from functools import partial
 from math import inf
 from typing import Any, Generic, TypeVar
@@ -352,9 +353,24 @@ class FlowServer:
         wait_s = timeout_s if call.job_wait is None else call.job_wait
         try:
             with Context(call.context).active():
+                earlier = await self._earlier_job(jobs, call, served)
+                if earlier is not None:
+                    return earlier
                 return await jobs.answer(call, served, self._input_of(call, served), wait_s)
         except Exception as error:  # noqa: BLE001  # also whatever a validator of the user's raises
             return self._logged(call, self._refused(served, error))
+
+    async def _earlier_job(self, jobs: Jobs, call: Call, served: ServedFlow) -> Answer | None:
+        """Return the answer for a record whose job 0.3.0 has stored under another id, or None."""
+        if call.earlier_key is None:
+            return None
+        found = await jobs.find(call.earlier_key, call.caller)
+        if found.code is Code.OK:
+            if found.value.flow is not served.flow:
+                return None
+            earlier = replace(call, job_id=call.earlier_key)
+            found = await jobs.answer(earlier, served, self._input_of(call, served), 0.0)
+        return None if found.code in (Code.NOT_FOUND, Code.KEY_REUSED) else found
 
     async def _converted(self, call: Call, answer: Answer) -> Answer:
         if call.convert is None or answer.code is not Code.OK:
@@ -386,6 +402,7 @@ class FlowServer:
             execution = copy_context().run(self._submit_as_caller, call, served, put, timeout_s)
         except Exception as error:  # noqa: BLE001  # also whatever a validator of the user's raises
             return self._refused(served, error)
+        call.execution = execution
         if tracer is not None and trace.sampled:
             follow_call(execution, trace, "" if above is None else above.span_id, tracer)
             if call.on_span is not None:

@@ -102,6 +102,9 @@ class StoredAnswers:
             return Answer(Code.INVALID_INPUT, error=FlowInputError(served.name, None, reason))
         given, key = key, key_of_caller(key, call.caller)
         try:
+            if call.earlier_key is not None:
+                earlier = await self._fingerprint_under(call.earlier_key)
+                key = call.earlier_key if earlier in (fingerprint, sorted_print) else key
             record = await self._take(key, fingerprint, served, call.timeout)
             if record is not None and record.fingerprint != fingerprint:
                 if not await self._is_reordered(key, record.fingerprint, sorted_print):
@@ -115,6 +118,7 @@ class StoredAnswers:
             return Answer(Code.OVERLOADED, error=away, retry_after=STORE_RETRY_S)
         if record is not None:
             return self._answer_of(given, record, served)
+        call.execution = None
         answer = Answer(Code.CANCELLED)  # if it stays so, nobody will know what became of the call
         try:
             async with self._held(key):
@@ -122,12 +126,9 @@ class StoredAnswers:
                     await self._note_order(key, fingerprint, sorted_print)
                 answer = await run()
         except (Exception, asyncio.CancelledError):
-            await self._stored(key, answer)
+            await self._stored(key, call, answer)
             raise
-        if answer.code is Code.FAILED and not call.stores_failure:
-            await self._write(key, frees=True)
-            return answer
-        return await self._stored(key, answer)
+        return await self._stored(key, call, answer)
 
     # The fingerprint of a record depends on the order of an object's members, and servers of
     # earlier versions compare it. So the one for sorted members is in a second record.
@@ -145,13 +146,15 @@ class StoredAnswers:
         """Return whether the first call had the same input, with members in another order."""
         if stored == sorted_print:
             return True
-        second = _second_key(key, stored)
+        return await self._fingerprint_under(_second_key(key, stored)) == sorted_print
+
+    async def _fingerprint_under(self, key: str) -> str | None:
         async with self._in_time():
             # A store cannot be read without a claim. This one is no call's fingerprint.
-            record = await self._store.begin(second, "-", HOLD_S, again=False)
+            record = await self._store.begin(key, "-", HOLD_S, again=False)
             if record is None:
-                await self._store.forget(second)
-        return record is not None and record.fingerprint == sorted_print
+                await self._store.forget(key)
+        return None if record is None else record.fingerprint
 
     async def _take(
         self, key: str, fingerprint: str, served: ServedFlow, timeout_s: float | None
@@ -199,8 +202,11 @@ class StoredAnswers:
             except Exception as error:  # noqa: BLE001  # the call goes on, and the store may be back
                 _logger.warning("an idempotency key could not be renewed: %r", error)
 
-    async def _stored(self, key: str, answer: Answer) -> Answer:
+    async def _stored(self, key: str, call: Call, answer: Answer) -> Answer:
         """Store what became of a call, and return its answer."""
+        if not _spends_key(call, answer.code):
+            await self._write(key, frees=True)
+            return answer
         data = b""
         if answer.code in (Code.OK, Code.FAILED, Code.REJECTED):
             try:
@@ -212,8 +218,7 @@ class StoredAnswers:
                 answer = Answer(Code.FAILED, error=error)
                 data = self._encoded(answer)
         try:
-            frees = answer.code is Code.INVALID_INPUT or answer.code.has_not_begun
-            await self._write(key, data, frees=frees)
+            await self._write(key, data)
         except asyncio.CancelledError:
             if data:  # the caller has left, and may come back for the answer
                 await self._write(key, data)
@@ -274,6 +279,13 @@ class StoredAnswers:
             return Answer(Code.OK, with_settings(value, settings[0]) if settings else value)
         error = rebuild(value)
         return Answer(Code.REJECTED if is_rejection(error) else Code(code), error=error)
+
+
+def _spends_key(call: Call, code: Code) -> bool:
+    """Return whether a call that has ended so keeps the next one with its key from running."""
+    if call.execution is None or call.was_withdrawn or code is Code.INVALID_INPUT:
+        return False
+    return call.stores_failure or code not in (Code.FAILED, Code.REJECTED, Code.TIMED_OUT)
 
 
 def key_of_caller(key: str, caller: str | None) -> str:

@@ -32,6 +32,7 @@ class Bench:
     def __init__(self) -> None:
         self.now = 0.0
         self.server = ScriptedServer()
+        self.answered: list[tuple[Message, Answer]] = []
         self.again: list[Pairs] = []
         settings = ConsumerSettings.of(
             flow(lambda x: x),
@@ -47,7 +48,7 @@ class Bench:
         )
         server: Any = self.server
         self.batches = Batches(
-            server, settings, lambda: self.now, lambda _: None, self.again.append
+            server, settings, lambda: self.now, self.answered.extend, self.again.append
         )
 
     def run(self, messages: int, done: int, seconds: float, *, elsewhere: bool = False) -> None:
@@ -71,10 +72,10 @@ def test_the_quicker_a_flow_is_the_more_messages_run_together() -> None:
     assert bench.batches.size == 8
 
 
-def test_flows_that_are_slow_in_another_process_run_by_themselves() -> None:
+def test_flows_in_another_process_run_by_themselves() -> None:
     bench = Bench()
     for _ in range(3):
-        bench.run(1, 1, 0.05, elsewhere=True)
+        bench.run(1, 1, 0.0001, elsewhere=True)
     assert bench.batches.size == 1
 
 
@@ -84,3 +85,15 @@ async def test_messages_behind_one_that_has_become_slow_run_beside_each_other() 
     bench.run(4, 1, 1.0)
     await asyncio.sleep(0)
     assert [len(pairs) for pairs in bench.again] == [1, 1, 1]
+
+
+async def test_a_timeout_blames_the_message_that_ran_and_repeats_none_that_has_finished() -> None:
+    bench = Bench()
+    bench.batches.begin([(Message("s", str(n), b"", None), n) for n in range(4)])
+    call, answered = bench.server.calls.pop()
+    call.input.progress, call.input.begun = (0.0, ["a", "b"], 1), 3
+    answered(late := Answer(Code.TIMED_OUT))
+    await asyncio.sleep(0)
+    answers = [answer for _, answer in bench.answered]
+    assert answers == [Answer(Code.OK, "a"), Answer(Code.OK, "b"), late]
+    assert [value for pairs in bench.again for _, value in pairs] == [3]

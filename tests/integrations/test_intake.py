@@ -127,3 +127,20 @@ def test_messages_of_a_source_that_is_removed_have_not_begun() -> None:
     assert begun(intake) == [came[0]]
     intake.remove("p")
     assert [message.has_begun for message in came] == [True, False, False]
+
+
+@pytest.mark.parametrize("order", [("p", "retry"), ("retry", "p")])
+def test_a_replay_and_the_records_with_its_key_take_turns(order: tuple[str, str]) -> None:
+    intake, ran = Intake(10), []
+    for source in order:
+        found = messages(source, "a", "a")
+        for message in found:
+            message.is_replay = source == "retry"
+        intake.add(found)
+    for _ in range(4):
+        (message,) = begun(intake)
+        ran.append((message.source, message.place))
+        intake.end(message)
+    assert sorted(ran) == [("p", "0"), ("p", "1"), ("retry", "0"), ("retry", "1")]
+    assert ran.index(("retry", "0")) < ran.index(("retry", "1"))
+    assert intake.under_way == intake.count("p") == intake.count("retry") == 0

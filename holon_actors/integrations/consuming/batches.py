@@ -12,6 +12,7 @@ from functools import partial
 from typing import Any
 
 from holon_actors.flows.stages import is_durable
+from holon_actors.integrations.consuming.disposition import without_blame
 from holon_actors.integrations.consuming.message import Message
 from holon_actors.integrations.consuming.settings import CALL_HEADERS, ConsumerSettings
 from holon_actors.serving import Answer, Batch, Call, Code, FlowServer, Part
@@ -61,8 +62,7 @@ class Batches:
         self._clock = clock
         self._answered = answered
         self._again = again
-        # If a batch is lost, its flows run again, one by one. Async flows mostly wait, and do that
-        # side by side.
+        # Async flows mostly wait, and do that side by side.
         flow = settings.flow
         self._suits_flow = not (
             flow.is_async or flow.meta.at_most_once or is_durable(flow) or server.retries
@@ -87,21 +87,22 @@ class Batches:
             each=True,
             on_span=partial(_note_span, pairs),
         )
-        return self._server.begin(call, partial(self._ended, pairs, batch, watch, self._clock()))
+        return self._server.begin(call, partial(self._ended, pairs, call, watch, self._clock()))
 
     def _ended(
-        self, pairs: Pairs, batch: Batch, watch: _Stopwatch, began: float, answer: Answer
+        self, pairs: Pairs, call: Call, watch: _Stopwatch, began: float, answer: Answer
     ) -> None:
-        part = answer.value
+        part, batch = answer.value, call.input
         if not isinstance(part, Part):
             batch.stopped = True  # a thread goes on to its next message otherwise
-            self._failed(pairs, answer)
+            self._failed(pairs, batch, without_blame(call, answer))
             return
         results, error = part.results, part.error
         done = len(results) + (error is not None)
         # Another process has a clock of its own.
         took_s = self._clock() - began if watch.first is None else watch.last - watch.first
-        if error is None and done < len(pairs):  # the time of a batch was over
+        # A worker process that is ended would lose the results of messages that have finished.
+        if watch.first is None or (error is None and done < len(pairs)):  # or the time was over
             self.size = 1
         elif took_s > QUICK_S:
             self.size = max(1, self.size // 2)
@@ -121,15 +122,21 @@ class Batches:
         self._answered(answers)
         self._begin_soon(pairs[done:])
 
-    def _failed(self, pairs: Pairs, answer: Answer) -> None:
-        """Take in that a batch was refused or lost. One message of it may be the reason."""
+    def _failed(self, pairs: Pairs, batch: Batch, answer: Answer) -> None:
+        """Take in that a batch was refused or interrupted. Only the message that ran is blamed."""
         if len(pairs) == 1:
             self._answered([(pairs[0][0], answer)])
             return
         self.size, self.is_cheap = 1, False
-        for message, _ in pairs:
+        results = [] if batch.progress is None else batch.progress[1]
+        answers = [Answer(Code.OK, result) for result in results[:]]
+        self._server.statistics[self._settings.name].count(Code.OK, 0.0, len(answers))
+        if batch.begun > len(answers):
+            answers.append(answer)
+        self._answered([(pair[0], each) for pair, each in zip(pairs, answers, strict=False)])
+        for message, _ in pairs[len(answers) :]:
             message.may_batch = False
-        self._begin_soon(pairs)
+        self._begin_soon(pairs[len(answers) :])
 
     def _begin_soon(self, pairs: Pairs) -> None:
         """Begin messages, as many together as the flow does quickly."""

@@ -7,13 +7,13 @@ from typing import Literal
 
 from holon_actors.flows.retrying import Backoff, asked_backoff
 from holon_actors.integrations.store_outages import is_store_outage
-from holon_actors.serving import Answer, Code
+from holon_actors.serving import Answer, Call, Code
 from holon_actors.util.backoff import jittered_backoff_s
 from holon_actors.util.random_source import UniformSource
 from holon_actors.util.secret_errors import without_secrets
 from holon_actors.util.tracebacks import traceback_text
 
-__all__ = ["Disposition", "disposition_of", "pause_s"]
+__all__ = ["Disposition", "disposition_of", "pause_s", "without_blame"]
 
 Verdict = Literal["done", "again", "dead"]
 FIRST_PAUSE_S = 0.2
@@ -55,6 +55,14 @@ def disposition_of(
         return Disposition("again", reason_of(answer), backoff=backoff)
     stack = "" if answer.error is None else traceback_text(answer.error)
     return Disposition("dead", reason_of(answer), stack=stack[-STACK_MAX:], backoff=backoff)
+
+
+def without_blame(call: Call, answer: Answer) -> Answer:
+    """Return an overload for a message that has timed out behind others, before its flow began. A
+    timeout that the message has asked for stays its own.
+    """
+    is_late = answer.code is Code.TIMED_OUT and call.timeout is None and call.was_withdrawn
+    return Answer(Code.OVERLOADED) if is_late else answer
 
 
 def reason_of(answer: Answer) -> str:

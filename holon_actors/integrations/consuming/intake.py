@@ -1,6 +1,6 @@
 """Decides which message begins next. Pure: messages in, messages out.
 
-- Messages with the same key run one after the other.
+- Messages with the same key run one after the other, also a replay and those of other sources.
 - A source whose flow is slow leaves a slot for those that have nothing under way.
 - A message that may have ended its process runs alone, so that the next end tells which it was.
 - A batch runs one message at a time, so it may have extra messages, which take no slot.
@@ -21,15 +21,16 @@ __all__ = ["Intake"]
 class _Source:
     """The messages of one partition or stream.
 
-    Invariant: `behind` has the keys of all messages that are under way or `ready`.
+    Invariant: `behind` has the keys of all messages that are under way, `ready` or `apart`.
     """
 
-    __slots__ = ("behind", "count", "halted_by", "ready", "under_way", "waiting")
+    __slots__ = ("apart", "behind", "count", "halted_by", "ready", "under_way", "waiting")
 
     def __init__(self) -> None:
         self.waiting: deque[Message] = deque()
         self.ready: deque[Message] = deque()  # whose key is free for them
         self.behind: dict[bytes, deque[Message]] = {}
+        self.apart: dict[bytes, Message] = {}  # whose key is in flight from another source
         self.count = 0  # of all that have not begun
         self.under_way = 0
         self.halted_by: set[Message] = set()
@@ -58,7 +59,7 @@ class _Source:
 
     def left(self) -> Iterator[Message]:
         """Yield the messages that have not begun."""
-        return chain(self.waiting, self.ready, *self.behind.values())
+        return chain(self.waiting, self.ready, self.apart.values(), *self.behind.values())
 
     def free_key(self, key: bytes) -> None:
         """Let the next message with a key begin."""
@@ -84,9 +85,11 @@ class Intake:
         self._turns: deque[Hashable] = deque()  # whose turn it is
         self._idle = 0  # sources that have nothing under way
         self._alone: Message | None = None  # it runs, and may end the process
+        self._has_replays = False  # until one has come, nothing is kept apart
         self.under_way = 0
         self.resting: set[Message] = set()
         self.extras: set[Message] = set()  # in flight without a slot
+        self._keyed: tuple[set[Message], set[Message]] = set(), set()  # in flight: others, replays
 
     def know(self, name: Hashable) -> _Source:
         """Leave room for a source from now on, though it has no messages yet."""
@@ -101,6 +104,7 @@ class Intake:
         """Take in messages, in their order."""
         for message in messages:
             source = self.know(message.source)
+            self._has_replays |= message.is_replay
             source.waiting.append(message)
             source.count += 1
 
@@ -113,18 +117,46 @@ class Intake:
             self._turns.rotate(-1)
             if source.halted_by or not source.count or not self._has_room(source):
                 continue
-            message = source.take(by_key=self._by_key)
+            message = self._take(source)
             if message is None:
                 continue
             if message.may_have_killed and self.under_way > len(self.resting):
                 source.put_back(message)
                 return None
-            self._idle -= not source.under_way
-            source.under_way += 1
-            self.under_way += 1
+            self._begin(source, message)
             self._alone = message if message.may_have_killed else None
             return message
         return None
+
+    def _take(self, source: _Source) -> Message | None:
+        """Remove and return the next message whose key is free, also among replays."""
+        while (message := source.take(by_key=self._by_key)) is not None:
+            key, others = message.key, self._keyed[not message.is_replay]
+            if key is None or not others or all(each.key != key for each in others):
+                return message
+            source.apart[key] = message
+            source.count += 1
+        return None
+
+    def _begin(self, source: _Source, message: Message) -> None:
+        self._idle -= not source.under_way
+        source.under_way += 1
+        self.under_way += 1
+        if self._by_key and message.key is not None:
+            self._keyed[message.is_replay].add(message)
+
+    def _leave(self, message: Message) -> None:
+        """Undo `_begin`."""
+        self.under_way -= 1
+        self.extras.discard(message)
+        if (source := self._sources.get(message.source)) is not None:
+            source.under_way -= 1
+            self._idle += not source.under_way
+        self._keyed[message.is_replay].discard(message)
+        if message.key is not None and self._has_replays:
+            for source in self._sources.values():
+                if message.key in source.apart:
+                    source.ready.appendleft(source.apart.pop(message.key))
 
     def _has_room(self, source: _Source) -> bool:
         if not source.under_way:
@@ -142,14 +174,13 @@ class Intake:
         source = self._sources[name]
         if self._slots == 1 or source.halted_by:
             return None
-        message = source.take(by_key=self._by_key)
+        message = self._take(source)
         if message is None:
             return None
         if not suits(message):
             source.put_back(message)
             return None
-        source.under_way += 1
-        self.under_way += 1
+        self._begin(source, message)
         self.extras.add(message)
         return message
 
@@ -166,25 +197,20 @@ class Intake:
         if has_slot:
             return True
         message.has_begun = False
-        self.under_way -= 1
+        self._leave(message)
         if source is not None:
-            source.under_way -= 1
-            self._idle += not source.under_way
             source.ready.append(message)
             source.count += 1
         return False
 
     def end(self, message: Message) -> None:
         """Take in that a message runs no more."""
-        self.under_way -= 1
-        self.extras.discard(message)
+        self._leave(message)
         self.rest(message, rests=False)
         source = self._sources.get(message.source)
         if source is None:
             return  # it was removed meanwhile
         source.halted_by.discard(message)
-        source.under_way -= 1
-        self._idle += not source.under_way
         if self._by_key and message.key is not None:
             source.free_key(message.key)
 

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Mapping
+from collections.abc import Hashable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
 from holon_actors.flows.running import Origin
 from holon_actors.trace_context import TraceContext
 
-__all__ = ["Message", "Settled"]
+__all__ = ["Message", "Settled", "exact_key"]
 
 # Headers that are about the flow's run. The others are passed on with its result.
 _NOT_PASSED_ON = frozenset({"idempotency-key", "request-timeout", "holon-letter"})
@@ -32,6 +32,9 @@ class Message:
     timestamp_ms: int | None = None  # since 1970
     may_batch: bool = True  # False once it may have made a batch fail
     empty_input: Any = None  # what the flow gets if the content has no value
+    exact_key: str | None = None  # the idempotency key, if `headers` have lost bytes of it
+    is_replay: bool = False  # it has the key of a record from another source
+    is_counted: bool = True  # False: the source has to store this attempt before it begins
 
     def call_origin(self) -> Origin:
         """Return what `current_call()` tells the flow of this message."""
@@ -50,6 +53,14 @@ class Message:
     def may_have_killed(self) -> bool:
         """Whether several processes had the message, and nobody knows what became of it."""
         return self.attempts > 2
+
+
+def exact_key(texts: Mapping[str, str], headers: Iterable[tuple[str, bytes]]) -> str | None:
+    """Return an idempotency key with all of its bytes, or None if its text has them."""
+    if "\N{REPLACEMENT CHARACTER}" not in texts.get("idempotency-key", ""):
+        return None
+    sent = {name.lower(): value for name, value in headers}["idempotency-key"]
+    return f"bytes/1\x1f{sent.hex()}"
 
 
 @dataclass(slots=True, eq=False)

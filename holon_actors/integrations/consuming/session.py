@@ -20,7 +20,12 @@ from holon_actors.actors.kernel._tasks import steps_in
 from holon_actors.flows.clock import unix_time
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.consuming.batches import Answers, Batches, Pairs
-from holon_actors.integrations.consuming.disposition import Disposition, disposition_of, pause_s
+from holon_actors.integrations.consuming.disposition import (
+    Disposition,
+    disposition_of,
+    pause_s,
+    without_blame,
+)
 from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.consuming.intake import Intake
 from holon_actors.integrations.consuming.message import Message, Settled
@@ -407,7 +412,9 @@ class Session:
         taken: dict[Hashable, list[tuple[Message, Any]]] = {}
         left = self._batches.size
         while left and (message := self.intake.next()) is not None:
-            if not self._batches.takes(message):
+            if not message.is_counted:
+                self._work(message, self._count_and_run(message))
+            elif not self._batches.takes(message):
                 self._run(message)
             elif (value := self._prepared(message, self._settings.input_of)) is not _DISPOSED:
                 taken.setdefault(message.source, []).append((message, value))
@@ -440,7 +447,7 @@ class Session:
             self._work(message, self._answer(message, call))
             return
         self._running[message] = None
-        self._note(message, self._server.begin(call, partial(self._on_answer, message)))
+        self._note(message, self._server.begin(call, partial(self._on_call_end, message, call)))
 
     def _work(self, message: Message, work: Coroutine[Any, Any, None]) -> None:
         """Work on a message in a task. Its error ends the session: the message comes again."""
@@ -458,7 +465,33 @@ class Session:
         task.add_done_callback(end)
 
     async def _answer(self, message: Message, call: Call) -> None:
-        self._on_answer(message, await steps_in(copy_context(), self._server.answer(call)))
+        self._on_call_end(message, call, await steps_in(copy_context(), self._server.answer(call)))
+
+    def _on_call_end(self, message: Message, call: Call, answer: Answer) -> None:
+        self._on_answer(message, without_blame(call, answer))
+
+    async def _count_and_run(self, message: Message) -> None:
+        """Have the source store an attempt now that nothing else holds it up, along with the end of
+        the messages before it. So a crash blames none that waited, or had finished.
+        """
+        earlier = set(self.outbox)
+        while not earlier.isdisjoint(self.outbox) and not self.outbox.has_ended:
+            await self.wait_for_change(RETRY_S)
+        message.has_begun = True
+        if await self._is_counted(message):
+            message.is_counted = True
+            self._run(message)
+
+    async def _is_counted(self, message: Message) -> bool:
+        """Tell the source of an attempt. Returns False if the message is another member's."""
+        try:
+            is_ours = await self._patiently(partial(self.source.begin_again, message), message)
+        finally:
+            self.note_problem(message, None)
+        if not is_ours:
+            message.has_begun = message.has_begun and message.is_counted
+            self._forget(message)
+        return is_ours
 
     def _on_answers(self, answers: Answers) -> None:
         """Take in how messages of a batch have ended, and only then begin the next ones."""
@@ -536,12 +569,7 @@ class Session:
         message.outages += bool(disposition.reason) and not disposition.counts
         self.intake.rest(message, rests=False)
         if disposition.counts:
-            try:
-                is_ours = await self._patiently(partial(self.source.begin_again, message), message)
-            finally:
-                self.note_problem(message, None)
-            if not is_ours:
-                self._forget(message)
+            if not await self._is_counted(message):
                 return
             message.attempts += 1
         self._run(message)
@@ -596,7 +624,7 @@ class Session:
         """Cancel a flow, or the wait for its next attempt."""
         work = self._running[message]
         # An attempt that was not let end counts nowhere, unless the flow may run only once.
-        message.has_begun = message.has_begun and self._settings.runs_once
+        message.has_begun &= self._settings.runs_once and message.is_counted
         if isinstance(work, asyncio.Task):  # an execution is a future, too
             work.cancel()
             self._forget(message)

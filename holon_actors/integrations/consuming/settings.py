@@ -134,6 +134,8 @@ class ConsumerSettings:
         if headers:
             timeout = headers.get("request-timeout")
             call.idempotency_key = headers.get("idempotency-key") or None
+            if message.exact_key is not None:
+                call.earlier_key, call.idempotency_key = call.idempotency_key, message.exact_key
             if call.idempotency_key is not None:
                 call.convert = self._to_store
                 call.stores_failure = self.runs_once  # else no attempt or replay would run it
@@ -142,7 +144,8 @@ class ConsumerSettings:
             call.baggage = headers.get("baggage", "")
         if is_durable(self.flow):
             position = message.source, message.place, message.timestamp_ms
-            call.job_id = call.idempotency_key or job_id_of(self.group, *position)
+            key = job_id_of(message.exact_key) if message.exact_key else call.idempotency_key
+            call.job_id = key or job_id_of(self.group, *position)
             call.job_wait, call.convert = 0.0, None
         return call
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import heapq
+import logging
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any, Self
 
@@ -29,6 +30,8 @@ __all__ = ["KafkaDeadLetters"]
 
 POLL_MS = 200
 _MARK = "holon-letter"  # of a record that was given back: which letter it was
+
+_logger = logging.getLogger("holon_actors")
 
 
 class KafkaDeadLetters:
@@ -81,9 +84,7 @@ class KafkaDeadLetters:
         found: dict[int, list[DeadLetter]] = {}
         async for record in self._records(self._letters):
             if self._is_own(record):
-                mark = self._mark(record)
-                marks = mark, mark.rpartition(b"@")[0]  # earlier versions wrote no time
-                letter = _letter(record, is_replayed=not replayed.isdisjoint(marks))
+                letter = _letter(record, is_replayed=not replayed.isdisjoint(self._marks(record)))
                 found.setdefault(record.partition, []).append(letter)
         # A partition keeps its order, which `drop` needs, though its writers have several clocks.
         return list(heapq.merge(*found.values(), key=lambda letter: letter.time))[:limit]
@@ -97,6 +98,10 @@ class KafkaDeadLetters:
     def _mark(self, record: Any) -> bytes:
         """With the time, as the offsets of a topic that is made anew begin at 0 again."""
         return f"{self._letters}/{record.partition}:{record.offset}@{record.timestamp}".encode()
+
+    def _marks(self, record: Any) -> tuple[bytes, bytes]:
+        mark = self._mark(record)
+        return mark, mark.rpartition(b"@")[0]  # earlier versions wrote no time
 
     async def _records(self, topic: str) -> AsyncIterator[Any]:
         """Yield all records that are there now."""
@@ -144,7 +149,8 @@ class KafkaDeadLetters:
 
     async def drop(self, letters: Sequence[DeadLetter]) -> None:
         """Delete dead letters. Raises `NotTheOldest`, and deletes nothing, if older dead letters in
-        the same partitions would have to be deleted too.
+        the same partitions would have to be deleted too. Their replays go with them, if the group
+        has processed those.
         """
         from aiokafka import TopicPartition  # noqa: PLC0415  # an extra
         from aiokafka.admin import RecordsToDelete  # noqa: PLC0415  # as above
@@ -169,6 +175,29 @@ class KafkaDeadLetters:
         if cuts:
             with permissions_named("Delete", ConfigError, self._letters):
                 await self._clients.admin.delete_records(cuts)
+        try:
+            await self._drop_replays()
+        except Exception as error:  # noqa: BLE001  # the dead letters are gone
+            _logger.warning("processed replays stay in the topic %s: %r", self._retries, error)
+
+    async def _drop_replays(self) -> None:
+        """Delete the oldest replays that are processed, and whose dead letters are gone. They would
+        run again if the group lost its offsets.
+        """
+        from aiokafka import TopicPartition  # noqa: PLC0415  # an extra
+        from aiokafka.admin import RecordsToDelete  # noqa: PLC0415  # as above
+
+        marks: dict[Any, dict[int, bytes | None]] = {}
+        async for record in self._records(self._retries):
+            partition = TopicPartition(self._retries, record.partition)
+            marks.setdefault(partition, {})[record.offset] = dict(record.headers).get(_MARK)
+        if not marks:
+            return
+        kept = {mark async for each in self._records(self._letters) for mark in self._marks(each)}
+        for partition, committed in (await self._clients.committed(list(marks))).items():
+            needed = [offset for offset, mark in marks[partition].items() if mark in kept]
+            if (end := min([committed.offset, *needed])) > min(marks[partition]):
+                await self._clients.admin.delete_records({partition: RecordsToDelete(end)})
 
 
 def _letter(record: Any, *, is_replayed: bool) -> DeadLetter:

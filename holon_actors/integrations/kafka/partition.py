@@ -6,7 +6,7 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import Any
 
-from holon_actors.integrations.consuming.message import Message, Settled
+from holon_actors.integrations.consuming.message import Message, Settled, exact_key
 from holon_actors.integrations.kafka.letters import texts_of
 from holon_actors.integrations.kafka.progress import PartitionProgress
 from holon_actors.integrations.kafka.transactions import PartitionTransactions
@@ -27,6 +27,7 @@ class Partition:
     transactions: PartitionTransactions | None
     buffer: deque[Any] = field(default_factory=deque)  # records that nobody has seen
     due: list[Message] = field(default_factory=list)
+    is_retry: bool = False  # of the retry topic
     is_leaving: bool = False
     saved: tuple[int, str] = (-1, "")  # the offset and metadata that the broker has
     gap_ends_at: int | None = None  # the records between the buffer and this offset are deleted
@@ -85,10 +86,12 @@ class Partition:
         return self.progress.is_suspect(offset) and self.progress.may_begin(offset, slots)
 
     def begin_carefully(self, slots: int) -> None:
-        """Count an attempt for each record that may begin."""
+        """Count an attempt for each record that may begin. If the flow may run only once, that is
+        left until the record has its key and a slot.
+        """
         while self.buffer and self.progress.may_begin(self.buffer[0].offset, slots):
             message = self._message()
-            message.has_begun = True
+            message.has_begun = message.is_counted = not self.progress.stays_careful
             self.due.append(message)
 
     def take_due(self) -> list[Message]:
@@ -109,13 +112,16 @@ class Partition:
 
     def _message(self) -> Message:
         record = self.buffer.popleft()
+        texts = texts_of(record.headers) if record.headers else {}
         message = Message(
             source=self.name,
             place=f"partition {record.partition}, offset {record.offset}",
             content=record.value,
             origin=(self, record),
             key=record.key,
-            headers=texts_of(record.headers) if record.headers else {},
+            headers=texts,
+            exact_key=exact_key(texts, record.headers) if texts else None,
+            is_replay=self.is_retry,
             timestamp_ms=record.timestamp if (record.timestamp or 0) >= 0 else None,
         )
         self.progress.add(record.offset, message)

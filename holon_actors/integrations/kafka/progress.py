@@ -6,7 +6,7 @@ repeats records, and loses none. Offsets have gaps, as a topic also has marks of
 A committed offset comes with the attempts of the records behind it, as a process that a record has
 ended can tell nobody. The next owner of the partition begins carefully: it commits the attempts of
 the first records before they run. An owner that leaves in order also commits which records behind
-the offset are done.
+the offset are done, and so does every owner whose flow may run only once.
 """
 
 from __future__ import annotations
@@ -107,7 +107,7 @@ class PartitionProgress:
         self.finished = Finished.read(self._told)  # by an earlier owner
         self._earlier = {each: n for each, n in _read(self._told) if each not in self.finished}
         self.is_careful = True  # until an offset was committed from here
-        self._stays_careful = stays_careful  # for flows that may run only once
+        self.stays_careful = stays_careful  # for flows that may run only once
 
     def is_suspect(self, offset: int) -> bool:
         """Return whether a record has to run alone, as it may have ended several processes."""
@@ -118,7 +118,7 @@ class PartitionProgress:
         carefully. The more processes have ended with it, the fewer run together.
         """
         earlier = self._earlier.get(offset, 0)
-        if self._stays_careful:
+        if self.stays_careful:
             slots = min(slots, _TOLD_MAX)
         most = (slots, max(1, slots // 4), 1)[min(earlier, 2)]
         return len(self._open) < most
@@ -165,7 +165,8 @@ class PartitionProgress:
         if reached is None:
             return None
         reached = self.finished.next_open(reached)
-        ranges = [*self.finished.behind(reached), *(self._done_ranges() if is_last else ())]
+        done = self._done_ranges() if is_last or self.stays_careful else ()
+        ranges = [*self.finished.behind(reached), *done]
         metadata = self._metadata() + Finished(ranges).text()
         if reached == self._committed and not (attempts and metadata != self._told):
             return None
@@ -183,7 +184,7 @@ class PartitionProgress:
         begun = {
             offset: message.attempts - (not message.has_begun)
             for offset, message in self._open.items()
-            if self._stays_careful or offset not in self._done  # those that are done come again
+            if self.stays_careful or offset not in self._done  # those that are done come again
         }
         text = ""
         for offset, attempts in (begun | self._earlier).items():
@@ -196,7 +197,7 @@ class PartitionProgress:
     def committed(self, offset: int, metadata: str) -> None:
         """Take in what was committed."""
         if offset != self._committed and not self._earlier:
-            self.is_careful = self._stays_careful
+            self.is_careful = self.stays_careful
         self._committed, self._told = offset, metadata
 
 

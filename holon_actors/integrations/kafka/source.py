@@ -294,7 +294,8 @@ class KafkaSource:
         self._unopened.discard(state.name)
         self._unsaved.pop(state.name, None)
         self._partitions[state.name] = state
-        if state.name.topic == self._topics.source:
+        state.is_retry = state.name.topic != self._topics.source
+        if not state.is_retry:
             self._session.intake.know(state.name)
 
     async def _begin_at(self, partition: Any, saved: tuple[int, str]) -> PartitionProgress:
@@ -496,8 +497,15 @@ class KafkaSource:
         return is_missing
 
     async def begin_again(self, message: Message) -> bool:
-        """See `Source`. The attempt is committed with the next offsets."""
-        return True
+        """See `Source`. An attempt after the first is committed with the next offsets."""
+        if message.is_counted:
+            return True
+        state: Partition = message.origin[0]
+        while not state.is_leaving:
+            if state.name not in await self._commit(attempts=True):
+                return not state.is_leaving
+            await asyncio.sleep(POLL_MS / 1000)
+        return False
 
     # --- what is done ---
 

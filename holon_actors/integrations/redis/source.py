@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.errors import ConfigError
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.integrations.consuming.ending import end_tasks
-from holon_actors.integrations.consuming.message import Message, Settled
+from holon_actors.integrations.consuming.message import Message, Settled, exact_key
 from holon_actors.integrations.consuming.session import Session
 from holon_actors.integrations.consuming.source import BrokerRefused
 from holon_actors.integrations.redis.connection import disconnect, error_kinds, socket_timeout_s
@@ -463,6 +463,7 @@ def _message_of(entry: Entry, stream: str) -> Message:
         content=content,
         origin=entry,
         headers=headers,
+        exact_key=exact_key(headers, ((_text(name), each) for name, each in entry.fields.items())),
         attempts=entry.deliveries,
         timestamp_ms=int(entry.id.partition(b"-")[0]),
         empty_input=NO_INPUT if content is None else None,

@@ -158,3 +158,24 @@ async def test_a_letter_is_shown_without_its_secrets(topics: Topics) -> None:
     (letter,) = await asyncio.to_thread(dlq, "list", place)
     assert (json.loads(letter["value"]), letter["headers"]) == ({"password": MASK}, {})
     assert SECRET not in repr(letter)
+
+
+async def test_a_replay_is_dropped_with_its_letter_but_not_before_it_has_run(
+    topics: Topics,
+) -> None:
+    place = await with_letters(topics, now_ms(), now_ms(), now_ms())
+    retries = f"{place['topic']}.g.retry"
+
+    async def left() -> list[bytes]:
+        return [record.value for record in await topics.read(retries)]
+
+    async with KafkaDeadLetters(**place) as letters:
+        found = await letters.read()
+        await letters.replay(found)
+        await letters.drop(found[:1])
+        assert await left() == [b"0", b"1", b"2"]
+        async with KafkaRunner(flow=flow(lambda x: x), **place) as runner:
+            await until(lambda: runner.counts["done"] == 3)
+        await letters.drop(found[1:2])
+        assert await left() == [b"2"]
+        assert [letter.replayed for letter in await letters.read()] == [True]

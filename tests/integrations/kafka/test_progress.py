@@ -147,4 +147,6 @@ def test_the_next_owner_knows_that_a_flow_that_may_run_once_only_has_ended_behin
     change = first.to_commit(attempts=True)
     assert change is not None
     second = PartitionProgress(*change, stays_careful=True)
-    assert [message.attempts for message in add(second, 0, 1, 2)] == [2, 2, 1]
+    assert 1 in second.finished
+    assert "1:1," in change[1]  # for versions that do not read what is finished
+    assert [message.attempts for message in add(second, 0, 2)] == [2, 1]

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, ClassVar
 
 import pytest
@@ -360,3 +362,19 @@ async def test_a_runner_whose_end_is_cancelled_stops_all_of_its_clients(
     with pytest.raises(asyncio.CancelledError):
         await found.stop()
     assert stopped == names
+
+
+async def test_a_crash_would_blame_only_the_running_record_of_a_flow_that_may_run_once(
+    kafka: Kafka, runner: Runner, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(sys.modules[__name__], "Record", partial(Record, key=b"ada"))
+    committed = []
+
+    @flow(idempotent=False)
+    async def transfer(order: int) -> None:
+        committed.append(tuple(kafka.offset))
+
+    kafka.records = [b"1", b"2", b"3"]
+    async with runner(flow=transfer, output="out"):
+        await until(lambda: len(committed) == 3)
+    assert committed == [(0, "0:1,"), (1, "1:1,"), (2, "2:1,")]

@@ -1,0 +1,122 @@
+"""Which calls spend an idempotency key, and which keys are the same."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Any
+
+import pytest
+
+from holon_actors import Engine, NotFound, flow
+from holon_actors.durable import DurableEngine
+from holon_actors.durable.served import ServedJobs
+from holon_actors.integrations.consuming.disposition import without_blame
+from holon_actors.integrations.consuming.message import Message, exact_key
+from holon_actors.integrations.consuming.settings import ConsumerSettings
+from holon_actors.integrations.kafka.letters import texts_of
+from holon_actors.serving import Call, Catalog, Code, FlowServer, MemoryStore
+from tests.durable.kit import simulated
+from tests.support.waiting import until
+
+
+@asynccontextmanager
+async def serving(served: Any) -> AsyncIterator[FlowServer]:
+    clock = asyncio.get_running_loop().time
+    async with Engine(max_concurrency=1) as engine:
+        store = MemoryStore(clock)
+        yield FlowServer(Catalog([served]), engine, clock=clock, rng=random.Random(1), store=store)
+
+
+def record(served: Any, key: bytes, value: bytes = b"1", *, is_old: bool = False) -> Call:
+    """Return the call for a record. An old one is as 0.3.0 has read it."""
+    settings = ConsumerSettings.of(
+        served,
+        owner="test",
+        format="json",
+        concurrency=1,
+        max_attempts=1,
+        timeout=30.0,
+        priority="normal",
+        output=None,
+        letters=None,
+        halts=False,
+    )
+    headers = [("Idempotency-Key", key)]
+    message = Message("s", "0", value, None, headers=texts_of(headers))
+    message.exact_key = None if is_old else exact_key(message.headers, headers)
+    return settings.call_of(message)
+
+
+@pytest.mark.parametrize("end", ["timeout", "cancellation"])
+async def test_a_call_that_ends_in_the_queue_releases_its_key(end: str) -> None:
+    ran, go_on = [], asyncio.Event()
+
+    @flow(idempotent=False)
+    async def pay(order: int) -> None:
+        ran.append(order)
+        await go_on.wait()
+
+    async with serving(pay) as server:
+        busy = server.detach(Call(flow="pay", input=1))
+        await until(lambda: ran)
+        timeout = 0.01 if end == "timeout" else None
+        call = Call(flow="pay", input=2, idempotency_key="k", timeout=timeout)
+        queued = server.detach(call)
+        if end == "cancellation":
+            await until(lambda: call.execution is not None)
+            queued.cancel()
+        await asyncio.wait([queued])
+        go_on.set()
+        await busy
+        assert (await server.answer(Call(flow="pay", input=2, idempotency_key="k"))).code is Code.OK
+    assert ran == [1, 2]
+    if end == "timeout":
+        assert without_blame(call, queued.result()).code is Code.TIMED_OUT
+        call.timeout = None  # as if it were the consumer's own
+        assert without_blame(call, queued.result()).code is Code.OVERLOADED
+
+
+@pytest.mark.parametrize("error", [NotFound("no customer"), OSError("away"), None], ids=repr)
+@pytest.mark.parametrize(("idempotent", "runs"), [(None, 2), (False, 1)])
+@simulated
+async def test_a_failed_record_releases_its_key_unless_it_may_run_only_once(
+    world, error, idempotent, runs
+):
+    ran = []
+
+    @flow(idempotent=idempotent)
+    async def bill(order: int) -> None:
+        ran.append(order)
+        if error is not None:
+            raise error
+        await asyncio.sleep(60)
+
+    async with serving(bill) as server:
+        for _ in range(2):
+            await server.answer(record(bill, b"k"))
+    assert len(ran) == runs
+
+
+@pytest.mark.parametrize("durable", [False, True])
+@simulated
+async def test_binary_keys_stay_apart_and_match_what_an_earlier_release_stored(world, durable):
+    served = flow(world.step("top_up"), name="top_up", durable=durable)
+    async with serving(served) as server:
+        jobs = server.jobs = ServedJobs(DurableEngine(world.sim.store()))
+        await jobs.start(server.engine, server.catalog)
+
+        async def runs_after(*calls: Call) -> int:
+            for call in calls:
+                assert (await server.answer(call)).code is Code.OK
+            await asyncio.sleep(2)
+            return world.runs["top_up"]
+
+        keys = b"\xfe", b"\xff", "\N{REPLACEMENT CHARACTER}".encode()
+        assert await runs_after(*(record(served, key) for key in keys * 2)) == 3
+        assert await runs_after(record(served, b"a\xff", is_old=True)) == 4
+        assert await runs_after(record(served, b"a\xff")) == 4
+        assert await runs_after(record(served, b"a\xfe", b"2")) == 5
+        await jobs.stop()
