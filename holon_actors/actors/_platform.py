@@ -24,7 +24,7 @@ from holon_actors.actors.kernel._log import KernelLog
 from holon_actors.actors.kernel._tasks import HandlerTasks, TaskStarter
 from holon_actors.actors.kernel._threads import ThreadCell
 from holon_actors.errors import ConfigError
-from holon_actors.util.random_source import new_rng
+from holon_actors.util.forks import new_rng
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem

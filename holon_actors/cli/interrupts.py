@@ -18,7 +18,7 @@ from types import FrameType
 from typing import Any, NoReturn, TypeVar
 
 from holon_actors.cli.errors import Interrupted
-from holon_actors.util.fork_signals import ParentHandler
+from holon_actors.util.forks import ParentHandler
 
 __all__ = ["kill_and_exit", "run_interruptible"]
 

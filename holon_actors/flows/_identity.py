@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from itertools import count
 
-from holon_actors.util.random_source import this_process
+from holon_actors.util.forks import this_process
 
 __all__ = ["Token", "new_token"]
 

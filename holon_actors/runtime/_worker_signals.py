@@ -11,7 +11,7 @@ import os
 import signal
 from types import FrameType
 
-from holon_actors.util.fork_signals import ParentHandler
+from holon_actors.util.forks import ParentHandler
 
 __all__ = ["TermHandler", "Terminated"]
 

@@ -62,8 +62,8 @@ from holon_actors.typed_values.setting_checks import (
 from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.deprecation import deprecated
+from holon_actors.util.forks import new_rng
 from holon_actors.util.loop_clock import precise_clock
-from holon_actors.util.random_source import new_rng
 
 __all__ = ["Engine", "PriorityLevel"]
 

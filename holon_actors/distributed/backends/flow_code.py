@@ -25,7 +25,7 @@ from holon_actors.interprocess import module_places
 from holon_actors.interprocess.context_parts import code_pickler
 from holon_actors.runtime import UnpicklableFlow
 from holon_actors.serving.catalog import allow_hinted_classes
-from holon_actors.util.random_source import this_process
+from holon_actors.util.forks import this_process
 
 __all__ = ["FlowCode", "LoadedFlow", "load_flow", "sources_in"]
 

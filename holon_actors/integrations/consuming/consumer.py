@@ -23,7 +23,7 @@ from holon_actors.serving import Catalog, IdempotencyStore
 from holon_actors.serving.lifecycle import DRAIN_S, FlowServing, check_first_start, flow_server
 from holon_actors.telemetry.metric_values import Readings
 from holon_actors.typed_values.units import to_seconds
-from holon_actors.util.random_source import new_rng
+from holon_actors.util.forks import new_rng
 from holon_actors.util.user_errors import add_note, error_text
 from holon_actors.util.wire_names import wire_named
 

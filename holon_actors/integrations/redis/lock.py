@@ -18,7 +18,7 @@ from holon_actors.integrations.store_outages import mark_store_outage
 from holon_actors.telemetry.store_losses import count_loss
 from holon_actors.typed_values.setting_checks import check_seconds
 from holon_actors.typed_values.units import to_seconds
-from holon_actors.util.random_source import this_process
+from holon_actors.util.forks import this_process
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["LockLost", "RedisLock"]

@@ -30,7 +30,7 @@ from holon_actors.integrations.redis.scripts import (
 from holon_actors.integrations.store_outages import mark_store_outage
 from holon_actors.serving import Record
 from holon_actors.telemetry.store_losses import count_loss
-from holon_actors.util.random_source import this_process
+from holon_actors.util.forks import this_process
 
 __all__ = ["RedisStore"]
 

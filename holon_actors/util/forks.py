@@ -1,4 +1,4 @@
-"""Keeps Holon's SIGTERM handlers out of the processes that user code forks.
+"""What a process that user code forks must not inherit: a name, random state, SIGTERM handlers.
 
 `multiprocessing.Pool` ends its processes with SIGTERM, and waits for them. With an inherited
 handler that starts a graceful shutdown, it would wait forever.
@@ -7,15 +7,36 @@ handler that starts a graceful shutdown, it would wait forever.
 from __future__ import annotations
 
 import os
+import random
 import signal
 import threading
 from abc import ABC, abstractmethod
 from types import FrameType
+from weakref import WeakSet
 
-__all__ = ["ParentHandler"]
+__all__ = ["ParentHandler", "new_rng", "this_process"]
 
 _TERM = {signal.SIGTERM}
 _forking = threading.local()  # `mask`: the thread's signal mask, if it was changed for a fork
+_PROGRAM = os.urandom(8).hex()
+_rngs = WeakSet[random.Random]()
+
+
+def this_process() -> str:
+    """Return a name that no other process has. Do not keep it in an object: copies share that."""
+    return f"{os.getpid()}-{_PROGRAM}"
+
+
+def new_rng() -> random.Random:
+    """Return a generator that draws other numbers in a forked child."""
+    rng = random.Random()  # noqa: S311  # not for secrets
+    _rngs.add(rng)
+    return rng
+
+
+def _reseed() -> None:
+    for rng in _rngs:
+        rng.seed()
 
 
 class ParentHandler(ABC):
@@ -45,3 +66,4 @@ def _remove_handler() -> None:
 
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(before=_block, after_in_parent=_unblock, after_in_child=_remove_handler)
+    os.register_at_fork(after_in_child=_reseed)
