@@ -4,7 +4,7 @@ reads them, after their own stage has returned.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from inspect import isasyncgen, isgenerator
 from typing import TYPE_CHECKING, Any
 
@@ -14,9 +14,7 @@ from holon_actors.flows.stages import summary_of
 if TYPE_CHECKING:
     from holon_actors.flows.combinators.piping import PipeBody
 
-__all__ = ["closing_inputs", "read_to_end"]
-
-Call = Callable[[Any], Any]
+__all__ = ["close_all", "close_all_async", "may_hold_resources", "read_to_end"]
 
 
 def read_to_end(result: Any) -> Any:
@@ -24,46 +22,29 @@ def read_to_end(result: Any) -> Any:
     return iter(list(result)) if isgenerator(result) else result
 
 
-def closing_inputs(pipe: PipeBody, calls: Sequence[Call]) -> Sequence[Call]:
-    """Return the callables of a pipe's stages. One that fails closes the generator that it was
-    reading, if that may have a resource open: the traceback would otherwise keep it open.
+def may_hold_resources(pipe: PipeBody) -> bool:
+    """Return whether a generator between the stages of a pipe may have a resource open. A pipe that
+    fails or is cancelled then closes its generators, as the traceback would keep them open.
     """
     needed = (each for stage in pipe.stages for each in summary_of(stage).resources)
-    if not any(each.scope == "call" for each in needed):
-        return calls
-    return [calls[0], *map(_closing_async if pipe.is_async else _closing, calls[1:])]
+    return any(each.scope == "call" for each in needed)
 
 
-def _closing(call: Call) -> Call:
-    def run(value: Any) -> Any:
+def close_all(generators: Sequence[Any], error: BaseException) -> None:
+    """Close the sync ones of these generators, the latest first."""
+    for each in filter(isgenerator, reversed(generators)):
         try:
-            return call(value)
-        except Exception as error:
-            _close(value, error)
-            raise
-
-    return run
-
-
-def _closing_async(call: Call) -> Call:
-    async def run(value: Any) -> Any:
-        try:
-            return await call(value)
-        except Exception as error:
-            if isasyncgen(value):
-                try:
-                    await value.aclose()
-                except Exception as other:  # noqa: BLE001  # the first error counts
-                    add_note(error, f"also: {other}")
-            _close(value, error)
-            raise
-
-    return run
-
-
-def _close(value: Any, error: Exception) -> None:
-    if isgenerator(value):
-        try:
-            value.close()
+            each.close()
         except Exception as other:  # noqa: BLE001  # the first error counts
             add_note(error, f"also: {other}")
+
+
+async def close_all_async(generators: Sequence[Any], error: BaseException) -> None:
+    """Close sync and async generators, the latest first."""
+    for each in reversed(generators):
+        close_all([each], error)
+        if isasyncgen(each) and not isinstance(error, GeneratorExit):
+            try:
+                await each.aclose()
+            except Exception as other:  # noqa: BLE001  # as above
+                add_note(error, f"also: {other}")

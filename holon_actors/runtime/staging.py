@@ -22,7 +22,7 @@ from holon_actors.flows.combinators.items import MapBody
 from holon_actors.flows.combinators.piping import PipeBody, SegmentBody
 from holon_actors.flows.combinators.timing import TimeoutBody
 from holon_actors.flows.flow import build
-from holon_actors.flows.generators import closing_inputs, read_to_end
+from holon_actors.flows.generators import read_to_end
 from holon_actors.flows.resources import Resource
 from holon_actors.flows.stages import NO_SETTINGS, Limit, summary_of
 from holon_actors.flows.steps import as_in_thread
@@ -161,19 +161,7 @@ class Compiler:
                 prefix = f"{pipe.label}{part.selector}/"
                 calls.append(locate(self._part(pipe, part, at), prefix, part.flow))
         assert isinstance(pipe.body, PipeBody)
-        stages = closing_inputs(pipe.body, calls)
-
-        def run(value: Any) -> Any:
-            for call in stages:
-                value = call(value)
-            return value
-
-        async def run_async(value: Any) -> Any:
-            for call in stages:
-                value = await call(value)
-            return value
-
-        return run_async if pipe.is_async else run
+        return pipe.body.chained(calls)
 
     def _stage(self, flow: AnyFlow, site: Site, *, awaited: bool) -> Call:
         """Return the callable of a node for its parent, which may run elsewhere."""

@@ -178,3 +178,21 @@ async def test_gather_and_shield_have_the_same_callbacks_without_their_bookkeepi
         "_done_callback",
         "task_wakeup",
     ]
+
+
+async def test_the_cancellation_by_a_failed_task_of_a_group_is_taken_back() -> None:
+    async def fail() -> None:
+        raise OSError
+
+    with pytest.raises(ExceptionGroup):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(fail())
+    private.uncancel_owner(group)
+    assert asyncio.current_task().cancelling() == 0
+
+
+def test_a_yielded_future_can_be_taken_over(loop) -> None:
+    future = next(iter(loop.create_future()))
+    assert future._asyncio_future_blocking
+    private.take_over(future)
+    assert not future._asyncio_future_blocking

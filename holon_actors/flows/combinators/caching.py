@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any, ClassVar, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows._cache import MISSING, Cache, is_for_one_caller, key_of
-from holon_actors.flows._shared import SharedError
 from holon_actors.flows.clock import current_clock
 from holon_actors.flows.combinators._types import (
     A,
@@ -41,7 +40,7 @@ from holon_actors.typed_values.setting_checks import (
 )
 
 if TYPE_CHECKING:
-    from holon_actors.flows._shared import PerLoop, SharedRun, Slot
+    from holon_actors.flows._shared import PerLoop, SharedError, SharedRun, Slot
 
 # The computations that the running task is part of, as pairs of a body's id and a key.
 _computing: ContextVar[frozenset[tuple[int, Hashable]]] = ContextVar(
@@ -160,6 +159,8 @@ class MemoizeBody(Body):
         try:
             computation.value = call(value)
         except BaseException as error:
+            from holon_actors.flows._shared import SharedError  # noqa: PLC0415  # loads asyncio
+
             computation.error = SharedError(error)
             raise
         finally:

@@ -185,10 +185,12 @@ async def first_success(
         is_over = True
         for task in running:
             task.cancel()
-        if running:
-            ended, _ = await wait(running)
-            for task in ended:
-                _failure(task)  # marks the error as retrieved; asyncio would log it
+        try:
+            if running:
+                await wait(running)
+        finally:
+            for task in tasks:  # marks the errors as retrieved; asyncio would log them
+                _failure(task) if task.done() else task.add_done_callback(_failure)
     return [error for task in tasks if (error := _failure(task)) is not None]
 
 

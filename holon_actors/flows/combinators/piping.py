@@ -5,8 +5,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
+from functools import partial
+from inspect import isasyncgen, isgenerator
 from itertools import pairwise
 from typing import Any, ClassVar, TypeVar, overload
 
@@ -15,7 +17,7 @@ from holon_actors.flows._function import inlined_pipe
 from holon_actors.flows.combinators.basic import identity
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.flow import Flow, P, SyncFlow, SyncFunction, build
-from holon_actors.flows.generators import closing_inputs
+from holon_actors.flows.generators import close_all, close_all_async, may_hold_resources
 from holon_actors.flows.stopping import raise_if_stopped
 from holon_actors.flows.wiring import extend_path
 
@@ -78,43 +80,56 @@ class PipeBody(Body):
         """The edges from each stage to the next."""
         return pairwise(range(len(self.stages)))
 
-    def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
-        label = wiring.label
-        calls = closing_inputs(self, wiring.calls)
-        stages = tuple(enumerate(calls))
+    def _locate(self, label: str, error: Exception, at: int) -> None:
+        extend_path(error, f"{label}[{self.first + at}]/", self.stages[at])
 
-        def locate(error: Exception, at: int) -> None:
-            extend_path(error, f"{label}[{self.first + at}]/", self.stages[at])
+    def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
+        locate = partial(self._locate, wiring.label)
+        run = self.chained(wiring.calls, locate)
+        return run if may_hold_resources(self) else inlined_pipe(run, wiring.calls, locate)
+
+    def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
+        return self.chained(wiring.calls, partial(self._locate, wiring.label))
+
+    def chained(
+        self, calls: Sequence[SyncCall], on_error: Callable[[Exception, int], None] | None = None
+    ) -> SyncCall:
+        """Return the callable of this pipe. `on_error` gets an error and the index of its call."""
+        stages, closes = tuple(enumerate(calls)), may_hold_resources(self)
 
         def run(value: Any) -> Any:
             at = 0
+            generators: tuple[Any, ...] = ()
             try:
                 for at, call in stages:  # noqa: B007  read by the handler
                     raise_if_stopped()
                     value = call(value)
-            except Exception as error:
-                locate(error, at)
+                    if closes and isgenerator(value):
+                        generators += (value,)
+            except BaseException as error:
+                if on_error is not None and isinstance(error, Exception):
+                    on_error(error, at)
+                close_all(generators, error)
                 raise
             return value
 
-        return inlined_pipe(run, calls, locate)
-
-    def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
-        label = wiring.label
-        stages = tuple(enumerate(closing_inputs(self, wiring.calls)))
-
-        async def run(value: Any) -> Any:
+        async def run_async(value: Any) -> Any:
             at = 0
+            generators: tuple[Any, ...] = ()
             try:
                 for at, call in stages:  # noqa: B007  read by the handler
                     raise_if_stopped()
                     value = await call(value)
-            except Exception as error:
-                extend_path(error, f"{label}[{self.first + at}]/", self.stages[at])
+                    if closes and (isgenerator(value) or isasyncgen(value)):
+                        generators += (value,)
+            except BaseException as error:
+                if on_error is not None and isinstance(error, Exception):
+                    on_error(error, at)
+                await close_all_async(generators, error)
                 raise
             return value
 
-        return run
+        return run_async if self.is_async else run
 
 
 @dataclass(frozen=True, eq=False, repr=False)

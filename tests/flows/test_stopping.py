@@ -1,0 +1,190 @@
+"""After a cancellation or a timeout nothing new starts, and cleanup finishes."""
+
+import asyncio
+import os
+import threading
+from contextlib import suppress
+
+import pytest
+
+from holon_actors import Engine, flow, flows, needs, resource
+from tests.support.virtual_time import run_virtual
+from tests.support.waiting import until
+
+
+async def cancelled_after(seconds, work):
+    task = asyncio.ensure_future(work)
+    await asyncio.sleep(seconds)
+    task.cancel()
+    await asyncio.wait([task])
+    return task
+
+
+@pytest.mark.parametrize("where", ["whole", "stage"])
+@pytest.mark.parametrize("kind", ["pipe", "retry", "fallback", "map"])
+async def test_an_abandoned_thread_starts_nothing_more(kind, where):
+    calls, go = [], threading.Event()
+
+    def work(value):
+        calls.append(value)
+        go.wait(30)
+        if kind in ("retry", "fallback"):
+            raise OSError
+        return value
+
+    made = {
+        "pipe": flow(work) | work,
+        "retry": flows.retry(work, 3, delay=0),
+        "fallback": flows.fallback(work, work),
+        "map": flows.map(work),
+    }[kind]
+    if where == "stage":
+        made = flows.sleep(0) | flow(made, isolation="thread")
+    async with Engine(max_concurrency=1) as engine:
+        execution = engine.submit(made, [1, 2])
+        await until(lambda: calls)
+        execution.cancel()
+        for _ in range(5):
+            await asyncio.sleep(0)  # the cancellation reaches the stage
+        go.set()
+        await engine.execute(flow(abs), 1)  # which needs the slot
+    assert len(calls) == 1
+
+
+@resource(scope="call")
+def broken_transaction():
+    try:
+        yield None
+    except BaseException:  # noqa: BLE001
+        raise OSError("no rollback") from None
+
+
+@flow
+def append_and_wait(path: str, *, _=needs(broken_transaction)):
+    with open(path, "a") as file:  # noqa: PTH123
+        file.write("x")
+    threading.Event().wait(30)
+
+
+@pytest.mark.system
+async def test_a_terminated_worker_process_does_not_retry(tmp_path):
+    path = tmp_path / "starts"
+    async with Engine(isolation="process", max_concurrency=1) as engine:
+        execution = engine.submit(append_and_wait.retry(3, delay=0), str(path))
+        await until(lambda: path.exists() and path.read_text())
+        execution.cancel()
+        await engine.execute(flow(os.fspath), "")
+    assert path.read_text() == "x"
+
+
+def test_no_stage_follows_one_that_has_swallowed_a_timeout():
+    calls = []
+
+    async def stubborn(value):
+        with suppress(asyncio.CancelledError):
+            await asyncio.sleep(9)
+
+    with pytest.raises(flows.FlowTimeout):
+        run_virtual((flow(stubborn) | calls.append).timeout(1)(1))
+    assert calls == []
+
+
+def test_cleanup_and_shielded_work_may_call_compositions_and_retry():
+    calls = []
+
+    @flow
+    async def flaky(name):
+        await asyncio.sleep(2)
+        calls.append(name)
+        if calls.count(name) == 1:
+            raise OSError
+
+    undo = flaky.retry(1, delay=0) | flows.identity
+
+    async def work(_):
+        try:
+            await asyncio.shield(undo("shielded"))
+        finally:
+            await undo("cleanup")
+
+    with pytest.raises(flows.FlowTimeout):
+        run_virtual(flows.timeout(work, 1)(1))
+    assert sorted(calls) == ["cleanup", "cleanup", "shielded", "shielded"]
+
+
+def test_a_failed_task_group_does_not_count_as_a_cancellation():
+    attempts = []
+
+    async def fail():
+        await asyncio.sleep(1)
+        raise OSError
+
+    async def work(_):
+        attempts.append(1)
+        async with asyncio.TaskGroup() as group:
+            group.create_task(fail())
+
+    with pytest.raises(ExceptionGroup):
+        run_virtual(flows.retry(work, 2)(1))
+    assert len(attempts) == 3
+
+
+def test_a_timeout_after_a_failed_branch_is_a_timeout():
+    failing = flows.parallel([flows.sleep(1) | (lambda x: 1 / 0), flows.sleep(9)])
+    with pytest.raises(flows.FlowTimeout):
+        run_virtual(failing.fallback(flows.sleep(9)).timeout(5)(1))
+
+
+@pytest.mark.parametrize(
+    ("cleanup_s", "own_limit_s", "end_s"), [(3, 99, 3), (99, 99, 6), (9, 2, 2)]
+)
+def test_a_cancellation_waits_for_cleanup_within_a_bound(cleanup_s, own_limit_s, end_s):
+    @resource(scope="call")
+    async def connection():
+        yield None
+        with suppress(TimeoutError):
+            async with asyncio.timeout(own_limit_s):
+                await asyncio.sleep(cleanup_s)
+
+    @flow
+    async def query(key, *, db=needs(connection)):
+        return key
+
+    async def main():
+        task = await cancelled_after(1, query(1))
+        return task.cancelled(), asyncio.get_running_loop().time()
+
+    assert run_virtual(main()) == (True, end_s)
+
+
+@pytest.mark.parametrize(
+    "share",
+    [flows.memoize, lambda f: flows.debounce(f, 1), lambda f: flows.batch(flows.map(f), 2, 1)],
+)
+def test_a_shared_run_keeps_its_resource_when_its_first_caller_leaves(share):
+    @resource(scope="call")
+    def connection():
+        state = ["open"]
+        try:
+            yield state
+        finally:
+            state[0] = "closed"
+
+    @flow
+    async def read(key, *, db=needs(connection)):
+        await asyncio.sleep(5)
+        return db[0]
+
+    shared = share(read)
+
+    @flow
+    async def ask(key):
+        return await shared(key)
+
+    async def main():
+        async with Engine(max_concurrency=4, resources=[connection]) as engine:
+            first, second = engine.submit(ask, 1), engine.submit(ask, 1)
+            await cancelled_after(2, first)
+            return await second
+
+    assert run_virtual(main()) == "open"
