@@ -443,7 +443,8 @@ class HeldJobs:
                 self._early[lane] = ready[:early][-1].id
                 is_behind = True
             most = 1 if is_behind else limit.size
-            hosts = self._claimer.leases.peers.hosts_of(first.flow, flow and flow.meta.version)
+            version = None if flow is None else flow.meta.version
+            hosts = self._claimer.leases.peers.hosts_of(first.flow, version)
             if not self._limits.is_served_by_others(limit, first.priority, hosts):
                 wanted[reservation] = min(len(ready) - early, most, capacity - early)
         return chosen, +wanted
