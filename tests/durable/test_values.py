@@ -545,7 +545,7 @@ import asyncio, sys
 from dataclasses import dataclass
 from pathlib import Path
 from holon_actors import Engine, flow, message
-from holon_actors.durable.codec import digests, stored_errors, values
+from holon_actors.durable.codec import digests, values
 
 @dataclass
 class Receipt:
@@ -565,11 +565,11 @@ def check(directory):
     own = Path(directory, str(len(list(Path(directory).iterdir()))))
     own.mkdir()
     (own / "value").write_bytes(values.dump(value))
-    (own / "error").write_bytes(stored_errors.dump_error(Declined(5)))
+    (own / "error").write_bytes(values.dump_error(Declined(5)))
     (own / "digest").write_bytes(digests.value_digest(value))
     for each in Path(directory).iterdir():
         assert values.load((each / "value").read_bytes()) == value
-        assert type(stored_errors.load_error((each / "error").read_bytes())) is Declined
+        assert type(values.load_error((each / "error").read_bytes())) is Declined
         assert (each / "digest").read_bytes() == digests.value_digest(value)
 
 @flow(isolation="process")
