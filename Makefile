@@ -14,7 +14,7 @@ WORKERS ?= 2
 BIN := $(VENV)/bin
 SOAK ?= 50
 SERVICE ?=
-PYTEST := $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal
+PYTEST = $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal
 LOCK := requirements-dev.txt
 PIP := $(BIN)/python -m pip --disable-pip-version-check --quiet
 
@@ -33,6 +33,9 @@ demo: $(VENV)/.installed ## kill a search application in the middle of a job, an
 
 test: $(VENV)/.installed-dev ## run the quick tests: one process, virtual time
 	$(PYTEST) --tier quick $(ARGS)
+
+# These tests spend half of their time waiting, so more of them run at once.
+test-system test-services: WORKERS = 4
 
 test-system: $(VENV)/.installed-dev ## run the tests with processes, sockets and real time
 	$(PYTEST) --tier system --timeout 180 $(ARGS)
