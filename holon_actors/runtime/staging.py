@@ -161,7 +161,7 @@ class Compiler:
                 prefix = f"{pipe.label}{part.selector}/"
                 calls.append(locate(self._part(pipe, part, at), prefix, part.flow))
         assert isinstance(pipe.body, PipeBody)
-        return pipe.body.chained(calls)
+        return pipe.body.chained(calls, None, is_async=pipe.is_async)
 
     def _stage(self, flow: AnyFlow, site: Site, *, awaited: bool) -> Call:
         """Return the callable of a node for its parent, which may run elsewhere."""

@@ -85,14 +85,18 @@ class PipeBody(Body):
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         locate = partial(self._locate, wiring.label)
-        run = self.chained(wiring.calls, locate)
+        run = self.chained(wiring.calls, locate, is_async=False)
         return run if may_hold_resources(self) else inlined_pipe(run, wiring.calls, locate)
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
-        return self.chained(wiring.calls, partial(self._locate, wiring.label))
+        return self.chained(wiring.calls, partial(self._locate, wiring.label), is_async=True)
 
     def chained(
-        self, calls: Sequence[SyncCall], on_error: Callable[[Exception, int], None] | None = None
+        self,
+        calls: Sequence[SyncCall],
+        on_error: Callable[[Exception, int], None] | None,
+        *,
+        is_async: bool,
     ) -> SyncCall:
         """Return the callable of this pipe. `on_error` gets an error and the index of its call."""
         stages, closes = tuple(enumerate(calls)), may_hold_resources(self)
@@ -129,7 +133,7 @@ class PipeBody(Body):
                 raise
             return value
 
-        return run_async if self.is_async else run
+        return run_async if is_async else run
 
 
 @dataclass(frozen=True, eq=False, repr=False)
