@@ -328,7 +328,6 @@ READERS = {
     "with_real_defaults": {"flows/contract.py"},
     "field_defaults": {
         "flows/contract.py",
-        "typed_values/field_defaults.py",
         "typed_values/hints.py",
     },
     "isasyncgenfunction": {"flows/_callables.py"},

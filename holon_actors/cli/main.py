@@ -244,7 +244,7 @@ def main() -> NoReturn:
         cli.main(obj=settings)
     except SystemExit as request:
         if settings.exit_deadline is not None:
-            from holon_actors.cli.servers.exit_limit import ExitLimit  # noqa: PLC0415 - for servers
+            from holon_actors.cli.servers.serving import ExitLimit  # noqa: PLC0415 - for servers
 
             ExitLimit(settings).start(int(request.code or ExitCode.FAILED))
         raise

@@ -15,14 +15,66 @@ from holon_actors.cli.output import entity_views
 from holon_actors.cli.output.logs import only_errors
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.writing import data_only_stdout, json_line, render, terminal_width
-from holon_actors.cli.store_client import responding
+from holon_actors.cli.store_client import client_at, responding
 from holon_actors.durable import DurableEngine, Entity
-from holon_actors.durable.admin import MessageNotFound, drop_messages, entity_queries
+from holon_actors.durable.admin import (
+    DeadLetterInfo,
+    MessageNotFound,
+    dead_letters,
+    drop_messages,
+    entity_queries,
+)
 from holon_actors.durable.client import check_id
+from holon_actors.integrations.consuming.letters import LetterNotFound
 
-__all__ = ["StoredEntities"]
+__all__ = ["StoredEntities", "stored_letters"]
+
+
+_CONNECT_S = 5.0
 
 _EVENTS_PAGE = 200
+
+
+async def stored_letters(
+    address: str, action: str | None, ids: Sequence[str], limit: int | None
+) -> list[dict[str, Any]]:
+    """Return the letters with some ids, or all, as JSON data. With the `action` "replay" or "drop",
+    return those to which it was applied. Raises `LetterNotFound` and `StoreUnavailable`.
+    """
+    async with client_at(address, _CONNECT_S) as engine:
+        connection = engine._jobs.connection
+        found = [] if ids else await dead_letters.list_dead_letters(connection, limit)
+        for letter_id in dict.fromkeys(ids):
+            if (letter := await dead_letters.find_dead_letter(connection, letter_id)) is None:
+                raise LetterNotFound(f"dead letter {letter_id!r} was not found in this store")
+            found.append(letter)
+        found = found[:limit]
+        if action is not None:
+            act = (
+                dead_letters.delete_dead_letters
+                if action == "drop"
+                else dead_letters.replay_dead_letters
+            )
+            done = set(await act(connection, [each.id for each in found]))
+            found = [each for each in found if each.id in done]
+    return [_described(each) for each in found]
+
+
+def _described(letter: DeadLetterInfo) -> dict[str, Any]:
+    return {
+        "id": letter.id,
+        "time": letter.time,
+        "type": letter.type,
+        "key": letter.key,
+        "kind": letter.kind,
+        "error": letter.error,
+        "attempts": letter.attempts,
+        "sender": letter.sender and letter.sender._asdict(),
+        "job": letter.job,
+        "flow": letter.flow,
+        "value": letter.message.json,
+        "stack": letter.traceback,
+    }
 
 
 class StoredEntities:

@@ -26,6 +26,7 @@ from holon_actors.durable.admin import (
     plain_progress,
     plain_result,
     plain_value,
+    resume_selected,
     shown_result,
 )
 from holon_actors.durable.client import (
@@ -41,7 +42,7 @@ from holon_actors.jobs import FINISHED
 if TYPE_CHECKING:
     from holon_actors.cli.servers.durable_file import DurableFile
 
-__all__ = ["RESUMABLE", "StoredJobs"]
+__all__ = ["RESUMABLE", "Selection", "StoredJobs"]
 
 
 RESUMABLE = ("paused", "failed")
@@ -287,3 +288,55 @@ def _fields_of(report: Any) -> dict[str, Any]:
 def _require_not_finished(job: JobInfo) -> None:
     if job.status in FINISHED and job.status != "cancelled":
         raise JobError(f"job {job.id!r} has already finished: {job.status}")
+
+
+@dataclass(frozen=True)
+class Selection:
+    """Each method prints its output. An operation may take long, so only `patience_s` limits it."""
+
+    selected: JobFilter
+    dry_run: bool
+    patience_s: float | None
+
+    async def count(self, jobs: StoredJobs) -> None:
+        """Print the number of jobs."""
+        async with time_limit("counting the jobs", self.patience_s):
+            count = await jobs.store.listed.count(self.selected)
+        jobs.print({"count": count}, str(count))
+
+    async def cancel(self, jobs: StoredJobs) -> None:
+        """Cancel the unfinished jobs."""
+        async with time_limit("cancelling the jobs", self.patience_s):
+            count = await jobs.store.selections.cancel_all(self.selected, dry_run=self.dry_run)
+        self._print(jobs, "would cancel" if self.dry_run else "cancelled", count, {})
+
+    async def resume(self, jobs: StoredJobs, *, force: bool) -> None:
+        """Resume the failed and paused jobs. One that is refused does not stop the others."""
+        async with time_limit("resuming the jobs", self.patience_s):
+            found = await resume_selected(
+                jobs.store, self.selected, force=force, dry_run=self.dry_run
+            )
+        for each in () if jobs.as_json else found.refused:
+            note(f"not resumed: {each['message']}")
+        verb = "would resume" if self.dry_run else "resumed"
+        self._print(jobs, verb, len(found.resumed), asdict(found))
+        jobs.exit_code = ExitCode.FAILED if found.refused else ExitCode.OK
+
+    async def delete(self, jobs: StoredJobs) -> None:
+        """Delete the finished jobs, and report how many others match."""
+        store = jobs.store
+        async with time_limit("deleting the jobs", self.patience_s):
+            count = await store.selections.delete_all(self.selected, dry_run=self.dry_run)
+            matching = await store.listed.count(self.selected)
+        skipped = max(matching - count, 0) if self.dry_run else matching
+        verb = "would delete" if self.dry_run else "deleted"
+        self._print(jobs, verb, count, {"skipped": skipped})
+        if skipped and not jobs.as_json:
+            note(f"skipped {_jobs(skipped)}: unfinished, or with an unfinished parent")
+
+    def _print(self, jobs: StoredJobs, verb: str, count: int, more: dict[str, Any]) -> None:
+        jobs.print({"count": count, "dry_run": self.dry_run} | more, f"{verb} {_jobs(count)}")
+
+
+def _jobs(count: int) -> str:
+    return f"{count} job{'' if count == 1 else 's'}"

@@ -29,7 +29,7 @@ if TYPE_CHECKING:  # with the imports above the one list of public names; see `l
         current_clock as current_clock,
         using_clock as using_clock,
     )
-    from holon_actors.flows.current_time import (
+    from holon_actors.flows.clock import (
         now as now,
     )
     from holon_actors.flows.function_calls import (
@@ -159,7 +159,7 @@ if TYPE_CHECKING:  # with the imports above the one list of public names; see `l
         record as record,
         step as step,
     )
-    from holon_actors.flows.submitting import (
+    from holon_actors.flows.steps import (
         submit as submit,
     )
 

@@ -25,8 +25,7 @@ from holon_actors.flows.inputs import CALLS, CallArguments, Parameters, bind_inp
 from holon_actors.flows.resources import Resource
 from holon_actors.flows.stopping import raise_if_stopped
 from holon_actors.interprocess.module_places import portable
-from holon_actors.typed_values.field_defaults import with_field_defaults
-from holon_actors.typed_values.hints import mentions
+from holon_actors.typed_values.hints import mentions, with_field_defaults
 
 _PARTS = "_holon_plain_function"  # the attribute with the arguments of `sync_of_one`
 

@@ -1,12 +1,31 @@
-"""Pickling by name: an importable object is pickled as its module and name."""
+"""Identities that survive pickling: the names of importable objects, and tokens."""
 
 from __future__ import annotations
 
 import sys
+from itertools import count
 from typing import Any
+
+from holon_actors.util.forks import this_process
+
+__all__ = ["Token", "new_token"]
+
+
+Token = tuple[int, bytes]  # later ones of a process are greater
+
+_numbers = count()
 
 # These modules may be another file in another process.
 _NOT_SHARED = frozenset({None, "__main__", "__mp_main__"})
+
+
+# Tokens: identities that survive pickling, so that the copies of a resource or of a concurrency
+# limit in another process are still the same one.
+
+
+def new_token() -> Token:
+    """Return a token that differs from all others, of any process."""
+    return next(_numbers), this_process().encode()
 
 
 def importable(module_name: str, qualified: str) -> Any:

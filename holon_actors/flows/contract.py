@@ -17,14 +17,15 @@ from holon_actors.flows._body import Body
 from holon_actors.flows._callables import GeneratorKind, generator_kind, is_async, without_partials
 from holon_actors.flows.inputs import AS_IT_IS, Parameters, parameters_of
 from holon_actors.flows.resources import Resource, check_sync_needs, needed_by_hint, needs_of
-from holon_actors.typed_values.field_defaults import field_defaults, with_real_defaults
 from holon_actors.typed_values.hints import (
     annotated_in,
     annotations_of,
     bare,
+    field_defaults,
     hints_of,
     resolved_hints,
     signature_of,
+    with_real_defaults,
 )
 
 __all__ = ["Contract"]

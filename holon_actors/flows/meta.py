@@ -7,7 +7,7 @@ from dataclasses import dataclass, fields
 from typing import Any, Literal, get_args
 
 from holon_actors.errors import ConfigError
-from holon_actors.flows.rates import is_rate
+from holon_actors.flows.durations import is_rate
 from holon_actors.flows.route import Route
 from holon_actors.util.wire_names import wire_named
 

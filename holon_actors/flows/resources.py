@@ -32,8 +32,7 @@ from typing import (
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows._callables import generator_kind, is_async
-from holon_actors.flows._identity import Token, new_token
-from holon_actors.flows._naming import find_importable, importable
+from holon_actors.flows._naming import Token, find_importable, importable, new_token
 from holon_actors.flows.errors import ResourceError
 from holon_actors.interprocess.module_places import portable
 from holon_actors.typed_values.hints import (

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holon_actors.flows._identity import Token, new_token
+from holon_actors.flows._naming import Token, new_token
 
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow

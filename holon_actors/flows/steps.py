@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
+from datetime import datetime
 from functools import lru_cache, partial, update_wrapper
 from inspect import isawaitable, iscoroutine, isfunction, isroutine
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeVar, overload
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.durations import Duration
 from holon_actors.flows.errors import NotAFlow
 from holon_actors.flows.flow import AnyFlow, Flow, build
 from holon_actors.flows.function_calls import (
@@ -22,7 +24,7 @@ from holon_actors.flows.function_calls import (
     running_function,
     thread_work,
 )
-from holon_actors.flows.inputs import Args, CallArguments, bind_input
+from holon_actors.flows.inputs import NO_INPUT, Args, CallArguments, bind_input
 from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.probe import Recorder, active_probe
 from holon_actors.flows.running import current_execution
@@ -30,13 +32,64 @@ from holon_actors.flows.stages import Limit, Settings, attempt_of
 from holon_actors.typed_values.setting_checks import require
 from holon_actors.util.asyncio_private import running_loop, set_running_loop
 
-__all__ = ["as_in_thread", "in_durable_function", "record", "step", "step_flow"]
+__all__ = ["as_in_thread", "in_durable_function", "record", "step", "step_flow", "submit"]
+
 
 P = ParamSpec("P")
 R = TypeVar("R")
 
 # The flow of a `record` finds its closure here, so that it is built once and keeps none alive.
 _closure: ContextVar[Callable[[], Any]] = ContextVar("holon_closure")
+
+
+async def submit(
+    flow_or_name: Callable[..., Any] | str,
+    data: Any = NO_INPUT,
+    *,
+    id: str | None = None,  # noqa: A002  # the name that users expect
+    timeout: Duration | None = None,
+    priority: int | str = 0,
+    delay: Duration | datetime = 0,
+    key: str | None = None,
+    tags: str | Iterable[str] | None = None,
+    if_queued: Literal["append", "skip", "replace"] = "append",
+) -> str:
+    """Submit a job from a durable function, and return its id without waiting for it. The arguments
+    are those of `DurableEngine.submit`.
+
+    The job is submitted exactly once, whatever crashes, retries and resumes follow. It is no child:
+    it inherits no key, tags or priority, and continues if its submitter is cancelled or deleted.
+    For each tag of its submitter, the filter `tag="holon.from:TAG"` finds it. That also holds for
+    the jobs that it submits in turn, for the first 32 tags of such a chain.
+
+    The call is a step named `submit(FLOW)`. Once started, it finishes even if the submitter is
+    cancelled. It is not repeated if the new job has been deleted, but another flow, input, `id` or
+    `key` makes it another call. The job inherits the caller, the context and the trace, and stays
+    queued until an engine has its flow.
+
+    Raises:
+        ConfigError: an option is invalid, or the caller is not a durable function in a job.
+        FlowInputError: the input is not valid for the flow.
+        KeyReused: the id belongs to a job with another flow, key or input.
+    """
+    recorder = active_probe.get()
+    if not isinstance(recorder, Recorder):
+        raise ConfigError(
+            "flows.submit() works only in a function with durable=True that runs as a job of a"
+            " DurableEngine, and not inside its steps: elsewhere use DurableEngine.submit()"
+        )
+    is_valid = bool(flow_or_name) if isinstance(flow_or_name, str) else callable(flow_or_name)
+    require("flows.submit(flow)", flow_or_name, is_valid, "a flow or the name of one")
+    options = {
+        "id": id,
+        "timeout": timeout,
+        "priority": priority,
+        "delay": delay,
+        "key": key,
+        "tags": [*tags] if isinstance(tags, Iterator) else tags,
+        "if_queued": if_queued,
+    }
+    return await recorder.submit(flow_or_name, data, options)
 
 
 @overload

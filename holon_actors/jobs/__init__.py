@@ -4,8 +4,15 @@ Code that takes a `JobHandle` works with the jobs of both. Nothing here runs or 
 """
 
 from holon_actors.jobs.errors import JobCancelled, JobError, JobNotFound, JobTimeout
-from holon_actors.jobs.handles import BlockingJobHandle, JobHandle
-from holon_actors.jobs.reports import FINISHED, STATUSES, JobInfo, JobStatus, Progress
+from holon_actors.jobs.handles import (
+    FINISHED,
+    STATUSES,
+    BlockingJobHandle,
+    JobHandle,
+    JobInfo,
+    JobStatus,
+    Progress,
+)
 
 __all__ = [
     "FINISHED",

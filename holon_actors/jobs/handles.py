@@ -1,15 +1,93 @@
-"""The interfaces of the objects that `submit` and `job` return, at a coordinator and at a store."""
+"""The interfaces of what `submit` and `job` return, and their reports about a job."""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Generator
-from typing import Any, Protocol, TypeVar, runtime_checkable
+from dataclasses import dataclass
+from typing import Any, Literal, Protocol, TypeVar, runtime_checkable
 
-from holon_actors.jobs.reports import JobInfo, JobStatus, Progress
+from holon_actors.actors import message
+from holon_actors.util.wire_names import wire_named
 
-__all__ = ["BlockingJobHandle", "JobHandle"]
+__all__ = [
+    "FINISHED",
+    "STATUSES",
+    "BlockingJobHandle",
+    "JobHandle",
+    "JobInfo",
+    "JobStatus",
+    "Progress",
+]
+
+
+# Plain strings and not an enum: they are stored, sent to older releases, and printed.
+JobStatus = Literal[
+    "queued",
+    "running",
+    "waiting",
+    "paused",
+    "done",
+    "failed",
+    "cancelled",
+    "unknown",
+]
+
+# The statuses that `jobs(status=)` accepts. No listed job is "unknown".
+STATUSES: tuple[JobStatus, ...] = (
+    "queued",
+    "running",
+    "waiting",
+    "paused",
+    "done",
+    "failed",
+    "cancelled",
+)
+FINISHED: frozenset[JobStatus] = frozenset({"done", "failed", "cancelled"})
 
 T_co = TypeVar("T_co", covariant=True)
+
+
+# What a coordinator or a store reports about a job.
+
+
+@message(name="holon.work.JobInfo")
+class JobInfo:
+    """A summary of a job of a coordinator or a store. Times are Unix timestamps in seconds.
+
+    `status` is one of these:
+
+    - "queued": no engine has claimed the job. Only at a store.
+    - "running": an engine runs it, or a coordinator has accepted it.
+    - "waiting": it waits for a timer, an event or a child job. Only at a store.
+    - "paused": it cannot continue safely, see `JobPaused`. Only at a store.
+    - "done", "failed" or "cancelled": it has finished.
+    - "unknown": a coordinator's handle has not found the job, or its client has stopped.
+    """
+
+    id: str
+    flow: str
+    status: str  # a `JobStatus`; the decoder must also accept one that a newer release adds
+    done: int  # tasks at a coordinator, steps at a store
+    total: int | None  # None while it is unknown
+    priority: int = 0
+    durable: bool = False  # it was submitted; other jobs stop with their client
+    accepted_at: float = 0.0
+    finished_at: float | None = None
+    retries: int = 0  # at a coordinator, tasks that were redelivered because their worker died
+    error: str = ""
+    key: str | None = None  # only at a store, like the tags
+    tags: tuple[str, ...] = ()
+
+
+@wire_named("holon_actors.distributed.client.job.Progress")
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """A job's progress: in tasks at a coordinator, and in steps at a store. `total` is None while
+    it is unknown.
+    """
+
+    done: int
+    total: int | None
 
 
 @runtime_checkable

@@ -26,7 +26,7 @@ from holon_actors.actors import (
 )
 from holon_actors.actors.remote.error_codec import rebuild
 from holon_actors.actors.remote.flow_control import has_room, tell_always, wait_room
-from holon_actors.actors.remote.own_messages import is_undelivered, mark_undelivered
+from holon_actors.actors.remote.proxies import is_undelivered, mark_undelivered
 from holon_actors.actors.system import is_simulated
 from holon_actors.errors import ConfigError
 from holon_actors.flows import FlowInputError, current_context

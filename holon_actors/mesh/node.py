@@ -27,8 +27,8 @@ from holon_actors.mesh.discovery.node_facts import with_peer
 from holon_actors.mesh.errors import ServiceNotFound
 from holon_actors.mesh.messages import Offer, Offers
 from holon_actors.mesh.node_actor import ACTOR_NAME, Changed, Node, NodeActor, current_node
-from holon_actors.mesh.offers import offer_of, parameters_of
 from holon_actors.mesh.router import Router
+from holon_actors.mesh.service_table import offer_of, parameters_of
 from holon_actors.mesh.views import answer_of, described_flow
 from holon_actors.runtime import Engine
 from holon_actors.runtime.execution import without_slot

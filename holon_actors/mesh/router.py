@@ -14,7 +14,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.mesh.balancing import Balancer, BalancerSettings, StrategyName
-from holon_actors.mesh.balancing.strategies import check_strategy
+from holon_actors.mesh.balancing.pool import check_strategy
 from holon_actors.mesh.caller import Caller, Calling
 from holon_actors.mesh.discovery.base import check_discovery
 from holon_actors.mesh.errors import MeshError, NoHealthyEndpoint, ServiceNotFound

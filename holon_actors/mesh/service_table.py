@@ -13,15 +13,29 @@ from typing import Any
 
 from holon_actors.flows import FlowInputError
 from holon_actors.flows.inputs import Parameters, bind_input
+from holon_actors.flows.stages import is_durable
 from holon_actors.mesh.balancing import Balancer, Endpoint
 from holon_actors.mesh.messages import Offer, Offers
-from holon_actors.mesh.offers import parameters_of
 from holon_actors.runtime import RetryBudget
 from holon_actors.runtime.recovery import RetryLedger
-from holon_actors.serving import Code, FlowStatistics
-from holon_actors.serving.parameters import match_of
+from holon_actors.serving import Code, FlowStatistics, ServedFlow
+from holon_actors.serving.catalog import hints_digest
+from holon_actors.serving.parameters import (
+    entry_parameters,
+    match_of,
+    parameters_as_list,
+    parameters_from_list,
+)
 
-__all__ = ["BUSY", "KnownNode", "LatencyQuantile", "Service", "ServiceTable"]
+__all__ = [
+    "BUSY",
+    "KnownNode",
+    "LatencyQuantile",
+    "Service",
+    "ServiceTable",
+    "offer_of",
+    "parameters_of",
+]
 
 
 _STEP = 0.1
@@ -31,6 +45,31 @@ _LEAST_S = 1e-6  # from nothing no relative step leads up
 BUSY = "the node is busy, and has not responded yet"  # in `ServiceTable.out_of_reach`
 _UNKNOWN_S = 0.1
 _MISSED_MAX = 1_000
+
+
+# What a node tells of its flows, and what a router makes of it.
+
+
+def offer_of(served: ServedFlow) -> Offer:
+    """Return what callers have to know of a flow."""
+    parameters = entry_parameters(served.flow)
+    return Offer(
+        served.name,
+        served.version,
+        served.tags,
+        served.idempotent,
+        served.flow.meta.at_most_once,
+        None if parameters is None else parameters_as_list(parameters),
+        is_durable(served.flow),
+        hints_digest(served.flow),
+    )
+
+
+def parameters_of(offer: Offer) -> Parameters | None:
+    """Return the parameters that input is checked against before it travels, if there are any. What
+    another version tells of them, the node has to check itself.
+    """
+    return parameters_from_list(offer.parameters)
 
 
 # The time within which a certain share of recent calls ended, without keeping their latencies.

@@ -23,7 +23,7 @@ from holon_actors.runtime.workload import Workload
 from holon_actors.util.loop_clock import precise_clock
 
 if TYPE_CHECKING:
-    from holon_actors.runtime.flow_codes import FlowCodes
+    from holon_actors.runtime.process_pool import FlowCodes
     from holon_actors.runtime.worker_slot import WorkerSlot
 
 __all__ = ["EngineState", "ExecutorPool"]

@@ -27,7 +27,7 @@ from holon_actors.interprocess.processes import FrameReader, framed, import_path
 from holon_actors.interprocess.task_output import Output
 from holon_actors.runtime._worker_codec import WorkerReply, WorkerRequest
 from holon_actors.runtime.errors import WorkerStartError
-from holon_actors.runtime.flow_codes import KnownFlows
+from holon_actors.runtime.process_pool import KnownFlows
 from holon_actors.runtime.worker_output import OutputReceiver
 from holon_actors.util.asyncio_private import quiet_shield
 

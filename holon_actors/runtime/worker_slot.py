@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 import psutil
 
 from holon_actors.flows import ResourceError, current_context
-from holon_actors.flows.current_time import store_clock
+from holon_actors.flows.clock import store_clock
 from holon_actors.flows.job_output import current_retries, current_sink
 from holon_actors.flows.running import (
     NO_ORIGIN,
@@ -58,9 +58,9 @@ from holon_actors.runtime.errors import (
     annotate,
 )
 from holon_actors.runtime.execution import Execution
-from holon_actors.runtime.flow_codes import FlowCodes
 from holon_actors.runtime.node_timings import NodeTimings
 from holon_actors.runtime.process_hop import ProcessHop, Stage
+from holon_actors.runtime.process_pool import FlowCodes
 from holon_actors.runtime.worker_process import WorkerDied, WorkerProcess
 from holon_actors.util.libraries import has_django
 

@@ -5,8 +5,7 @@ from __future__ import annotations
 import json
 
 from holon_actors import flow
-from holon_actors.cli.servers.serving import Announcement, ServingOptions, announce
-from holon_actors.cli.servers.traces import exported_traces
+from holon_actors.cli.servers.serving import Announcement, ServingOptions, announce, exported_traces
 from holon_actors.integrations.http import HttpClient, HttpServer
 from tests.support.collector import collecting
 

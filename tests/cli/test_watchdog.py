@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from holon_actors.cli.servers.watchdog import CHECK_S, CLOSE_S, Verdict, Watchdog
+from holon_actors.cli.servers.heartbeat import CHECK_S, CLOSE_S, Verdict, Watchdog
 
 TIMEOUT_S, LEASE_S, RENEWED_FOR_S = 30.0, 10.0, 300.0
 HOUR_S = 3600.0

@@ -10,7 +10,7 @@ import pytest
 from holon_actors import flow, flows
 from holon_actors.durable import JobPaused
 from holon_actors.durable.client import JobStore
-from holon_actors.durable.host import large_results
+from holon_actors.durable.host import journal
 from holon_actors.durable.host.checking import check_job
 from holon_actors.durable.rows import keys
 from holon_actors.storage.store import ABSENT, Write
@@ -25,15 +25,15 @@ def in_memory(monkeypatch):
     """Make pages small, and return the number of results in memory after each read."""
     counts = []
     records = set()
-    read = large_results.LargeResults._read
+    read = journal.LargeResults._read
 
     async def counting(self, page):
         await read(self, page)
         records.update(page)
         counts.append(sum(bool(record.data) for record in records))
 
-    monkeypatch.setattr(large_results, "_PAGE_BYTES", 4.5 * SIZE)
-    monkeypatch.setattr(large_results.LargeResults, "_read", counting)
+    monkeypatch.setattr(journal, "_PAGE_BYTES", 4.5 * SIZE)
+    monkeypatch.setattr(journal.LargeResults, "_read", counting)
     return counts
 
 

@@ -10,9 +10,8 @@ import pytest
 
 from holon_actors.integrations.consuming import liveness
 from holon_actors.integrations.consuming.consumer import Consumer
-from holon_actors.integrations.consuming.message import Message
 from holon_actors.integrations.consuming.session import Session
-from holon_actors.integrations.consuming.source import Source
+from holon_actors.integrations.consuming.source import Message, Source
 from tests.support.soak import SOAK
 from tests.support.waiting import until
 

@@ -8,8 +8,8 @@ from typing import Any
 
 from holon_actors import flow
 from holon_actors.integrations.consuming.batches import Batches, Pairs
-from holon_actors.integrations.consuming.message import Message
 from holon_actors.integrations.consuming.settings import ConsumerSettings
+from holon_actors.integrations.consuming.source import Message
 from holon_actors.serving import Answer, Call, Code, Part
 from holon_actors.serving.statistics import FlowStatistics
 

@@ -10,8 +10,7 @@ from holon_actors import flow
 from holon_actors.actors import Actor, ActorSystem, Backoff, OneForAll, OneForOne, Supervisor
 from holon_actors.integrations.consuming import consumer as consumers
 from holon_actors.integrations.consuming import liveness
-from holon_actors.integrations.consuming.message import Message
-from holon_actors.integrations.consuming.source import BrokerRefused
+from holon_actors.integrations.consuming.source import BrokerRefused, Message
 from holon_actors.runtime import Engine
 from tests.integrations.test_session import Broker, ScriptedConsumer, ScriptedSource, double
 from tests.support.virtual_time import run_virtual

@@ -7,7 +7,7 @@ import random
 import pytest
 
 from holon_actors.integrations.consuming.intake import Intake
-from holon_actors.integrations.consuming.message import Message
+from holon_actors.integrations.consuming.source import Message
 from tests.support.soak import runs
 
 

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 import pytest
 
 from holon_actors import flow
-from holon_actors.integrations.consuming.message import Message
 from holon_actors.integrations.consuming.session import Session
+from holon_actors.integrations.consuming.source import Message
 from tests.integrations.outages import silent_s
 from tests.integrations.test_session import Broker, ScriptedConsumer, ScriptedSource, Unreachable
 from tests.support.virtual_time import run_virtual

@@ -13,9 +13,9 @@ from holon_actors import ConfigError, flow
 from holon_actors.actors import Backoff, OneForOne
 from holon_actors.integrations.consuming.batches import SIZE_MAX, Batches, Pairs
 from holon_actors.integrations.consuming.consumer import Consumer
-from holon_actors.integrations.consuming.message import Message, Settled
 from holon_actors.integrations.consuming.session import Session
 from holon_actors.integrations.consuming.settings import ConsumerSettings
+from holon_actors.integrations.consuming.source import Message, Settled
 from holon_actors.serving import FlowServer
 from tests.support.waiting import until
 

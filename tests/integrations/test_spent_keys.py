@@ -14,8 +14,8 @@ from holon_actors import Engine, NotFound, flow
 from holon_actors.durable import DurableEngine
 from holon_actors.durable.served import ServedJobs
 from holon_actors.integrations.consuming.disposition import without_blame
-from holon_actors.integrations.consuming.message import Message, exact_key
 from holon_actors.integrations.consuming.settings import ConsumerSettings
+from holon_actors.integrations.consuming.source import Message, exact_key
 from holon_actors.integrations.kafka.letters import texts_of
 from holon_actors.serving import Call, Catalog, Code, FlowServer, MemoryStore
 from tests.durable.kit import simulated

@@ -13,7 +13,7 @@ import pytest
 from holon_actors import ActorSystem, Engine, flow
 from holon_actors.actors.remote.error_codec import describe
 from holon_actors.mesh import BalancerSettings, MeshNode, NodeAddress, Router, StaticDiscovery
-from holon_actors.mesh.balancing.strategies import STRATEGIES, StrategyName
+from holon_actors.mesh.balancing.pool import STRATEGIES, StrategyName
 from holon_actors.mesh.messages import Answered
 from holon_actors.serving import Code
 from holon_actors.serving.errors import StoreUnavailable

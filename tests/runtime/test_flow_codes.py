@@ -6,9 +6,9 @@ import threading
 import pytest
 
 from holon_actors.flows import flow
-from holon_actors.runtime import flow_codes
+from holon_actors.runtime import process_pool
 from holon_actors.runtime.errors import UnpicklableFlow
-from holon_actors.runtime.flow_codes import FlowCodes, KnownFlows
+from holon_actors.runtime.process_pool import FlowCodes, KnownFlows
 from tests.runtime.sample_flows import add
 
 
@@ -29,7 +29,7 @@ def test_an_unpicklable_value_in_a_closure_is_an_error_that_names_it() -> None:
 def test_both_ends_forget_the_flow_that_was_not_used_for_longest(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(flow_codes, "_REMEMBERED", 2)
+    monkeypatch.setattr(process_pool, "_REMEMBERED", 2)
     codes, known = FlowCodes(), KnownFlows()
     flows = [flow(lambda x: x, name=f"f{n}") for n in range(3)]
     keys = [codes.code_of(one).key for one in flows]

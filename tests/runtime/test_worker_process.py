@@ -13,7 +13,7 @@ import pytest
 
 from holon_actors.runtime import WorkerStartError, worker_process
 from holon_actors.runtime._worker_codec import WorkerRequest
-from holon_actors.runtime.flow_codes import FlowCodes
+from holon_actors.runtime.process_pool import FlowCodes
 from holon_actors.runtime.worker_process import WorkerDied, WorkerProcess
 from tests.runtime.sample_flows import add, sleep_forever
 

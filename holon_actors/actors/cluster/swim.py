@@ -39,11 +39,10 @@ from holon_actors.actors.cluster.messages import (
     Sync,
     Welcome,
 )
-from holon_actors.actors.cluster.quorum import tally, voters
 from holon_actors.actors.cluster.record import MemberRecord
 from holon_actors.actors.cluster.seeds import SeedIdentity, Seeds
 from holon_actors.actors.cluster.settings import SwimSettings
-from holon_actors.actors.cluster.view import NEVER, View
+from holon_actors.actors.cluster.view import NEVER, View, tally, voters
 from holon_actors.util.random_source import RandomSource
 
 __all__ = ["Swim"]

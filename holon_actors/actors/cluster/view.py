@@ -8,16 +8,17 @@ and announcements in `changes`.
 from __future__ import annotations
 
 import math
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import Literal
 
 from holon_actors.actors.cluster.effects import Announcement, ChangeKind
 from holon_actors.actors.cluster.member_table import MemberEntry, MemberTable
-from holon_actors.actors.cluster.quorum import admitted, suspicion_time, tally, voters
 from holon_actors.actors.cluster.record import NUMBER_MAX, MemberRecord, State, Vote, merge
 from holon_actors.actors.cluster.settings import SwimSettings
 
-__all__ = ["View"]
+__all__ = ["View", "admitted", "majority", "suspicion_time", "tally", "voters"]
+
 
 NEVER = float("inf")
 
@@ -27,6 +28,69 @@ _BECAME: dict[State, ChangeKind] = {
     "down": "down",
     "left": "left",
 }
+
+
+# The rules for votes: which members have one, and how many votes declare a member down.
+#
+# A gossip protocol has no consensus on membership. Two sides of a partition cannot declare each
+# other down because a minority cannot turn itself into a majority:
+#
+# - The majority is counted over all members that are not known to be gone, voters or not. News of a
+#   member can only raise the majority.
+# - A new member gets a vote when a majority of the voters has seen it. New members on the smaller
+#   side of a partition therefore do not help the minority.
+# - A restarted node counts as new, because it may have forgotten a confirmation that it gave.
+# - If no member has a vote, as in a new cluster, all members have one.
+
+
+def majority(members: int) -> int:
+    """Return the smallest number that is more than half of `members`."""
+    return members // 2 + 1
+
+
+def voters(present: Collection[MemberRecord]) -> set[str]:
+    """Return the addresses of the members that have a vote."""
+    voting = {record.address for record in present if record.voter}
+    return voting or {record.address for record in present}
+
+
+def admitted(record: MemberRecord, voting: set[str]) -> bool:
+    """Return True if enough voters have seen a new member."""
+    seen = sum(witness in voting for witness in record.witnesses)
+    return seen >= majority(len(voting))
+
+
+def tally(
+    record: MemberRecord, present: Mapping[str, MemberRecord], voting: set[str]
+) -> tuple[list[str], int]:
+    """Return the accusers whose votes against a suspect are valid, and the number of votes needed.
+
+    A vote is valid if the accuser is a voter, is not the suspect, and voted in its present
+    incarnation. Stamps start at the incarnation, so an older vote has a lower stamp.
+    """
+    valid = [
+        vote
+        for vote in record.votes
+        if vote.accuser in voting
+        and vote.accuser != record.address
+        and vote.stamp >= present[vote.accuser].incarnation
+    ]
+    members = max([len(present), *(vote.members for vote in valid)])
+    return [vote.accuser for vote in valid], majority(members)
+
+
+def suspicion_time(accusers: int, needed: int, able: int, settings: SwimSettings) -> float:
+    """Return the seconds that a suspect has to refute, once a majority accuses it.
+
+    The time is longest at a bare majority, and shortest when all `able` voters accuse the suspect.
+    It shrinks logarithmically between the two, as in Lifeguard (Dadgar, Phillips, Currey 2018,
+    section IV-B). It grows with the size of the cluster, as gossip takes longer to spread.
+    """
+    least = settings.suspicion_min_s * max(1.0, math.log10(max(1, able)))
+    most = least * settings.suspicion_max_factor
+    spare, extra = able - needed, accusers - needed
+    agreement = 1.0 if spare <= 0 else min(1.0, math.log(extra + 1) / math.log(spare + 1))
+    return most - (most - least) * agreement
 
 
 class View:

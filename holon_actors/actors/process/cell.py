@@ -26,10 +26,9 @@ from holon_actors.actors.kernel.signals import Signal, Terminated
 from holon_actors.actors.kernel.supervision import Strategy
 from holon_actors.actors.process import _protocol
 from holon_actors.actors.process.actor_process import ActorProcess
-from holon_actors.actors.process.pickling import packed_event
+from holon_actors.actors.process.pickling import SpawnSpec, packed_event, packed_spec
 from holon_actors.actors.process.process_ref import ProcessRef
 from holon_actors.actors.process.rpc import text_or_none
-from holon_actors.actors.process.spawn_spec import SpawnSpec, packed_spec
 from holon_actors.interprocess.context_parts import packed_variables
 
 if TYPE_CHECKING:

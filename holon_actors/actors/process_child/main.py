@@ -31,10 +31,14 @@ from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Terminated
 from holon_actors.actors.kernel.supervision import Directive
 from holon_actors.actors.process import _protocol
-from holon_actors.actors.process.pickling import packed_error, unpacked_error, unpacked_event
+from holon_actors.actors.process.pickling import (
+    packed_error,
+    unpacked_error,
+    unpacked_event,
+    unpacked_spec,
+)
 from holon_actors.actors.process.pipe import Pipe
 from holon_actors.actors.process.rpc import ProcessAskerProxy, RpcConnection, text_of, text_or_none
-from holon_actors.actors.process.spawn_spec import unpacked_spec
 from holon_actors.actors.process_child.parent_calls import ParentCalls
 from holon_actors.actors.process_child.system import (
     ChildCell,

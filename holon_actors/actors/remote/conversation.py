@@ -33,9 +33,8 @@ from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.incoming_sends import IncomingSends
 from holon_actors.actors.remote.large_messages import Assembly, received_limits
 from holon_actors.actors.remote.outbound import Outbound
-from holon_actors.actors.remote.own_messages import is_own, mark_undelivered
 from holon_actors.actors.remote.packets import PARTS
-from holon_actors.actors.remote.proxies import AskerProxy, WatcherProxy
+from holon_actors.actors.remote.proxies import AskerProxy, WatcherProxy, is_own, mark_undelivered
 from holon_actors.actors.remote.session import Phase, Session
 from holon_actors.actors.remote.traced_messages import tell_of, with_trace
 

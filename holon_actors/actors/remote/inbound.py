@@ -24,9 +24,8 @@ from holon_actors.actors.remote import envelopes
 from holon_actors.actors.remote.error_codec import rebuild
 from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.local import PathRef, is_protected
-from holon_actors.actors.remote.own_messages import OwnAskerProxy, is_own, mark_undelivered
 from holon_actors.actors.remote.packets import DATA, Packet
-from holon_actors.actors.remote.proxies import AskerProxy
+from holon_actors.actors.remote.proxies import AskerProxy, OwnAskerProxy, is_own, mark_undelivered
 from holon_actors.actors.remote.spawning import spawn_for_peer
 from holon_actors.trace_context import TraceContext, current_trace
 

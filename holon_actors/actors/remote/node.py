@@ -8,6 +8,7 @@ sent over it.
 from __future__ import annotations
 
 import asyncio
+import logging
 import math
 from collections.abc import Callable
 from functools import partial
@@ -35,7 +36,6 @@ from holon_actors.actors.remote.endpoints import (
 from holon_actors.actors.remote.flow_control import MESSAGE_LIMITS
 from holon_actors.actors.remote.inbound import Inbound
 from holon_actors.actors.remote.link import Link, LinkTable
-from holon_actors.actors.remote.link_log import LinkLog
 from holon_actors.actors.remote.local import own_ref
 from holon_actors.actors.remote.packet_receiver import PacketReceiver
 from holon_actors.actors.remote.packets import CAPABILITIES, Greeting
@@ -45,12 +45,121 @@ from holon_actors.actors.remote.session import Phase, Session
 from holon_actors.actors.remote.settings import LinkSettings
 
 if TYPE_CHECKING:
+    from holon_actors.actors.kernel._log import KernelLog
     from holon_actors.actors.system import ActorSystem
 
 __all__ = ["Node"]
 
 
+# The number of nodes whose lost links are remembered as reported.
+_DOWN_MAX = 4_096
+_LONG_S = 60.0
+
+
 _OVERDUE_MAX = 4_096
+
+_logger = logging.getLogger("holon_actors.remote")
+
+
+# Log records about the links of a node.
+#
+# Programs get the same facts as events or errors. The log is for people, and its rate is limited by
+# the kernel's log.
+
+
+class LinkLog:
+    """The link log of one node."""
+
+    __slots__ = ("_down", "_kernel", "_system", "lost")
+
+    def __init__(self, system: str, kernel: KernelLog) -> None:
+        self._system = system
+        self._down: dict[str, None] = {}  # nodes whose links were reported as lost
+        self.lost = 0  # links that were reported as lost
+        self._kernel = kernel
+
+    def up(self, up: LinkUp) -> None:
+        """Note that a link is up."""
+        self._down.pop(up.node, None)
+
+    def down(self, down: LinkDown) -> bool:
+        """Log that a link is lost, or could not be opened. Returns False if the node was already
+        reported as down: repeated attempts to reach it are not logged.
+        """
+        if down.node in self._down:
+            return False
+        if len(self._down) >= _DOWN_MAX:
+            del self._down[next(iter(self._down))]
+        self._down[down.node] = None
+        self.lost += 1
+        level = logging.INFO if down.reason == "shutdown" else logging.WARNING
+        text = "%s: the link with %s is down: %s%s"
+        self._tell(level, "lost links", text, self._system, down.node, down.reason, _unknown(down))
+        return True
+
+    def busy(self, busy: LinkBusy, limit_s: float) -> None:
+        """Log that a node is busy."""
+        self._down.pop(busy.node, None)
+        text = (
+            "%s: %s is busy: its process runs, but it holds the GIL or blocks its event loop;"
+            " waiting for up to %g s"
+        )
+        self._tell(logging.INFO, "busy nodes", text, self._system, busy.node, limit_s)
+
+    def responsive(self, event: LinkResponsive) -> None:
+        """Log that a busy node responds again. A long wait is a warning: it has held up others."""
+        level = logging.WARNING if event.silent_s >= _LONG_S else logging.INFO
+        text = "%s: %s responds again, after it was busy for %.3g s"
+        self._tell(level, "responsive nodes", text, self._system, event.node, event.silent_s)
+
+    def broken(self, channel: str, reason: str) -> None:
+        """Log that a channel carried invalid data, or has failed."""
+        text = "%s: dropped %s: %s"
+        self._tell(logging.WARNING, "broken channels", text, self._system, channel, reason)
+
+    def unused(self, channel: str, reason: str) -> None:
+        """Log the end of a channel that no conversation uses, as after the BYE of a peer."""
+        text = "%s: released %s: %s"
+        self._tell(logging.INFO, "unused channels", text, self._system, channel, reason)
+
+    def refused(self, channel: str, reason: str) -> None:
+        """Log that a node was refused a link."""
+        self._tell(
+            logging.WARNING, "rejected links", "%s: rejected %s: %s", self._system, channel, reason
+        )
+
+    def unread(self, ref: ActorRef[Any], error: Exception) -> None:
+        """Log that a message cannot be decoded here."""
+        self._tell(
+            logging.WARNING,
+            "undecodable messages",
+            "cannot decode a message to %s: %s",
+            ref.address,
+            error,
+        )
+
+    def unsent(self, ref: ActorRef[Any], message: Any, error: Exception) -> None:
+        """Log that a message cannot be encoded."""
+        kind = type(message).__name__
+        self._tell(
+            logging.WARNING, "unsent messages", "cannot send %s to %s: %s", kind, ref.address, error
+        )
+
+    def unflushed(self, timeout_s: float) -> None:
+        """Log that messages were still unacknowledged when the shutdown timed out."""
+        text = "%s: some messages were still unacknowledged after %.3g s"
+        self._tell(logging.WARNING, "shutdowns", text, self._system, timeout_s)
+
+    def _tell(self, level: int, kind: str, text: str, *facts: Any) -> None:
+        if self._kernel._admit(kind, level):
+            _logger.log(level, text, *facts)
+
+
+def _unknown(down: LinkDown) -> str:
+    count = down.unacknowledged
+    if not count:
+        return ""
+    return f" ({count} {'message' if count == 1 else 'messages'} may not have arrived)"
 
 
 class Transports:

@@ -24,7 +24,7 @@ from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote import envelopes, large_messages
 from holon_actors.actors.remote._windows import Parcel
 from holon_actors.actors.remote.address_compression import CompressionTable
-from holon_actors.actors.remote.own_messages import Turns
+from holon_actors.actors.remote.proxies import Turns
 from holon_actors.actors.remote.traced_messages import outside_traces
 
 if TYPE_CHECKING:

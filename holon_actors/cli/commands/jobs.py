@@ -351,7 +351,7 @@ def _with_store(
 
 def _action(verb: str, rest: list[str], timeout_s: float, options: dict[str, Any]) -> _Action:
     """Read the files that a verb needs, and return what it does with the store."""
-    from holon_actors.cli.selected_jobs import Selection
+    from holon_actors.cli.stored_jobs import Selection
 
     first = rest[0] if rest else ""
     force, dry_run = options["force"], options["dry_run"]

@@ -5,10 +5,9 @@ from __future__ import annotations
 import click
 
 from holon_actors.actors.admin import StopActor
-from holon_actors.cli.attach.confirmation import confirmed, yes_option
 from holon_actors.cli.attach.connection import Access, Attached
 from holon_actors.cli.attach.options import access_options, words_argument
-from holon_actors.cli.attach.session import run_attached
+from holon_actors.cli.attach.session import confirmed, run_attached, yes_option
 from holon_actors.cli.attach.targets import no_more, split_words
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.writing import json_line

@@ -1,4 +1,5 @@
-"""What a supervised server process reports to the watchdog of its supervisor.
+"""Finds blocked processes of `holon serve --processes`: what each reports, and what its supervisor
+decides from that.
 
 It writes lines to a pipe: `alive` while its event loop makes progress, and `closing` after its
 drain. Its lease keeper writes a line after each renewal, also while the process cannot run any
@@ -14,11 +15,30 @@ import signal
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
+from enum import Enum, auto
 
-from holon_actors.cli.servers.watchdog import CHECK_S
 from holon_actors.util.watchdog_pipe import report_to_watchdog, set_watchdog_pipe, watchdog_pipe
 
-__all__ = ["ALL_STACKS", "LOOP_STACK", "VARIABLE", "connect_to_watchdog", "heartbeats"]
+__all__ = [
+    "ALL_STACKS",
+    "CHECK_S",
+    "CLOSE_S",
+    "LOOP_STACK",
+    "VARIABLE",
+    "Verdict",
+    "Watchdog",
+    "connect_to_watchdog",
+    "heartbeats",
+]
+
+
+CHECK_S = 0.5  # between two checks, and between two heartbeats
+CLOSE_S = 40.0  # beyond the drain, for resources to close
+# A longer gap between two checks counts as this much: the supervisor was suspended, and probably
+# the process too.
+_GAP_MAX_S = 2 * CHECK_S
+_BLOCKED_S = 5.0  # without a heartbeat, after which the health checks report a process
 
 # The descriptors of the pipes for reports and for stacks. Apart from `process_link.VARIABLE`, as a
 # reload may start the processes of another version.
@@ -26,6 +46,85 @@ VARIABLE = "HOLON_WATCHED_PROCESS"
 # The signals that ask for stacks. Applications are more likely to use SIGUSR1 and SIGUSR2.
 LOOP_STACK: int = signal.SIGRTMAX - 2 if hasattr(signal, "SIGRTMAX") else signal.SIGUSR1
 ALL_STACKS: int = signal.SIGRTMAX - 1 if hasattr(signal, "SIGRTMAX") else signal.SIGUSR2
+
+
+# Decides which processes of `holon serve --processes` are blocked, and when they are killed.
+#
+# It does no I/O, and gets the time as an argument. `process_watch.py` feeds it.
+
+
+class Verdict(Enum):
+    """What the supervisor does with a process."""
+
+    KEEP = auto()
+    SPARE = auto()  # it is blocked for too long, but its lease is renewed
+    KILL_BLOCKED = auto()
+    KILL_OVERDUE = auto()  # it should have exited
+
+
+@dataclass(kw_only=True)
+class Watchdog:
+    """The state of one process. The `note_` methods take what has arrived since the last check."""
+
+    timeout_s: float  # without a heartbeat, after which the process is killed
+    silent_s: float = 0.0  # since the last heartbeat
+    _checked_at: float | None = None
+    _expects_heartbeats: bool = False  # not while it starts or closes, which may block the loop
+    _lease_left_s: float = 0.0
+    _renewed_for_s: float = 0.0  # without a heartbeat, after which no lease is renewed
+    _exit_left_s: float | None = None
+    _is_exit_final: bool = False
+
+    @property
+    def is_blocked(self) -> bool:
+        """True if the event loop of the process has stood still for some seconds."""
+        return self.silent_s >= min(_BLOCKED_S, self.timeout_s)
+
+    @property
+    def holds_lease(self) -> bool:
+        """True while other engines leave the jobs of the process alone."""
+        return self._lease_left_s > 0 and self.silent_s <= self._renewed_for_s
+
+    def note_heartbeat(self) -> None:
+        """Note that the event loop has made progress."""
+        self._expects_heartbeats = True
+        self.silent_s = 0.0
+
+    def note_lease(self, lease_s: float, renewed_for_s: float) -> None:
+        """Note the renewal of a lease, which is repeated for so long if the process is blocked."""
+        self._renewed_for_s = renewed_for_s
+        self._lease_left_s = max(self._lease_left_s, lease_s + CHECK_S)
+
+    def note_closing(self) -> None:
+        """Note that the process has drained, and sends no more heartbeats."""
+        self._expects_heartbeats = False
+        self.silent_s = 0.0
+        self.expect_exit(0.0)
+
+    def expect_exit(self, drain_s: float, *, is_final: bool = False) -> None:
+        """Limit the time until the process exits. That time stands still while it is blocked and
+        holds a lease, unless the limit `is_final`, as at a shutdown.
+        """
+        limit_s = drain_s + CLOSE_S
+        if self._exit_left_s is None or limit_s < self._exit_left_s:
+            self._exit_left_s = limit_s
+        self._is_exit_final |= is_final
+
+    def check(self, now: float) -> Verdict:
+        """Let the time since the last check pass, and decide."""
+        passed_s = 0.0 if self._checked_at is None else min(now - self._checked_at, _GAP_MAX_S)
+        self._checked_at = now
+        self._lease_left_s -= passed_s
+        if self._expects_heartbeats:
+            self.silent_s += passed_s
+        is_protected = self.is_blocked and self.holds_lease
+        if self._exit_left_s is not None and (self._is_exit_final or not is_protected):
+            self._exit_left_s -= passed_s
+            if self._exit_left_s <= 0:
+                return Verdict.KILL_OVERDUE
+        if self.silent_s < self.timeout_s:
+            return Verdict.KEEP
+        return Verdict.SPARE if is_protected else Verdict.KILL_BLOCKED
 
 
 def connect_to_watchdog() -> None:

@@ -27,7 +27,7 @@ from holon_actors.distributed import Coordinator
 from holon_actors.errors import HolonError
 from holon_actors.storage.addresses import store_at
 from holon_actors.viz.dashboard import Dashboard
-from holon_actors.viz.dashboard.source import OwnSystem, RequestRefused, Source
+from holon_actors.viz.dashboard.routes import OwnSystem, RequestRefused, Source
 
 __all__ = ["answer_of", "own_dashboard", "sources_of"]
 

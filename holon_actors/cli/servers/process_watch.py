@@ -12,7 +12,7 @@ from functools import partial
 
 from holon_actors.actors.process.stack_dumps import StackDumps
 from holon_actors.cli.servers import heartbeat
-from holon_actors.cli.servers.watchdog import CHECK_S, Verdict, Watchdog
+from holon_actors.cli.servers.heartbeat import CHECK_S, Verdict, Watchdog
 
 __all__ = ["ProcessWatch", "send_signal"]
 

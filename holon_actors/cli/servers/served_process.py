@@ -26,7 +26,7 @@ from holon_actors.serving.lifecycle import DRAIN_S
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
     from holon_actors.telemetry.metric_values import Readings
-    from holon_actors.viz.dashboard.source import Source
+    from holon_actors.viz.dashboard.routes import Source
 
 __all__ = ["ServedProcess", "SupervisedGroup"]
 

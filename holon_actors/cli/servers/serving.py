@@ -8,9 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 import resource
+import sys
+import threading
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import (
     AbstractAsyncContextManager,
     AsyncExitStack,
@@ -19,7 +22,7 @@ from contextlib import (
     suppress,
 )
 from dataclasses import dataclass, fields
-from functools import wraps
+from functools import cached_property, wraps
 from typing import TYPE_CHECKING, Any, NoReturn, Protocol, TypeVar, cast
 
 import click
@@ -28,27 +31,54 @@ from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.interrupts import kill_and_exit, run_interruptible
 from holon_actors.cli.options.configuration import config_option, option
 from holon_actors.cli.options.params import DURATION, HOST_PORT, debug_option, json_option
+from holon_actors.cli.output.log_formats import log_line
 from holon_actors.cli.output.writing import json_line
-from holon_actors.cli.servers.exit_limit import ExitLimit
 from holon_actors.cli.servers.hangup import surviving_hangups
 from holon_actors.cli.servers.heartbeat import connect_to_watchdog, heartbeats
 from holon_actors.cli.servers.logs import LOG_OPTIONS, notice, server_logging
-from holon_actors.cli.servers.traces import TRACE_OPTIONS, exported_traces
 from holon_actors.cli.settings import Settings
+from holon_actors.interprocess.processes import flush_output
 from holon_actors.serving.lifecycle import STARTING
 
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
     from holon_actors.cli.options.dashboard import DashboardOptions
+    from holon_actors.viz.tracing.environment import Sampler
+    from holon_actors.viz.tracing.otlp import OtlpExporter
 
 __all__ = [
     "Announcement",
+    "ExitLimit",
     "Server",
     "ServingOptions",
     "announce",
+    "exported_traces",
     "serve",
     "serving_options",
 ]
+
+
+_SILENT_S = 1.0  # before the threads are named
+_GRACE_MIN_S = 5.0  # also if the drain has used up its timeout
+_CHECK_S = 0.1
+
+_SAMPLE = 0.01  # with `--traces`; a collector of the environment gets all traces, as is standard
+
+TRACE_OPTIONS: tuple[Callable[[Any], Any], ...] = (
+    option(
+        "--traces",
+        metavar="URL",
+        help="Send traces to the OTLP collector at this URL, such as http://127.0.0.1:4318.  "
+        "[default: OTEL_EXPORTER_OTLP_ENDPOINT]",
+    ),
+    option(
+        "--trace-sample",
+        type=click.FloatRange(0, 1),
+        metavar="SHARE",
+        help="Fraction of traces to record, from 0 to 1.  [default: by OTEL_TRACES_SAMPLER, or "
+        f"else {_SAMPLE} with --traces]",
+    ),
+)
 
 F = TypeVar("F", bound=Callable[..., Any])
 LAST_GRACE_S = 1.0
@@ -56,6 +86,134 @@ LAST_GRACE_S = 1.0
 _OPEN_FILES = (1_048_576, 10_240)
 
 _logger = logging.getLogger("holon_actors")
+
+
+# Limits how long threads keep a server's process alive after the server has stopped.
+#
+# Python waits without a limit for threads that are not daemons, and asyncio for those of
+# `asyncio.to_thread`.
+
+
+class ExitLimit:
+    """Exits the process if threads still run at the `exit_deadline` of the settings."""
+
+    def __init__(self, settings: Settings) -> None:
+        self._settings = settings
+        self._cancelled = threading.Event()
+        self._thread: threading.Thread | None = None
+
+    def start(self, code: int = ExitCode.FAILED) -> None:
+        """Start to wait. `code` is the exit code if the deadline is reached."""
+        deadline = max(self._settings.exit_deadline or 0.0, time.monotonic() + _GRACE_MIN_S)
+        self._thread = threading.Thread(
+            target=self._run, args=[deadline, code], name="holon-exit-limit", daemon=True
+        )
+        self._thread.start()
+
+    def cancel(self) -> None:
+        """Stop waiting."""
+        self._cancelled.set()
+        if self._thread is not None:
+            self._thread.join()
+
+    def _run(self, deadline: float, code: int) -> None:
+        if self._cancelled.wait(_SILENT_S) or not (names := _awaited_threads()):
+            return
+        left_s = deadline - time.monotonic()
+        self._write(logging.WARNING, f"waiting up to {left_s:.0f} s for these threads: {names}")
+        while not self._cancelled.wait(_CHECK_S) and (names := _awaited_threads()):
+            if time.monotonic() >= deadline:
+                self._write(logging.ERROR, f"exiting, although these threads still run: {names}")
+                flush_output()
+                kill_and_exit(code)
+
+    def _write(self, level: int, text: str) -> None:
+        """Write to stderr directly, as the log of the command may be closed."""
+        with suppress(OSError, ValueError):
+            sys.stderr.write(f"{log_line(level, text) if self._settings.json_log else text}\n")
+            sys.stderr.flush()
+
+
+def _awaited_threads() -> str:
+    others = (each for each in threading.enumerate() if each is not threading.main_thread())
+    return ", ".join(repr(each.name) for each in others if not each.daemon)
+
+
+@asynccontextmanager
+async def exported_traces(
+    options: ServingOptions,
+) -> AsyncIterator[Callable[[Sequence[ActorSystem]], None]]:
+    """Send the traces of a server to a collector during the block, if they are wanted.
+
+    Start the server within the block, and then pass its systems to the function that this yields.
+    Those of its engines are recorded from their start.
+    """
+    if options.traces is None and not any(name.startswith("OTEL_") for name in os.environ):
+        yield lambda systems: None
+        return
+    from holon_actors.runtime.flow_spans import system_recorder  # noqa: PLC0415  # slow to import
+
+    traces = _ServerTraces(options)
+    token = system_recorder.set(traces.add)
+    try:
+        yield traces.add_last
+    finally:
+        system_recorder.reset(token)
+        await traces.close()
+
+
+class _ServerTraces:
+    """Exports spans, and keeps none. A supervisor has no systems, and so starts no exporter."""
+
+    def __init__(self, options: ServingOptions) -> None:
+        self._options = options
+        self._systems: list[ActorSystem] = []
+        self._is_complete = False  # engines that flows start are no part of the server
+
+    def add(self, system: ActorSystem) -> None:
+        from holon_actors.viz.tracing.recording import record  # noqa: PLC0415  # rarely wanted
+
+        if not self._is_complete and system._tracer is None and self._exporter is not None:
+            record(system, self._sampler, self._exporter.export)
+            self._systems.append(system)
+
+    def add_last(self, systems: Sequence[ActorSystem]) -> None:
+        for system in systems:
+            self.add(system)
+        self._is_complete = True
+
+    async def close(self) -> None:
+        from holon_actors.actors.tracing import untrace_actors  # noqa: PLC0415  # rarely wanted
+
+        self._is_complete = True
+        for system in self._systems:
+            untrace_actors(system)
+        if self._systems and self._exporter is not None:
+            await asyncio.to_thread(self._exporter.close)
+
+    @cached_property
+    def _exporter(self) -> OtlpExporter | None:
+        from holon_actors.viz.tracing import otlp  # noqa: PLC0415  # rarely wanted
+
+        default_service = self._options.service
+        service = default_service if _has_name_option() else None
+        if self._options.traces is None:
+            return otlp.configured_exporter(service, default_service)
+        return otlp.OtlpExporter(self._options.traces, service, default_service)
+
+    @cached_property
+    def _sampler(self) -> Sampler:
+        from holon_actors.viz.tracing import environment  # noqa: PLC0415  # rarely wanted
+
+        if self._options.trace_sample is not None:
+            return environment.Sampler(self._options.trace_sample)
+        return environment.sampler(1.0 if self._options.traces is None else _SAMPLE)
+
+
+def _has_name_option() -> bool:
+    """Return whether the command was given `--name`. Otherwise the name is that of its file."""
+    context = click.get_current_context(silent=True)
+    return context is not None and context.params.get("name") is not None
 
 
 @dataclass(frozen=True, kw_only=True)

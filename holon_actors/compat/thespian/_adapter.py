@@ -20,9 +20,16 @@ from holon_actors.actors.kernel._lifecycle import make_temporary
 from holon_actors.actors.kernel.mailbox import opened
 from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.compat.thespian._asker import Asker, Forwarder
-from holon_actors.compat.thespian._instance import actor_class, attempt, build
 from holon_actors.compat.thespian._shared_state import SharedState
-from holon_actors.compat.thespian._worker import Parcel, Worker, packed, unpacked
+from holon_actors.compat.thespian._worker import (
+    Parcel,
+    Worker,
+    actor_class,
+    attempt,
+    build,
+    packed,
+    unpacked,
+)
 from holon_actors.compat.thespian.actor import Actor
 from holon_actors.compat.thespian.address import ActorAddress, address_of
 from holon_actors.compat.thespian.messages import (

@@ -16,8 +16,8 @@ from holon_actors.actors.remote.endpoints import absolute_url, checked_endpoint
 from holon_actors.distributed.consensus.apply.snapshot_codec import check_readable
 from holon_actors.distributed.consensus.core.configuration import Configuration
 from holon_actors.distributed.consensus.core.effects import Recovered
+from holon_actors.distributed.consensus.member.bootstrap import configuration_of, make_alone
 from holon_actors.distributed.consensus.member.identity import founding_id
-from holon_actors.distributed.consensus.member.sole_member import configuration_of, make_alone
 from holon_actors.distributed.consensus.storage import GroupLog, LogStore
 from holon_actors.errors import ConfigError
 from holon_actors.storage import Disk, OsDisk

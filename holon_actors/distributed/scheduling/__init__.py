@@ -1,11 +1,10 @@
 """Decides which worker gets which tasks. Pure: no clock, no network, no input of any task."""
 
 from holon_actors.distributed.scheduling.job_tasks import JobPlan, JobTasks
-from holon_actors.distributed.scheduling.lease import Lease
-from holon_actors.distributed.scheduling.needs import FlowKey, Needs, Offer
 from holon_actors.distributed.scheduling.scheduler import Lost, Scheduler
 from holon_actors.distributed.scheduling.settings import SchedulingSettings
 from holon_actors.distributed.scheduling.spans import Span, Spans
+from holon_actors.distributed.scheduling.worker import FlowKey, Lease, Needs, Offer
 
 __all__ = [
     "FlowKey",

@@ -6,8 +6,7 @@ from bisect import insort
 from collections import deque
 
 from holon_actors.distributed.scheduling.job_tasks import JobTasks, Rank
-from holon_actors.distributed.scheduling.needs import Needs
-from holon_actors.distributed.scheduling.worker import WorkerLoad
+from holon_actors.distributed.scheduling.worker import Needs, WorkerLoad
 from holon_actors.mesh.balancing import BalancerSettings, Endpoint
 from holon_actors.mesh.balancing.hash_ring import HashRing
 from holon_actors.mesh.balancing.member import Member

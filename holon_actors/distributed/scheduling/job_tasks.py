@@ -11,13 +11,13 @@ from dataclasses import dataclass
 from math import ceil
 from typing import TYPE_CHECKING
 
-from holon_actors.distributed.scheduling.needs import FlowKey
 from holon_actors.distributed.scheduling.settings import SchedulingSettings
 from holon_actors.distributed.scheduling.spans import ENDLESS, Span, Spans
+from holon_actors.distributed.scheduling.worker import FlowKey
 
 if TYPE_CHECKING:
     from holon_actors.distributed.scheduling.flow_work import FlowWork
-    from holon_actors.distributed.scheduling.lease import Lease
+    from holon_actors.distributed.scheduling.worker import Lease
 
 __all__ = ["FlowKey", "JobPlan", "JobTasks", "Rank"]
 

@@ -15,13 +15,20 @@ from math import ceil
 
 from holon_actors.distributed.scheduling.flow_work import FlowWork
 from holon_actors.distributed.scheduling.job_tasks import JobPlan, JobTasks
-from holon_actors.distributed.scheduling.lease import QUICK_S, SLOT, Lease, weight_of
-from holon_actors.distributed.scheduling.needs import FlowKey, Needs, Offer
 from holon_actors.distributed.scheduling.settings import SchedulingSettings
 from holon_actors.distributed.scheduling.spans import ENDLESS, Span, Spans
-from holon_actors.distributed.scheduling.worker import WorkerLoad
+from holon_actors.distributed.scheduling.worker import (
+    QUICK_S,
+    SLOT,
+    FlowKey,
+    Lease,
+    Needs,
+    Offer,
+    WorkerLoad,
+    weight_of,
+)
 from holon_actors.mesh.balancing.member import Member
-from holon_actors.mesh.balancing.strategies import STRATEGIES, StrategyName, check_strategy
+from holon_actors.mesh.balancing.pool import STRATEGIES, StrategyName, check_strategy
 from holon_actors.util.random_source import UniformSource
 
 __all__ = ["Lost", "Scheduler"]

@@ -1,21 +1,100 @@
-"""What a scheduler knows of one worker."""
+"""What a scheduler knows of one worker: what it offers, what jobs need of it, and the tasks that it
+has.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, TypeVar
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
-from holon_actors.distributed.scheduling.lease import SLOT
-from holon_actors.distributed.scheduling.needs import ANY_FLOW, ANY_LABEL, FlowKey, Needs, Offer
+from holon_actors.distributed.scheduling.spans import Span, Spans
 from holon_actors.mesh.balancing.member import Member
 
 if TYPE_CHECKING:
     from holon_actors.distributed.scheduling.flow_work import FlowWork
-    from holon_actors.distributed.scheduling.lease import Lease
+    from holon_actors.distributed.scheduling.job_tasks import JobTasks
 
-__all__ = ["ANY_FLOW", "WorkerLoad"]
+__all__ = [
+    "ANY_FLOW",
+    "QUICK_S",
+    "SLOT",
+    "FlowKey",
+    "Lease",
+    "Needs",
+    "Offer",
+    "WorkerLoad",
+    "weight_of",
+]
+
+
+SLOT = 64  # the weight of a batch that fills a slot
+QUICK_S = 0.2  # of batches: with longer ones, what waits at a worker could run elsewhere
+_AHEAD_S = 0.01  # of tiny batches that are sent ahead for one slot
+
+FlowKey = tuple[str, str | None]  # name and version
+
+ANY_FLOW: FlowKey = ("*", None)  # of workers that are sent the code of flows
+ANY_LABEL = "*"
 
 T = TypeVar("T")
+
+
+# Tasks that a worker has for the moment.
+
+
+@dataclass(slots=True, eq=False)
+class Lease:
+    """A batch of tasks, sent to one worker."""
+
+    number: int
+    job: JobTasks
+    worker: WorkerLoad
+    span: Span
+    slots: int  # that it takes of the worker
+    weight: int
+    began: float
+    may_repeat: bool  # its tasks may run twice
+    is_copy: bool = False  # of tasks that another worker has had for too long
+    is_copied: bool = False
+    is_recalled: bool = False
+    left: Spans = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.left = Spans.of(*self.span)
+
+
+def weight_of(expected_s: float | None, least: int) -> int:
+    """Return the weight of a batch. Two quick ones fill a slot, and many more if they are tiny."""
+    if expected_s is None or expected_s >= QUICK_S:
+        return SLOT
+    return max(least, min(SLOT // 2, int(SLOT * expected_s / _AHEAD_S)))
+
+
+# What a job needs of a worker, and what a worker offers.
+
+
+class Needs(NamedTuple):
+    """The flows and labels that a worker must have to run the tasks of a job."""
+
+    flow: FlowKey
+    leaves: tuple[FlowKey, ...] | None = None  # of a composition, which `flow` only describes
+    labels: frozenset[str] = frozenset()
+
+    @property
+    def flows(self) -> tuple[FlowKey, ...]:
+        """The flows that the worker must serve."""
+        return (self.flow,) if self.leaves is None else self.leaves
+
+
+@dataclass(frozen=True, slots=True)
+class Offer:
+    """What a worker has and can do, apart from its flows."""
+
+    labels: frozenset[str] = frozenset()
+    code: Mapping[FlowKey, str] = field(default_factory=dict)  # the fingerprint of each flow
+    ahead: int = 0  # tiny batches that may wait there for each slot
+    is_current: bool = False  # it builds compositions, and gives back batches that have not begun
 
 
 class WorkerLoad:

@@ -40,8 +40,8 @@ if TYPE_CHECKING:  # the one list of names: `lazy_names` reads it when the progr
     from holon_actors.durable.admin.message_drops import drop_messages as drop_messages
     from holon_actors.durable.admin.plain_values import Plain as Plain
     from holon_actors.durable.admin.plain_values import plain_result as plain_result
+    from holon_actors.durable.admin.plain_values import record_secret_flows as record_secret_flows
     from holon_actors.durable.admin.plain_values import shown_result as shown_result
-    from holon_actors.durable.admin.secret_flows import record_secret_flows as record_secret_flows
     from holon_actors.durable.admin.store_copy import CopyReport as CopyReport
     from holon_actors.durable.admin.store_copy import StoreCopy as StoreCopy
     from holon_actors.durable.entities import JsonMessage as JsonMessage

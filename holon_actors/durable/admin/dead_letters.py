@@ -10,8 +10,12 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from holon_actors.durable.admin.plain_values import Plain, plain_message
-from holon_actors.durable.admin.secret_flows import read_secret_flows, shown_input
+from holon_actors.durable.admin.plain_values import (
+    Plain,
+    plain_message,
+    read_secret_flows,
+    shown_input,
+)
 from holon_actors.durable.codec import error_text, error_traceback
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import (

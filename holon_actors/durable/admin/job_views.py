@@ -12,8 +12,7 @@ from holon_transports import CodecError
 
 from holon_actors.durable.admin.dead_letters import count_dead_letters
 from holon_actors.durable.admin.job_search import Search, find_jobs
-from holon_actors.durable.admin.plain_values import plain_of
-from holon_actors.durable.admin.secret_flows import read_secret_flows, shown_input
+from holon_actors.durable.admin.plain_values import plain_of, read_secret_flows, shown_input
 from holon_actors.durable.client import JobStore, read_schedules, why_held, with_paused_children
 from holon_actors.durable.codec import error_traceback, values
 from holon_actors.durable.connection import StoreConnection

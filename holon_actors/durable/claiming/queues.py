@@ -28,7 +28,7 @@ from holon_actors.durable.rows import (
     unpack,
 )
 from holon_actors.errors import ConfigError
-from holon_actors.flows.rates import parse_rate
+from holon_actors.flows.durations import parse_rate
 from holon_actors.storage.store import Range, Row, Write
 
 __all__ = [

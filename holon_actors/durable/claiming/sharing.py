@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from holon_actors.flows.rates import Rate
+from holon_actors.flows.durations import Rate
 
 __all__ = [
     "DEMAND_S",

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import os
 import sys
+import time
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -12,11 +14,11 @@ from datetime import datetime
 from functools import partial
 from typing import Any, Generic, TypeVar, Unpack, overload
 
-from holon_actors.durable.client.direct_submits import DirectSubmits
 from holon_actors.durable.client.forks import fork_job
 from holon_actors.durable.client.job_lists import position_of
 from holon_actors.durable.client.job_store import JobStore
 from holon_actors.durable.client.job_streams import Output, StreamPosition
+from holon_actors.durable.client.keyed_jobs import last_in_queue, time_in
 from holon_actors.durable.client.many_submits import distinct_jobs
 from holon_actors.durable.client.new_jobs import (
     IfQueued,
@@ -24,6 +26,7 @@ from holon_actors.durable.client.new_jobs import (
     JobOptions,
     ManyInputs,
     ManyJobOptions,
+    NewJob,
     SubmitFilters,
     SubmitOptions,
     Tags,
@@ -42,23 +45,79 @@ from holon_actors.durable.client.reports import DurableJobDetails, allow_importe
 from holon_actors.durable.client.saved_histories import export_job
 from holon_actors.durable.client.transactions import BlockingCall, Transactions, staged_submit
 from holon_actors.durable.codec import load_error, values
+from holon_actors.durable.connection import StoreClock
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.replay import Registry
-from holon_actors.durable.rows import Head, StagedCall, StagedEvent
+from holon_actors.durable.rows import Head, StagedCall, StagedEvent, schedule_of, topics
 from holon_actors.flows import Flow
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.jobs import FINISHED, JobInfo, JobStatus, Progress
 from holon_actors.runtime.execution import PriorityLevel
-from holon_actors.storage.store import Store
+from holon_actors.storage.store import BlockingConnection, Store
 from holon_actors.typed_values.setting_checks import check_integer, require
 from holon_actors.util.loop_states import LoopStates
 
 __all__ = ["DurableJob", "JobClient"]
 
+
+_CLOCK_VALID_S = 60.0
+
 T = TypeVar("T")
 
 CANCEL_WAIT_S = 3.0
+
+
+class DirectSubmits:
+    """Handles only what succeeds at once. Retries, taken ids and the submits of concurrent threads
+    are left to an event loop, where they share their commits.
+    """
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._local_time = time.monotonic
+        self._clock = StoreClock()
+        self._read_at = -math.inf
+        self._last = 0.0
+        self._throttle = topics.Throttle()
+
+    def submit(self, job: NewJob, options: SubmitOptions) -> Head | None:
+        """Return the stored job's row, or None. The job may then be stored or not."""
+        run_here = getattr(self._store, "run_here", None)
+        if run_here is None or options.if_queued != "append" or schedule_of(job.head.id):
+            return None
+        if job.head.key is not None and options.start_at is not None:  # it needs a rank
+            return None
+        head: Head | None = run_here(partial(self._store_job, job, options))
+        return head
+
+    def _store_job(
+        self, job: NewJob, options: SubmitOptions, connection: BlockingConnection
+    ) -> Head | None:
+        now = self._last = max(self._time_for(job.head, options, connection), self._last + 2e-6)
+        job.schedule(now, delay_s=options.delay_from(now), timeout_s=options.timeout_s)
+        write = job.write(int.from_bytes(os.urandom(8)) >> 1 or 1)
+        started = self._local_time()
+        is_applied, store_time = connection.commit_one(write)
+        self._read_at = self._local_time()
+        self._clock.observe(started, self._read_at, store_time)
+        if is_applied and (signals := self._throttle.signals_for(topics.JOBS, self._read_at)):
+            connection.notify(signals)
+        return job.head if is_applied else None
+
+    def _time_for(
+        self, head: Head, options: SubmitOptions, connection: BlockingConnection
+    ) -> float:
+        """Return the store's time. It is only estimated if no order and no timer depends on it."""
+        local = self._local_time()
+        has_timer = options.delay_s or options.start_at is not None or options.timeout_s
+        if head.key is None and not has_timer and local - self._read_at < _CLOCK_VALID_S:
+            return self._clock.earliest(local)  # after a slow commit, `latest` is far ahead
+        ranges = [] if head.key is None else [last_in_queue(head)]
+        snapshot = connection.read(ranges, ())
+        self._clock.observe(local, self._local_time(), snapshot.now)
+        behind = [time_in(ranges[0], row) + 2e-6 for rows in snapshot.rows for row in rows]
+        return max([snapshot.now, *behind])
 
 
 class DurableJob(Generic[T]):

@@ -40,7 +40,7 @@ from holon_actors.durable.entities.states import (
 )
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name
-from holon_actors.flows.current_time import store_clock
+from holon_actors.flows.clock import store_clock
 from holon_actors.flows.function_calls import (
     PLAIN_CALLS,
     FunctionCalls,

@@ -14,7 +14,7 @@ from holon_transports.errors import CodecError
 from holon_actors.durable.client import read_records
 from holon_actors.durable.codec import dump_error, values
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.host.large_results import LargeResults
+from holon_actors.durable.host.journal import LargeResults
 from holon_actors.durable.replay import Call, Finished, Pause, Program, ReadResult, Start, pause_for
 from holon_actors.durable.rows import Head, JobInput, Record, keys
 from holon_actors.flows import Flow, FlowInputError, active_probe

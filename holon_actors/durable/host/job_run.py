@@ -18,12 +18,16 @@ from holon_actors.durable.client import read_job
 from holon_actors.durable.connection import Cancellable
 from holon_actors.durable.host.crash_guard import CrashGuard
 from holon_actors.durable.host.final_states import finish_job, pause_job, report_unread_events
-from holon_actors.durable.host.journal import Journal
-from holon_actors.durable.host.large_results import LargeResults
-from holon_actors.durable.host.limit_waits import RECORDS_TO_REPLAY, LimitWait
+from holon_actors.durable.host.journal import Journal, LargeResults
 from holon_actors.durable.host.operations import Operations
 from holon_actors.durable.host.services import JobServices, Runner
-from holon_actors.durable.host.step_run import RunningJob, StartedStep, StepRun
+from holon_actors.durable.host.step_run import (
+    RECORDS_TO_REPLAY,
+    LimitWait,
+    RunningJob,
+    StartedStep,
+    StepRun,
+)
 from holon_actors.durable.host.waits import WaitResult, Waits
 from holon_actors.durable.replay import Call, Finished, Pause, Permit, Program, ReadResult, Start
 from holon_actors.durable.rows import JobInput, JobRows, Outcome, OutputState, Record

@@ -5,25 +5,30 @@ results.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
+from hashlib import blake2b
 from typing import Any
 
 from holon_transports.errors import CodecError
 
 from holon_actors.durable.client import (
+    ID_MAX,
     JobStore,
     NewJob,
     SubmitOptions,
+    cancelled_child,
     check_flow_name,
+    child_job,
     new_job,
+    renew_places,
+    resume_tree,
     with_origin_tags,
 )
-from holon_actors.durable.codec import values
+from holon_actors.durable.codec import dump_error, load_error, values
 from holon_actors.durable.connection import current_engine
 from holon_actors.durable.errors import StoreUnavailable
-from holon_actors.durable.host.children import Children
 from holon_actors.durable.host.journal import RECORDS_MAX, Journal
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_run import RunningJob, StartedStep, StepRun, Timeouts
@@ -37,18 +42,273 @@ from holon_actors.durable.replay import (
     is_submission,
     pause_for,
 )
-from holon_actors.durable.rows import Event, Head, JobRows, Outcome, Record, keys, pack, unpack
-from holon_actors.flows import FlowTimeout
+from holon_actors.durable.rows import (
+    Event,
+    Head,
+    JobRows,
+    Outcome,
+    Record,
+    child_nonce,
+    keys,
+    pack,
+    unpack,
+)
+from holon_actors.errors import ConfigError
+from holon_actors.flows import Flow, FlowTimeout
+from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.retrying import WAIT_MAX_S
+from holon_actors.jobs import JobCancelled, JobNotFound
 from holon_actors.runtime.errors import ExecutionCancelled
 from holon_actors.serving.errors import OutcomeUnknown
-from holon_actors.storage.store import ABSENT, Write
+from holon_actors.storage.store import ABSENT, Row, Write
 from holon_actors.typed_values.setting_checks import check_encodable
 
-__all__ = ["Operations"]
+__all__ = ["Children", "Operations"]
 
 
 POISON_CRASHES = 5
+
+
+class Children:
+    """The child jobs of a job. `create` stores one.
+
+    A record is written before its child job, so one that is not "waiting" may have none. If such a
+    child is cancelled, it is stored as cancelled. Then it cannot be created any more, and its
+    parent gets an outcome like any other. An "interrupted" record had a child before a `resume`.
+    """
+
+    def __init__(
+        self,
+        run: RunningJob,
+        services: JobServices,
+        waits: Waits,
+        create: Callable[..., Awaitable[bool]],
+    ) -> None:
+        self._run = run
+        self._journal = run.journal
+        self._services = services
+        self._waits = waits
+        self._create_job = create
+        self._creating: dict[Record, None] = {}
+        self._unchecked: dict[Record, None] = {}  # their jobs may be missing, or have finished
+        self._is_checking = False
+        self._withdrawn: dict[Record, Call] = {}  # whose jobs have not finished
+
+    @property
+    def is_busy(self) -> bool:
+        """True while a child job is being stored or read."""
+        return bool(self._creating) or self._is_checking
+
+    def close(self) -> None:
+        """Forget the job, which starts nothing more."""
+        del self._run
+
+    def _nonce_of(self, record: Record) -> bytes:
+        assert record.child is not None
+        return child_nonce(self._journal.head, record.child)
+
+    # --- starting ---
+
+    def load(self, records: Iterable[Record]) -> None:
+        """Continue to wait for the children that an earlier owner has cancelled."""
+        for record in (each for each in records if each.child is not None):
+            self._journal.head.has_children = True
+            if record.is_stopping:
+                self._waits.stopping[self._nonce_of(record)] = record
+                self._check_soon(self._run, record)
+
+    def attach(self, call: Call) -> bool:
+        """Let a call wait for the child in its record. Returns False if it has to be launched."""
+        record = call.record
+        self._services.registry.add_fallback(call.subject)
+        if record is None or record.child is None or record.status == "cancelled":
+            return False
+        self._waits.add(call, self._nonce_of(record))
+        return record.status == "waiting"
+
+    def launch(self, call: Call) -> None:
+        """Store the child job of a call, unless it exists. The call fails if its flow has the name
+        of another one.
+        """
+        run = self._run
+        try:
+            self._services.registry.check_child(call.subject)
+        except ConfigError as error:
+            self._waits.remove(call)
+            self._journal.fail(self._journal.start_attempt(call, "running"), error)
+            return
+        is_new = call not in self._waits.calls
+        job_id = self._new_id(call) if is_new or call.record is None else call.record.child
+        assert job_id is not None
+        assert call.context is not None
+        connection = self._services.connection
+        now = connection.ordered(connection.now())  # children with a key start in this order
+        try:
+            job = call.context.copy().run(
+                child_job, run.head, job_id, call.subject, call.value, now
+            )
+        except CodecError as error:
+            run.pause(pause_for(error, f"the input of child {call.name!r}", call.name))
+            return
+        at_most_once = _may_not_repeat(call.subject)
+        status = "running" if is_new or call.record is None else call.record.status
+        record = self._journal.start_attempt(call, status, at_most_once=at_most_once)
+        record.child = job_id
+        run.head.has_children = True
+        if is_new:
+            self._waits.add(call, job.head.nonce)
+        self._creating[record] = None
+        self._services.tasks.spawn(self._create(run, record, job, is_new=is_new))
+
+    def _new_id(self, call: Call) -> str:
+        """Return an id that no earlier attempt has had, whether of a retry or of a `resume`."""
+        record = call.record
+        if record is None:
+            unique = f"{call.key.text} {self._journal.replay.next_number()}"
+        else:
+            unique = f"{call.key.text} {record.seq} {record.attempts}"
+        suffix = f"/{call.name[:64]}/{blake2b(unique.encode(), digest_size=6).hexdigest()}"
+        return self._journal.head.id[: ID_MAX - len(suffix)] + suffix
+
+    async def _create(self, run: RunningJob, record: Record, job: NewJob, *, is_new: bool) -> None:
+        try:
+            if not await self._journal.durable():
+                return
+            is_wanted = not record.is_stopping and (is_new or await self._continue(record))
+            is_created = is_wanted and await self._create_job(job)
+            with suppress(ConfigError):
+                await renew_places(self._services.connection, run.head, record)
+            if is_created and not record.is_stopping:
+                self._note_waiting(record)
+            else:
+                self._check_soon(run, record)
+        finally:
+            del self._creating[record]
+            run.wake()
+
+    async def _continue(self, record: Record) -> bool:
+        """Resume an earlier child if that is due. Returns whether it has to be stored."""
+        assert record.child is not None
+        connection = self._services.connection
+        force = record.resume_with_force
+        may_repeat = record.status != "interrupted" or not record.at_most_once or bool(force)
+        if force is not None:
+            with suppress(ConfigError, JobNotFound):  # then the check finds an error
+                await resume_tree(connection, record.child, force=force, parent=self._journal.head)
+            record.resume_with_force = None
+        rows = await connection.get(self._keys_of(record))
+        return may_repeat and not (any(rows) or record.has_result or record.status == "cancelled")
+
+    def _keys_of(self, record: Record) -> list[bytes]:
+        """Return the keys of a child, of its outcome, and of the copy of that in the inbox."""
+        head, child = self._journal.head, record.child or ""
+        message = keys.messages(head.id, head.nonce) + self._nonce_of(record)
+        return [keys.head(child), keys.outcome(child), message]
+
+    def _note_waiting(self, record: Record) -> None:
+        if record.status in ("running", "interrupted"):
+            record.status = "waiting"
+            self._journal.save(record)
+
+    # --- stopping ---
+
+    def withdraw(self, call: Call) -> bool:
+        """Cancel the child of a call. Returns True while that has not finished."""
+        record = call.record
+        if record is None or record.order is not None:
+            return False
+        self.cancel(record)
+        if record.is_stopping:
+            self._services.registry.add_fallback(call.subject)
+            self._withdrawn[record] = call
+        return record.is_stopping
+
+    def cancel(self, record: Record) -> None:
+        """Cancel the child of a record, unless it has finished or is cancelled."""
+        if record.has_open_child and not record.is_stopping:
+            record.is_stopping = True
+            self._waits.stopping[self._nonce_of(record)] = record
+            if record.status == "waiting":
+                self._journal.rows.cancel_child(record)
+            elif record not in self._creating:
+                self._check_soon(self._run, record)
+        self._journal.cancel(record)
+
+    def note_stopped(self, nonce: bytes, outcome: Outcome) -> None:
+        """Take the outcome of a cancelled child. `JobCancelled` is not recorded as a result, so
+        that another child replaces it after a `resume`.
+        """
+        record = self._waits.stopping.pop(nonce)
+        record.is_stopping = False
+        if outcome.is_error and isinstance(load_error(outcome.data), JobCancelled):
+            self._journal.save(record)
+        else:
+            self._journal.take_outcome(record, outcome)
+        if (call := self._withdrawn.pop(record, None)) is not None:
+            call.leave_barriers()
+
+    # --- children whose state is not known ---
+
+    def _check_soon(self, run: RunningJob, record: Record) -> None:
+        self._unchecked[record] = None
+        if not self._is_checking:
+            self._is_checking = True
+            self._services.tasks.spawn(self._check_all(run))
+
+    async def _check_all(self, run: RunningJob) -> None:
+        connection = self._services.connection
+        try:
+            while self._unchecked:
+                is_durable = self._journal.durable()
+                run.wake()
+                if not await is_durable:
+                    return
+                records, self._unchecked = list(self._unchecked), {}
+                wanted = [key for record in records for key in self._keys_of(record)]
+                rows = await connection.get(wanted)
+                for at, record in enumerate(records):
+                    await self._check(record, *rows[3 * at : 3 * at + 3])
+        finally:
+            self._is_checking = False
+            run.wake()
+
+    async def _check(
+        self, record: Record, row: Row | None, outcome: Row | None, message: Row | None
+    ) -> None:
+        """Make sure that an outcome of a child arrives."""
+        connection = self._services.connection
+        journal = self._journal
+        nonce = self._nonce_of(record)
+        if not self._waits.has_child(nonce):
+            return
+        self._note_waiting(record)
+        head = None if row is None else Head.of(row.value)
+        is_own = head is not None and head.nonce == nonce and not head.is_being_deleted
+        # The job may have taken the first copy before a `resume`.
+        if (found := outcome if is_own else message) is not None:
+            journal.rows.send(journal.head.id, journal.head.nonce, nonce, found.value)
+        elif head is None and record.is_stopping:
+            job = cancelled_child(
+                journal.head, record, connection.now(), self._services.retention_s
+            )
+            write = job.write(connection.new_row_version())
+            if not await connection.write(write):
+                self._unchecked[record] = None
+        elif head is None or not is_own:
+            kind = JobCancelled if record.is_stopping else JobNotFound
+            error = kind(f"the child job {record.child!r} was deleted or has expired")
+            lost = Outcome(is_error=True, data=dump_error(error), at=connection.now())
+            journal.rows.send(journal.head.id, journal.head.nonce, nonce, lost.packed())
+        elif record.is_stopping and not head.stopping:
+            journal.rows.cancel_child(record)
+
+
+def _may_not_repeat(flow: Flow[Any, Any]) -> bool:
+    """Return whether a flow has a step with `idempotent=False`, or a function that may call one."""
+    return any(
+        stage.meta.at_most_once or (stage.meta.durable and not stage.body.parts)
+        for stage in stages_of(flow)
+    )
 
 
 # Stores the job of a `flows.submit` exactly once.

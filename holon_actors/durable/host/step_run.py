@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -14,9 +14,9 @@ from typing import Any, NamedTuple, Protocol, TypeVar
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable.claiming import Release
+from holon_actors.durable.claiming import PATIENCE_S, Release
 from holon_actors.durable.codec import values
-from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.connection import Cancellable, StoreConnection
 from holon_actors.durable.host.job_output import StepOutput
 from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.receipts import Committed, RolledBack
@@ -41,7 +41,7 @@ from holon_actors.runtime.submission import submit_valid
 from holon_actors.runtime.worker_process import WorkerDied
 from holon_actors.serving.errors import OutcomeUnknown
 
-__all__ = ["RunningJob", "StartedStep", "StepRun", "Timeouts"]
+__all__ = ["RECORDS_TO_REPLAY", "LimitWait", "RunningJob", "StartedStep", "StepRun", "Timeouts"]
 
 
 _NO_WORK = ("timeout", "loop")
@@ -53,6 +53,9 @@ T = TypeVar("T")
 # For steps in worker processes that have no limit of their own: a process for each slot of the
 # engine would be too many.
 _PROCESSES = Limit("processes", max(4, os.cpu_count() or 1), "worker processes")
+
+# A job with more would replay them for each step. It leaves memory only if it blocks other jobs.
+RECORDS_TO_REPLAY = 200
 
 
 # Starts the timer of a `timeout` when the work within it begins.
@@ -573,3 +576,60 @@ class StepRun:
             error.__cause__ = lost
         record.may_have_run = isinstance(error, OutcomeUnknown)
         journal.fail(record, error)
+
+
+# Decides when a job that only waits for a limit goes back to the store.
+#
+# There it costs nothing, blocks no other job, and any engine with a free slot can take it.
+
+
+class LimitWait:
+    """The wait of a job whose steps have not started. `wake` has the job call `check` again."""
+
+    def __init__(self, services: JobServices, head: Head, wake: Callable[[], None]) -> None:
+        self._services = services
+        self._head = head
+        self._wake = wake
+        self._limit: Limit | None = None
+        self._timer: Cancellable | None = None
+        self._is_over = False
+
+    def check(self, steps: Iterable[StepRun]) -> str | None:
+        """Return the name of the limit that all these steps wait for, if that takes too long. Of
+        several limits it returns one, if the engine would else take no other job of the flow.
+        """
+        limits = self._services.steps.limits
+        awaited = {step.awaited_limit for step in steps}
+        if awaited != {None}:
+            # Its slot is of a limit that comes later, for which the holders of this one may wait.
+            limits.free_reserved(self._head.id)
+        limit = min(filter(None, awaited), key=lambda each: each.name, default=None)
+        is_blocking = self._services.capacity.is_blocked(self._head.flow)
+        if None in awaited or (len(awaited) > 1 and not is_blocking):
+            limit = None
+        if limit != self._limit:
+            self._start(limit)
+        if limit is None:
+            return None
+        # A job that was taken back waits the full time, or it might never pass two limits in a row.
+        is_hopeless = self._head.held_at is None and limits.is_slow(limit)
+        return limit.name if self._is_over or is_hopeless else None
+
+    def close(self) -> None:
+        """Stop the timer."""
+        self._start(None)
+
+    def _start(self, limit: Limit | None) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._limit = limit
+        self._is_over = False
+        self._timer = None
+        if limit is not None:
+            self._timer = self._services.connection.call_later(
+                PATIENCE_S, self._on_timer, self._services.context
+            )
+
+    def _on_timer(self) -> None:
+        self._is_over = True
+        self._wake()

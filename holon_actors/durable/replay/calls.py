@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from holon_actors.durable.rows import Kind, Record
 from holon_actors.flows import Flow
 from holon_actors.flows._body import AsyncCall
-from holon_actors.flows.rates import Rate
+from holon_actors.flows.durations import Rate
 from holon_actors.util.asyncio_private import running_loop
 
 if TYPE_CHECKING:

@@ -18,8 +18,8 @@ from holon_actors.flows import Flow, identity
 from holon_actors.flows._body import AsyncCall, Wiring, lift
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.combinators.waiting import ChildBody, EventBody, SleepBody
+from holon_actors.flows.durations import parse_rate
 from holon_actors.flows.flow import goes_by_kind
-from holon_actors.flows.rates import parse_rate
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.transactions import TransactionBody
 from holon_actors.flows.wiring import located

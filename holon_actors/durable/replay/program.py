@@ -24,8 +24,8 @@ from holon_actors.durable.rows import Head, JobInput, JobSpan, Kind, Record
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Context as FlowContext
 from holon_actors.flows import Flow, active_probe
+from holon_actors.flows.clock import function_clock
 from holon_actors.flows.context import context_variable
-from holon_actors.flows.current_time import function_clock
 from holon_actors.flows.errors import add_note
 from holon_actors.flows.function_calls import RunningFunction, running_function
 from holon_actors.flows.inputs import CallArguments

@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 
 from holon_actors.durable.rows import keys, life_cycle
 from holon_actors.durable.rows.layouts import Head, Layout, pack, unpack
-from holon_actors.flows.rates import Rate
+from holon_actors.flows.durations import Rate
 from holon_actors.storage.store import ABSENT, Range, Row, Write
 
 __all__ = ["DueJob", "KeyLimits", "KeyQueue", "QueueState", "Turn", "backlog_row", "notice_for"]

@@ -24,7 +24,7 @@ from holon_actors.durable.testing.steps import Steps
 from holon_actors.durable.testing.store import ObservedStore
 from holon_actors.durable.testing.timeline import Call, Timeline
 from holon_actors.errors import ConfigError
-from holon_actors.flows.current_time import use_test_clock, whole_milliseconds
+from holon_actors.flows.clock import use_test_clock, whole_milliseconds
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.steps import step_flow
 from holon_actors.serving.catalog import Catalog, Flows

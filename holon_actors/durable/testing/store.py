@@ -13,7 +13,7 @@ from holon_actors.durable.codec import values
 from holon_actors.durable.rows import Head, JobInput, Record, keys
 from holon_actors.durable.testing.clock import VirtualClock, VirtualConnection
 from holon_actors.durable.testing.timeline import Call, Timeline, duration_text, shown
-from holon_actors.flows.current_time import whole_milliseconds
+from holon_actors.flows.clock import whole_milliseconds
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.jobs import FINISHED
 from holon_actors.storage.memory_store import Table

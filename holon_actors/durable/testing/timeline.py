@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from typing import Any, Literal, NamedTuple
 
 from holon_actors.durable.testing.clock import VirtualClock
-from holon_actors.flows.current_time import whole_milliseconds
+from holon_actors.flows.clock import whole_milliseconds
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Call", "Entry", "Timeline", "shown"]

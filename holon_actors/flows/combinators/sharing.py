@@ -24,9 +24,9 @@ from holon_actors.flows.combinators._types import (
 )
 from holon_actors.flows.combinators.pacing import PacedBody, Turns, TurnStore
 from holon_actors.flows.decorator import Several, to_flow
+from holon_actors.flows.durations import parse_rate
 from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, build
 from holon_actors.flows.inputs import NO_INPUT, CallArguments, bind_input, read_parameters
-from holon_actors.flows.rates import parse_rate
 from holon_actors.flows.running import current_caller, current_step, shared_step
 
 if TYPE_CHECKING:

@@ -13,8 +13,8 @@ from typing import Any
 
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.consuming.disposition import without_blame
-from holon_actors.integrations.consuming.message import Message
 from holon_actors.integrations.consuming.settings import CALL_HEADERS, ConsumerSettings
+from holon_actors.integrations.consuming.source import Message
 from holon_actors.serving import Answer, Batch, Call, Code, FlowServer, Part
 from holon_actors.serving.call import answer_to_error
 from holon_actors.trace_context import TraceContext

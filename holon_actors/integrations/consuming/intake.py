@@ -13,7 +13,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator
 from collections.abc import Set as AbstractSet
 from itertools import chain
 
-from holon_actors.integrations.consuming.message import Message
+from holon_actors.integrations.consuming.source import Message
 
 __all__ = ["Intake"]
 

@@ -28,9 +28,8 @@ from holon_actors.integrations.consuming.disposition import (
 )
 from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.consuming.intake import Intake
-from holon_actors.integrations.consuming.message import Message, Settled
 from holon_actors.integrations.consuming.settings import ConsumerSettings
-from holon_actors.integrations.consuming.source import BrokerRefused, Source
+from holon_actors.integrations.consuming.source import BrokerRefused, Message, Settled, Source
 from holon_actors.serving import Answer, Call, FlowServer, OutcomeUnknown
 from holon_actors.util.random_source import RandomSource, UniformSource
 

@@ -15,7 +15,7 @@ from holon_actors.flows.result_type import result_encoder
 from holon_actors.flows.secret_input import masked_input, takes_secrets
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.consuming.letters import ALL_SECRET, secrets_header
-from holon_actors.integrations.consuming.message import Message
+from holon_actors.integrations.consuming.source import Message
 from holon_actors.integrations.content import BYTES, JSON, MSGPACK, UNTYPED, ContentError, Format
 from holon_actors.runtime.execution import level_of
 from holon_actors.serving import Call, Catalog, NameNeeded

@@ -1,18 +1,88 @@
-"""What a broker has to offer to a `Session`."""
+"""What a broker has to offer to a `Session`, and what consumers know of its records."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Protocol
+from collections.abc import Hashable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Protocol
 
 from holon_actors.errors import HolonError
-from holon_actors.integrations.consuming.message import Message, Settled
+from holon_actors.flows.running import Origin
+from holon_actors.trace_context import TraceContext
 from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
     from holon_actors.integrations.consuming.session import Session
 
-__all__ = ["BrokerRefused", "Source"]
+__all__ = ["BrokerRefused", "Message", "Settled", "Source", "exact_key"]
+
+
+# Headers that are about the flow's run. The others are passed on with its result.
+_NOT_PASSED_ON = frozenset({"idempotency-key", "request-timeout", "holon-letter"})
+
+
+# What consumers know of a record of Kafka or an entry of Redis.
+
+
+@dataclass(slots=True, eq=False)
+class Message:
+    """A message, and how often the flow has begun on it."""
+
+    source: Hashable  # a partition or a stream
+    place: str  # such as "offset 17": for logs and letters, and a part of the id of its job
+    content: bytes | None
+    origin: Any  # as the client library has it
+    key: bytes | None = None  # messages with the same key keep their order
+    headers: Mapping[str, str] = field(default_factory=dict)  # names in lower case
+    attempts: int = 1  # this one included
+    outages: int = 0  # runs that have failed for a store: no attempts, but the backoff grows
+    has_begun: bool = False  # this attempt
+    traceparent: bytes | None = None  # of the flow's run, if that is recorded
+    timestamp_ms: int | None = None  # since 1970
+    may_batch: bool = True  # False once it may have made a batch fail
+    empty_input: Any = None  # what the flow gets if the content has no value
+    exact_key: str | None = None  # the idempotency key, if `headers` have lost bytes of it
+    is_replay: bool = False  # it has the key of a record from another source
+    is_counted: bool = True  # False: the source has to store this attempt before it begins
+
+    def call_origin(self) -> Origin:
+        """Return what `current_call()` tells the flow of this message."""
+        return Origin(self.headers, None, self.key, self.timestamp_ms, None, self.attempts - 1)
+
+    def note_span(self, span: TraceContext) -> None:
+        """Let the result go on with the trace below this span."""
+        self.traceparent = span.traceparent.encode()
+
+    def passes_on(self, header: str) -> bool:
+        """Return whether the result gets a header of the message."""
+        name = header.lower()
+        return name not in _NOT_PASSED_ON and (name != "traceparent" or self.traceparent is None)
+
+    @property
+    def may_have_killed(self) -> bool:
+        """Whether several processes had the message, and nobody knows what became of it."""
+        return self.attempts > 2
+
+
+def exact_key(texts: Mapping[str, str], headers: Iterable[tuple[str, bytes]]) -> str | None:
+    """Return an idempotency key with all of its bytes, or None if its text has them."""
+    if "\N{REPLACEMENT CHARACTER}" not in texts.get("idempotency-key", ""):
+        return None
+    sent = {name.lower(): value for name, value in headers}["idempotency-key"]
+    return f"bytes/1\x1f{sent.hex()}"
+
+
+@dataclass(slots=True, eq=False)
+class Settled:
+    """A message that is done, with what has to be written for it."""
+
+    message: Message
+    result: bytes | None = None  # for the output
+    reason: str | None = None  # of a dead letter
+    written: bool = False  # a source may be interrupted between two steps
+    stack: str = ""  # of the error that `reason` names
+    secrets: str = ""  # where the content of a dead letter may have some, see `secrets_header`
+    is_deferred: bool = False  # `settle` has only kept it: the source counts it once it is written
 
 
 @wire_named("holon_actors.integrations.consuming.source.BrokerRefused")

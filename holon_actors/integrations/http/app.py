@@ -9,7 +9,7 @@ import hashlib
 import logging
 from collections.abc import Mapping
 from contextlib import ExitStack
-from functools import partial
+from functools import lru_cache, partial
 from math import inf
 from typing import Any
 
@@ -17,14 +17,20 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows.inputs import NO_INPUT, NamedInput
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.content import UNTYPED
-from holon_actors.integrations.http.binding import NO_BODY
-from holon_actors.integrations.http.bodies import is_multipart, read_files, value_of, with_digests
+from holon_actors.integrations.http.binding import NO_BODY, Binding
 from holon_actors.integrations.http.conditions import READS, unmet_condition
 from holon_actors.integrations.http.content import JSON, Format, format_of, wanted_format
 from holon_actors.integrations.http.downloads import download, from_stored, to_stored
 from holon_actors.integrations.http.events import event_stream
 from holon_actors.integrations.http.flow_headers import has_body, with_settings_of
-from holon_actors.integrations.http.forms import read_path, read_query
+from holon_actors.integrations.http.forms import (
+    FormFields,
+    MultipartForm,
+    filename_in,
+    looks_like_form,
+    read_path,
+    read_query,
+)
 from holon_actors.integrations.http.job_events import JobEvents
 from holon_actors.integrations.http.jobs import (
     JOBS,
@@ -47,12 +53,13 @@ from holon_actors.serving import Answer, Call, Code, FlowNotServed, FlowServer
 from holon_actors.serving.jobs import JobState
 from holon_actors.serving.large_results import is_large
 from holon_actors.trace_context import TraceContext
-from holon_actors.typed_values.files import FileResponse
+from holon_actors.typed_values.files import BINARY, FileResponse, UploadFile
 from holon_actors.typed_values.responses import Response as FlowResponse
 from holon_actors.typed_values.units import parse_duration
 from holon_actors.util.asyncio_private import quiet_shield
 
 __all__ = ["FlowApp"]
+
 
 _KEY_MAX = 255
 _NOTHING: Mapping[str, Any] = {}
@@ -60,6 +67,65 @@ _CLOSE = {"Connection": "close"}  # the rest of the body is not read
 _CODES_OF_JOBS = {404: Code.NOT_FOUND, 500: Code.FAILED, 503: Code.OVERLOADED, 504: Code.TIMED_OUT}
 
 _log = logging.getLogger("holon_actors")
+
+
+# Reads the body of a request as what its content type and its flow say that it is.
+
+
+@lru_cache(maxsize=64)
+def is_multipart(content_type: str) -> bool:
+    """Return whether a body is a form that may have files."""
+    return content_type.lower().startswith("multipart/form-data")
+
+
+@lru_cache(maxsize=64)
+def _is_urlencoded(content_type: str) -> bool:
+    return content_type.lower().startswith("application/x-www-form-urlencoded")
+
+
+def value_of(body: bytes, content_type: str, reading: Format, binding: Binding) -> Any:
+    """Return the value of a body without files. Raises `ContentError`."""
+    if not body:
+        return NO_BODY
+    if _is_urlencoded(content_type) and looks_like_form(body):
+        return read_query(body.decode("utf-8", "surrogateescape"), binding.form_schemas)
+    return reading.read(body, binding.exact)
+
+
+async def read_files(request: Request, binding: Binding, files: ExitStack) -> Any:
+    """Return the fields of a form with files, or of a body that is a file itself. `files` closes
+    them. Raises `ContentError`, and the errors of `Request.read`.
+    """
+    content_type = request.headers.get("content-type", "")
+    if is_multipart(content_type):
+        form = MultipartForm(content_type, binding.uploads, files)
+        await request.pass_body(form.take)
+        return form.fields(binding.form_schemas)
+    name = binding.uploads[0]
+    has_fields = bool(content_type) and format_of(content_type) is JSON
+    if has_fields and name in binding.defaults and len(binding.in_body) > 1:
+        return value_of(await request.read(), content_type, JSON, binding)
+    filename = filename_in(request.headers.get("content-disposition", ""))
+    upload = UploadFile(filename=filename or "", content_type=content_type or BINARY)
+    files.callback(upload.close)
+    await request.pass_body(upload._append)
+    upload.file.seek(0)
+    if not upload.size and not filename and (name in binding.defaults or not content_type):
+        return NO_BODY
+    kinds = binding.schemas[name].get("anyOf") or [binding.schemas[name]]
+    is_list = any(kind.get("type") == "array" for kind in kinds)
+    return FormFields({name: [upload] if is_list else upload})
+
+
+async def with_digests(value: Any) -> Any:
+    """Return an input with the name and a digest in place of each upload, for its fingerprint."""
+    if isinstance(value, UploadFile):
+        return [value.filename, await asyncio.to_thread(value._digest)]
+    if isinstance(value, dict):
+        return {name: await with_digests(each) for name, each in value.items()}
+    if isinstance(value, list) and any(isinstance(each, UploadFile) for each in value):
+        return [await with_digests(each) for each in value]
+    return value
 
 
 class FlowApp:

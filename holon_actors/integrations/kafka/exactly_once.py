@@ -11,8 +11,8 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 
-from holon_actors.integrations.consuming.message import Settled
 from holon_actors.integrations.consuming.session import Session
+from holon_actors.integrations.consuming.source import Settled
 from holon_actors.integrations.kafka.clients import Clients
 from holon_actors.integrations.kafka.partition import Partition
 from holon_actors.integrations.kafka.results import Results

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from holon_actors.integrations.consuming.letters import ALL_SECRET
-from holon_actors.integrations.consuming.message import Settled
+from holon_actors.integrations.consuming.source import Settled
 from holon_actors.util.headers import joined
 
 __all__ = [

@@ -6,7 +6,7 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import Any
 
-from holon_actors.integrations.consuming.message import Message, Settled, exact_key
+from holon_actors.integrations.consuming.source import Message, Settled, exact_key
 from holon_actors.integrations.kafka.letters import texts_of
 from holon_actors.integrations.kafka.progress import PartitionProgress
 from holon_actors.integrations.kafka.transactions import PartitionTransactions

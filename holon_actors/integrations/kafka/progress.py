@@ -18,7 +18,7 @@ from collections import OrderedDict
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import accumulate, pairwise
 
-from holon_actors.integrations.consuming.message import Message
+from holon_actors.integrations.consuming.source import Message
 
 __all__ = ["Finished", "PartitionProgress"]
 

@@ -11,8 +11,8 @@ import logging
 from collections.abc import Sequence
 from typing import Any
 
-from holon_actors.integrations.consuming.message import Settled
 from holon_actors.integrations.consuming.session import Session
+from holon_actors.integrations.consuming.source import Settled
 from holon_actors.integrations.kafka.clients import Clients
 from holon_actors.integrations.kafka.letters import KEYLESS, letter_headers, letter_value
 from holon_actors.integrations.kafka.partition import Partition

@@ -14,9 +14,8 @@ from holon_actors.integrations.consuming.settings import (
     warn_of_own_letters,
 )
 from holon_actors.integrations.kafka.clients import checked_settings, record_max
-from holon_actors.integrations.kafka.member_settings import check_member_settings
 from holon_actors.integrations.kafka.source import KafkaSource
-from holon_actors.integrations.kafka.topics import Topics
+from holon_actors.integrations.kafka.topics import Topics, check_member_settings
 from holon_actors.runtime import Engine, PriorityLevel
 from holon_actors.serving import IdempotencyStore
 

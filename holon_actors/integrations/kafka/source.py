@@ -11,9 +11,8 @@ from typing import Any
 
 from holon_actors.errors import ConfigError
 from holon_actors.integrations.consuming.ending import end_tasks
-from holon_actors.integrations.consuming.message import Message, Settled
 from holon_actors.integrations.consuming.session import Session
-from holon_actors.integrations.consuming.source import BrokerRefused
+from holon_actors.integrations.consuming.source import BrokerRefused, Message, Settled
 from holon_actors.integrations.kafka.clients import (
     Clients,
     listener_of,
@@ -22,12 +21,11 @@ from holon_actors.integrations.kafka.clients import (
 )
 from holon_actors.integrations.kafka.exactly_once import ExactWriter
 from holon_actors.integrations.kafka.letters import least_letter_size
-from holon_actors.integrations.kafka.member_settings import consumer_defaults, revoke_s
 from holon_actors.integrations.kafka.partition import Partition
 from holon_actors.integrations.kafka.progress import PartitionProgress
 from holon_actors.integrations.kafka.refusals import missing_permission, permissions_named
 from holon_actors.integrations.kafka.results import Results, Writer
-from holon_actors.integrations.kafka.topics import Topics, no_topic
+from holon_actors.integrations.kafka.topics import Topics, consumer_defaults, no_topic, revoke_s
 from holon_actors.integrations.kafka.transactions import PartitionTransactions
 from holon_actors.util.asyncio_private import quiet_shield
 

@@ -1,18 +1,88 @@
-"""The topics that a runner reads and writes."""
+"""What a runner reads and writes, and the client settings for it as a member of its group."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection
+import logging
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Any
 
 from holon_actors.errors import ConfigError
 from holon_actors.integrations.kafka.letters import retry_topic
 
-__all__ = ["Topics", "no_topic"]
+__all__ = ["Topics", "check_member_settings", "consumer_defaults", "no_topic", "revoke_s"]
+
+
+COMMIT_MS = 7_000  # of a rebalance, for the last commit and the request to rejoin
+JOIN_MAX_MS = 300_000  # of the default for a request; a longer wait to join is repeated
+_HEARTBEAT_MS, _REQUEST_MS, _POLL_INTERVAL_MS = 3_000, 40_000, 300_000  # defaults of aiokafka
+_CHOICES = {
+    "auto_offset_reset": ("earliest", "latest", "none"),
+    "isolation_level": ("read_committed", "read_uncommitted"),
+}
+_COMMITS = "the runner commits an offset itself, once its record is processed"
 
 KNOWN_S = 10.0  # until the brokers list a new topic
+
+_logger = logging.getLogger("holon_actors")
+
+
+# The client settings that decide how a runner behaves as a member of its group.
+#
+# A setting of the user's is used or rejected. Only what the user has not set gets a default here.
+
+
+def check_member_settings(settings: Mapping[str, Any], *, is_exact: bool, grace_s: float) -> None:
+    """Raise `ConfigError` for a setting that a runner cannot follow."""
+    rejected = {
+        "enable_auto_commit": settings.get("enable_auto_commit") and _COMMITS,
+        "auto_commit_interval_ms": _COMMITS,
+        "enable_idempotence": is_exact
+        and not settings.get("enable_idempotence")
+        and 'guarantee="exactly-once" requires it',
+    }
+    for name, choices in _CHOICES.items():
+        rejected[name] = settings.get(name) not in choices and f"must be {' or '.join(choices)}"
+    for name in ("rebalance_timeout_ms", "heartbeat_interval_ms", "max_poll_records"):
+        value = settings.get(name)
+        is_valid = value is None or (isinstance(value, int | float) and value > 0)
+        rejected[name] = not is_valid and "must be a positive number"
+    for name, why in rejected.items():
+        if why and name in settings:
+            raise ConfigError(f"client={{{name!r}: {settings[name]!r}}}: {why}")
+    if (left_s := revoke_s(settings, grace_s)) < grace_s:
+        _logger.warning(
+            "rebalance_timeout_ms leaves %g s for flows in a rebalance, less than their time limit",
+            left_s,
+        )
+
+
+def consumer_defaults(settings: Mapping[str, Any], grace_s: float) -> dict[str, Any]:
+    """Return the defaults with which the group waits for a member whose flows need `grace_s`."""
+    needed_ms = int(1000 * grace_s + _heartbeat_ms(settings) + COMMIT_MS)
+    rebalance_ms = settings.get("rebalance_timeout_ms") or needed_ms
+    return {
+        "isolation_level": "read_committed",
+        "rebalance_timeout_ms": rebalance_ms,
+        # The request to join is answered only when all members have finished their flows.
+        "request_timeout_ms": max(_REQUEST_MS, min(rebalance_ms + 5_000, JOIN_MAX_MS)),
+        "max_poll_interval_ms": max(_POLL_INTERVAL_MS, 2 * needed_ms),  # a drain does not poll
+    }
+
+
+def revoke_s(settings: Mapping[str, Any], grace_s: float) -> float:
+    """Return how long flows may take in a rebalance, before the group would drop their member."""
+    given_ms = settings.get("rebalance_timeout_ms")
+    if given_ms is None:
+        return grace_s
+    left_ms = max(given_ms - _heartbeat_ms(settings) - COMMIT_MS, given_ms / 2)
+    return min(grace_s, float(left_ms) / 1000)
+
+
+def _heartbeat_ms(settings: Mapping[str, Any]) -> float:
+    """A member learns of a rebalance with its next heartbeat."""
+    return float(settings.get("heartbeat_interval_ms") or _HEARTBEAT_MS)
 
 
 def no_topic(name: str) -> str:

@@ -14,8 +14,7 @@ from holon_actors.integrations.consuming.settings import (
     warn_of_own_letters,
 )
 from holon_actors.integrations.redis.connection import connect
-from holon_actors.integrations.redis.membership import Membership
-from holon_actors.integrations.redis.source import RedisSource, StreamSettings
+from holon_actors.integrations.redis.source import Membership, RedisSource, StreamSettings
 from holon_actors.integrations.redis.stream import retry_stream
 from holon_actors.runtime import Engine, PriorityLevel
 from holon_actors.serving import IdempotencyStore

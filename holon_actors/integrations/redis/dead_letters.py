@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Sequence
 from typing import Any, Self
 
 from holon_actors.integrations.consuming.letters import DeadLetter, LetterNotFound
-from holon_actors.integrations.consuming.message import Settled
+from holon_actors.integrations.consuming.source import Settled
 from holon_actors.integrations.redis.connection import connect, disconnect
 from holon_actors.integrations.redis.stream import Fields, retry_stream
 

@@ -5,7 +5,12 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Callable, Collection, Sequence
+import os
+import re
+import secrets
+import socket
+from collections import OrderedDict
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
@@ -13,19 +18,12 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.errors import ConfigError
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.integrations.consuming.ending import end_tasks
-from holon_actors.integrations.consuming.message import Message, Settled, exact_key
 from holon_actors.integrations.consuming.session import Session
-from holon_actors.integrations.consuming.source import BrokerRefused
+from holon_actors.integrations.consuming.source import BrokerRefused, Message, Settled, exact_key
 from holon_actors.integrations.redis.connection import disconnect, error_kinds, socket_timeout_s
 from holon_actors.integrations.redis.connection import refusal as denial
 from holon_actors.integrations.redis.dead_letters import letter_fields, original_fields
 from holon_actors.integrations.redis.losses import LossCheck, warn_of_eviction
-from holon_actors.integrations.redis.membership import (
-    Membership,
-    claimable,
-    is_generated,
-    released_counts,
-)
 from holon_actors.integrations.redis.refusals import (
     is_group_missing,
     is_not_permitted,
@@ -37,7 +35,14 @@ from holon_actors.integrations.redis.stream import Entry, GroupReader, Key, Pend
 if TYPE_CHECKING:
     from redis.asyncio import Redis
 
-__all__ = ["RedisSource", "StreamSettings"]
+__all__ = ["Membership", "RedisSource", "StreamSettings"]
+
+
+SUSPECT_DELIVERIES = 2  # with so many, the next attempt runs alone: see `Message.may_have_killed`
+FINISHED_S = 300.0
+FINISHED_MAX = 10_000
+FINISHED_BYTES_MAX = 32 * 2**20
+_GENERATED = re.compile(r".*-\d+-[0-9a-f]{12}")
 
 WAIT_MS = 1_000  # for new entries: less than a connection waits for an answer
 LAG_S = 5.0
@@ -45,6 +50,72 @@ OUTAGE_S = 8.0  # without a response, though the client has hidden any error; mo
 IDLE_MIN_S = 0.05  # with less, renewals would keep the consumer and the server busy
 
 _logger = logging.getLogger("holon_actors")
+
+
+# What a consumer remembers of its place in a group, from one connection to the next. Pure.
+
+
+class Finished:
+    """The last outcomes of a flow that must not run twice. A failover can lose an acknowledgement,
+    and then the outcome is written again.
+    """
+
+    def __init__(self) -> None:
+        self._kept: OrderedDict[Key, tuple[Settled, float, int]] = OrderedDict()
+        self._bytes = 0
+
+    def add(self, done: Iterable[Settled], now: float) -> None:
+        """Remember outcomes, and forget the oldest ones that are over a limit."""
+        for settled in done:
+            entry = settled.message.origin
+            if (earlier := self._kept.pop(entry.key, None)) is not None:
+                self._bytes -= earlier[2]
+            size = len(settled.result or b"") + sum(map(len, entry.fields.values()))
+            self._kept[entry.key] = settled, now, size
+            self._bytes += size
+        while len(self._kept) > FINISHED_MAX or self._bytes > FINISHED_BYTES_MAX:
+            self._bytes -= self._kept.popitem(last=False)[1][2]
+
+    def outcome_of(self, entry: Entry, now: float) -> Settled | None:
+        """Return the outcome of an entry. A stream that was deleted may use an id again."""
+        settled, at, _ = self._kept.get(entry.key, (None, 0.0, 0))
+        if settled is None or now - at > FINISHED_S:
+            return None
+        return settled if settled.message.origin.fields == entry.fields else None
+
+
+class Membership:
+    """The name of a consumer, and what it knows of the entries that are pending under that name."""
+
+    def __init__(self, name: str | None) -> None:
+        self.is_named = name is not None  # by the user: the next process has the same name
+        self.name = name or f"{socket.gethostname()}-{os.getpid()}-{secrets.token_hex(6)}"
+        self.attempted: Collection[Key] | None = None  # by the last connection; None: unknown
+        self.finished = Finished()
+
+
+def is_generated(name: str) -> bool:
+    """Return whether a name is a default one, which no later consumer will use."""
+    return _GENERATED.fullmatch(name) is not None
+
+
+def released_counts(own: Iterable[Pending], attempted: Collection[Key] | None) -> dict[Key, int]:
+    """Return the delivery counts with which entries go back to the group. The last delivery counts
+    if it was `attempted`, or if that is unknown.
+    """
+    return {
+        each.key: max(0, each.deliveries - (attempted is not None and each.key not in attempted))
+        for each in own
+        if not each.is_released
+    }
+
+
+def claimable(idle: Sequence[Pending], room: int) -> tuple[list[Pending], Pending | None]:
+    """Return the entries to take over together, or else one that may have ended its processes. A
+    delivery counts, so no entry is taken along with such a one.
+    """
+    together = [each for each in idle if each.deliveries < SUSPECT_DELIVERIES][:room]
+    return together, None if together or not idle else idle[0]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)

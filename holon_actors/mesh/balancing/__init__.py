@@ -2,7 +2,7 @@
 
 from holon_actors.mesh.balancing.balancer import Balancer, Pick
 from holon_actors.mesh.balancing.endpoint import Endpoint, Outcome
+from holon_actors.mesh.balancing.pool import StrategyName
 from holon_actors.mesh.balancing.settings import BalancerSettings
-from holon_actors.mesh.balancing.strategies import StrategyName
 
 __all__ = ["Balancer", "BalancerSettings", "Endpoint", "Outcome", "Pick", "StrategyName"]

@@ -20,9 +20,14 @@ from math import inf, sqrt
 from holon_actors.mesh.balancing.endpoint import Endpoint, Outcome
 from holon_actors.mesh.balancing.hash_ring import HashRing, fraction_of
 from holon_actors.mesh.balancing.member import BreakerState, Member
-from holon_actors.mesh.balancing.pool import Pool, draw_by_share
+from holon_actors.mesh.balancing.pool import (
+    STRATEGIES,
+    Pool,
+    StrategyName,
+    check_strategy,
+    draw_by_share,
+)
 from holon_actors.mesh.balancing.settings import BalancerSettings
-from holon_actors.mesh.balancing.strategies import STRATEGIES, StrategyName, check_strategy
 from holon_actors.util.random_source import UniformSource
 
 __all__ = ["Balancer", "EndpointView", "Pick"]

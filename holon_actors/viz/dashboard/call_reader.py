@@ -15,7 +15,7 @@ from holon_actors.runtime.call_log import INTERVAL_S, INTERVALS
 from holon_actors.runtime.engine_actors import ReadCalls, WatchFlows
 from holon_actors.viz.dashboard.call_history import EngineHistory
 from holon_actors.viz.dashboard.parts import KINDS
-from holon_actors.viz.dashboard.source import Source
+from holon_actors.viz.dashboard.routes import Source
 
 __all__ = ["CallReader", "SeenEngine"]
 

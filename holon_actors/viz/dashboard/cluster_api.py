@@ -10,8 +10,7 @@ from typing import Any
 
 from holon_actors.actors.admin import AskActor, FindActors
 from holon_actors.errors import HolonError
-from holon_actors.viz.dashboard.routes import Api, Request, Route, Shown
-from holon_actors.viz.dashboard.source import RequestRefused, Source
+from holon_actors.viz.dashboard.routes import Api, Request, RequestRefused, Route, Shown, Source
 
 __all__ = ["Cluster", "api", "code_differences"]
 

@@ -16,8 +16,7 @@ from holon_actors.errors import ConfigError, HolonError, MissingExtra
 from holon_actors.serving.bearer_tokens import BearerTokens
 from holon_actors.serving.lifecycle import DRAIN_S, DRAINING, STARTING, Lifecycle, check_first_start
 from holon_actors.storage.addresses import store_at
-from holon_actors.viz.dashboard.routes import Shown
-from holon_actors.viz.dashboard.source import OwnSystem, Source
+from holon_actors.viz.dashboard.routes import OwnSystem, Shown, Source
 
 if TYPE_CHECKING:
     from aiohttp import web

@@ -19,7 +19,7 @@ from holon_actors.actors.admin import (
     Identity,
 )
 from holon_actors.errors import HolonError
-from holon_actors.viz.dashboard.source import Source
+from holon_actors.viz.dashboard.routes import Source
 
 __all__ = ["KINDS", "PartsReader"]
 

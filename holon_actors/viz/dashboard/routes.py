@@ -5,13 +5,31 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from importlib import import_module
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol
+
+from holon_actors.actors import ActorSystem
+from holon_actors.actors.admin import LoopBlocked, Refused
+from holon_actors.actors.admin.install import admin_of
+from holon_actors.errors import HolonError
+from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
     from holon_actors.storage.store import Store
-    from holon_actors.viz.dashboard.source import Source
 
-__all__ = ["MODULES", "Api", "Request", "Route", "Shown", "apis_of"]
+__all__ = [
+    "MODULES",
+    "Api",
+    "OwnSystem",
+    "Request",
+    "RequestRefused",
+    "Route",
+    "Shown",
+    "Source",
+    "apis_of",
+]
+
+
+_TIMEOUT_S = 5.0
 
 # Each has a function `api(shown: Shown) -> Api | None`, which returns None if it does not apply.
 MODULES: list[str] = [
@@ -19,6 +37,44 @@ MODULES: list[str] = [
     "holon_actors.viz.dashboard.cluster_api",
     "holon_actors.viz.dashboard.store_views",
 ]
+
+
+# The system that a dashboard shows, seen through its `/system/admin` actor.
+
+
+@wire_named("holon_actors.viz.dashboard.source.RequestRefused")
+class RequestRefused(HolonError):
+    """The system has refused a request; the text says why."""
+
+
+class Source(Protocol):
+    """A connection to a system. `holon dashboard` has one to another process."""
+
+    @property
+    def blocked(self) -> LoopBlocked | None:
+        """What blocks the event loop of the system, if the last answer came from outside of it."""
+        ...
+
+    async def ask(self, request: Any, timeout_s: float | None = None) -> Any:
+        """Send a request of the admin protocol and return its answer. Raises `HolonError`."""
+        ...
+
+
+class OwnSystem:
+    """A system of this process."""
+
+    blocked = None  # then this process cannot look, either
+
+    def __init__(self, system: ActorSystem) -> None:
+        """Raises `ConfigError` if the system lets nobody attach."""
+        self._admin = admin_of(system)
+
+    async def ask(self, request: Any, timeout_s: float | None = None) -> Any:
+        """Ask the admin actor. Raises `RequestRefused`, and the errors of an ask."""
+        answer = await self._admin.ask(request, timeout_s or _TIMEOUT_S)
+        if isinstance(answer, Refused):
+            raise RequestRefused(answer.text)
+        return answer
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,8 +28,15 @@ from holon_actors.viz.dashboard.control import request_of
 from holon_actors.viz.dashboard.feed import Cursor, Feed, Look
 from holon_actors.viz.dashboard.guards import HEADERS, is_of, may_control, names_loopback
 from holon_actors.viz.dashboard.parts import PartsReader
-from holon_actors.viz.dashboard.routes import Api, Request, Route, Shown, apis_of
-from holon_actors.viz.dashboard.source import RequestRefused, Source
+from holon_actors.viz.dashboard.routes import (
+    Api,
+    Request,
+    RequestRefused,
+    Route,
+    Shown,
+    Source,
+    apis_of,
+)
 
 __all__ = ["PageServer"]
 

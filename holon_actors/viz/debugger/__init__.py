@@ -1,6 +1,5 @@
 """The flow debugger: breakpoints, stepping, history and recordings."""
 
-from holon_actors.viz.debugger.breakpoints import Breakpoint
 from holon_actors.viz.debugger.debugger import Debugger, DebugState
 from holon_actors.viz.debugger.errors import (
     DebuggerError,
@@ -9,7 +8,7 @@ from holon_actors.viz.debugger.errors import (
     RecordingError,
     StillRunning,
 )
-from holon_actors.viz.debugger.node_run import NodeRun
+from holon_actors.viz.debugger.node_run import Breakpoint, NodeRun
 from holon_actors.viz.debugger.playback import Playback
 from holon_actors.viz.debugger.recording import RecordedRun, Recording
 

@@ -13,11 +13,10 @@ from holon_actors.flows import Flow, coerce_input
 from holon_actors.flows.inputs import NO_INPUT, Args, CallArguments
 from holon_actors.flows.plain_input import plain_input
 from holon_actors.util.wire_names import wire_named
-from holon_actors.viz.debugger.breakpoints import Breakpoint
 from holon_actors.viz.debugger.control import Control
 from holon_actors.viz.debugger.errors import DebuggerError, NoSuchNode, NotPaused, StillRunning
 from holon_actors.viz.debugger.launching import Launched
-from holon_actors.viz.debugger.node_run import NodeRun, as_one_input
+from holon_actors.viz.debugger.node_run import Breakpoint, NodeRun, as_one_input
 from holon_actors.viz.debugger.pausing import PausingRunner, Release
 from holon_actors.viz.debugger.recording import Recording
 

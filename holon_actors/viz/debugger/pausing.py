@@ -17,10 +17,9 @@ from typing import Any, TypeAlias
 
 from holon_actors.flows import Flow, current_clock
 from holon_actors.flows.clock import time_limits
-from holon_actors.viz.debugger.breakpoints import Breakpoint, hit_by, hit_by_error
 from holon_actors.viz.debugger.control import Control, Pause
 from holon_actors.viz.debugger.loop_calls import current_loop_calls, run_in_thread
-from holon_actors.viz.debugger.node_run import NodeRun
+from holon_actors.viz.debugger.node_run import Breakpoint, NodeRun, hit_by, hit_by_error
 from holon_actors.viz.debugger.paused_time import PausedClock, StoppedLimits
 
 __all__ = ["PausingRunner", "Release"]

@@ -3,29 +3,87 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
 import os
 import time
-from collections import deque
-from collections.abc import Callable
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack
-from typing import Protocol, Self
+from pathlib import Path
+from typing import Any, Protocol, Self
 
 from holon_actors.actors import ActorSystem
 from holon_actors.actors.tracing import trace_actors, untrace_actors
 from holon_actors.errors import ConfigError
 from holon_actors.telemetry.tracer import SpanRecord, Tracer
 from holon_actors.viz.tracing import environment
-from holon_actors.viz.tracing.chrome import write_chrome_trace
 from holon_actors.viz.tracing.otlp import OtlpExporter, configured_exporter, sender_class
 from holon_actors.viz.tracing.trace_text import trace_text
 
 __all__ = ["SpanExporter", "TraceRecorder", "record"]
 
+
 KEPT = 100_000
 KEPT_IF_EXPORTED = 10_000
 
 _logger = logging.getLogger("holon_actors")
+
+
+# Traces as files for Perfetto (https://ui.perfetto.dev) and `chrome://tracing`.
+#
+# Each actor system is a process there. Spans that overlap without being in each other get rows of
+# their own, as a row can only show what is nested.
+
+
+def write_chrome_trace(spans: Iterable[SpanRecord], file: str | os.PathLike[str]) -> None:
+    """Write spans to a file."""
+    Path(file).write_text(json.dumps(chrome_trace(spans)), encoding="utf-8")
+
+
+def chrome_trace(spans: Iterable[SpanRecord]) -> dict[str, Any]:
+    """Return spans as the content of a file, in JSON form."""
+    by_system: dict[str, list[SpanRecord]] = defaultdict(list)
+    for span in spans:
+        by_system[span.system].append(span)
+    events: list[dict[str, Any]] = []
+    for process, (system, found) in enumerate(by_system.items(), start=1):
+        named = {"name": "process_name", "ph": "M", "pid": process, "args": {"name": system}}
+        events += [named, *(_event(span, process, row) for span, row in _rows(found))]
+    return {"traceEvents": events, "displayTimeUnit": "ms"}
+
+
+def _event(span: SpanRecord, process: int, row: int) -> dict[str, Any]:
+    ids = {"trace": span.trace_id, "span": span.span_id, "parent": span.parent_id}
+    error = {"error": span.error} if span.error else {}
+    return {
+        "name": span.name,
+        "cat": span.kind,
+        "ph": "X",  # an event with a duration
+        "ts": span.start * 1e6,
+        "dur": span.duration * 1e6,
+        "pid": process,
+        "tid": row,
+        "args": {**span.attributes, **error, **ids},
+    }
+
+
+def _rows(spans: list[SpanRecord]) -> Iterator[tuple[SpanRecord, int]]:
+    """Yield each span with the first row where it is inside or behind all others."""
+    open_ends: list[list[float]] = []  # by row: the ends of the spans around the present time
+    for span in sorted(spans, key=lambda span: (span.start, -span.end)):
+        rows = (row for row, ends in enumerate(open_ends) if _has_room(ends, span))
+        row = next(rows, len(open_ends))
+        if row == len(open_ends):
+            open_ends.append([])
+        open_ends[row].append(span.end)
+        yield span, row
+
+
+def _has_room(ends: list[float], span: SpanRecord) -> bool:
+    while ends and ends[-1] <= span.start:
+        ends.pop()
+    return not ends or span.end <= ends[-1]
 
 
 class SpanExporter(Protocol):

@@ -6,7 +6,7 @@ import random
 from collections import Counter
 
 from holon_actors.distributed.scheduling import JobPlan, Lease, Scheduler, SchedulingSettings
-from holon_actors.mesh.balancing.strategies import StrategyName
+from holon_actors.mesh.balancing.pool import StrategyName
 
 FLOW = ("square", None)
 

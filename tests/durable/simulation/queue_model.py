@@ -11,7 +11,7 @@ from itertools import permutations
 from math import inf
 from typing import NamedTuple
 
-from holon_actors.flows.rates import parse_rate
+from holon_actors.flows.durations import parse_rate
 
 _JITTER_S = 0.05  # between the commit of a step's start and its code
 _SUSPENDS_WITHIN_S = 1.0

@@ -13,7 +13,7 @@ from holon_actors.durable.codec import values
 from holon_actors.durable.connection.current import current_engine
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Head, Lease, Record
-from holon_actors.flows.rates import parse_rate
+from holon_actors.flows.durations import parse_rate
 from holon_actors.jobs import FINISHED
 
 # The handlers of the random entities reject some stored messages.

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from holon_actors import flows
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, FlowOutputError, probing
-from holon_actors.flows.rates import parse_rate
+from holon_actors.flows.durations import parse_rate
 from tests.support.soak import runs
 from tests.support.virtual_time import run_virtual
 

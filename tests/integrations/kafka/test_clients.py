@@ -15,7 +15,7 @@ from aiokafka.errors import KafkaConnectionError
 from holon_actors import ConfigError
 from holon_actors.integrations.kafka import KafkaRunner
 from holon_actors.integrations.kafka.clients import checked_settings, explained
-from holon_actors.integrations.kafka.member_settings import consumer_defaults, revoke_s
+from holon_actors.integrations.kafka.topics import consumer_defaults, revoke_s
 from tests.integrations.grpc.certificates import make_certificates
 
 

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from holon_actors.integrations.consuming.message import Message
+from holon_actors.integrations.consuming.source import Message
 from holon_actors.integrations.kafka.progress import Finished, PartitionProgress
 from tests.support.soak import runs
 

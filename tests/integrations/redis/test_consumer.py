@@ -14,8 +14,7 @@ from redis.crc import key_slot
 
 from holon_actors import ConfigError, flow
 from holon_actors.integrations.redis import RedisStreamConsumer
-from holon_actors.integrations.redis.membership import Membership
-from holon_actors.integrations.redis.source import RedisSource
+from holon_actors.integrations.redis.source import Membership, RedisSource
 from holon_actors.integrations.redis.stream import Entry, GroupReader, retry_stream
 from tests.support.services.redis import RedisServer
 from tests.support.services.server import ServiceMissing, skip_or_fail

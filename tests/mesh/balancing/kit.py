@@ -7,7 +7,7 @@ from collections import Counter
 from typing import Any
 
 from holon_actors.mesh.balancing import Balancer, BalancerSettings, Endpoint, Outcome, Pick
-from holon_actors.mesh.balancing.strategies import StrategyName
+from holon_actors.mesh.balancing.pool import StrategyName
 
 __all__ = ["balancer_of", "endpoint", "fail", "instances", "picked", "spread"]
 

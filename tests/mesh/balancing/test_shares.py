@@ -9,7 +9,7 @@ from heapq import heappop, heappush
 import pytest
 
 from holon_actors.mesh.balancing import Balancer, Outcome, Pick, StrategyName
-from holon_actors.mesh.balancing.strategies import STRATEGIES
+from holon_actors.mesh.balancing.pool import STRATEGIES
 from tests.mesh.balancing.kit import balancer_of, endpoint, picked
 from tests.support.soak import runs
 

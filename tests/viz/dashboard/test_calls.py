@@ -23,8 +23,7 @@ from holon_actors.runtime.node_timings import SPANS_MAX
 from holon_actors.viz.dashboard.call_history import alerts_of
 from holon_actors.viz.dashboard.call_reader import CallReader
 from holon_actors.viz.dashboard.call_routes import CallRoutes
-from holon_actors.viz.dashboard.routes import Request
-from holon_actors.viz.dashboard.source import OwnSystem, RequestRefused
+from holon_actors.viz.dashboard.routes import OwnSystem, Request, RequestRefused
 from tests.runtime.sample_flows import echo, fail
 
 

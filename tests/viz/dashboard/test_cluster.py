@@ -20,8 +20,7 @@ from holon_actors.errors import HolonError
 from holon_actors.flows.keep_going import keep_going
 from holon_actors.viz.dashboard import cluster_api
 from holon_actors.viz.dashboard.cluster_api import Cluster, code_differences
-from holon_actors.viz.dashboard.routes import Request
-from holon_actors.viz.dashboard.source import OwnSystem
+from holon_actors.viz.dashboard.routes import OwnSystem, Request
 from tests.distributed.processes import Started
 from tests.support.last_release import Release
 

@@ -15,7 +15,7 @@ from holon_actors.distributed.consensus import RaftGroup
 from holon_actors.distributed.consensus.machines import KeyValue
 from holon_actors.mesh import MeshNode
 from holon_actors.viz.dashboard.parts import KINDS, PartsReader
-from holon_actors.viz.dashboard.source import OwnSystem
+from holon_actors.viz.dashboard.routes import OwnSystem
 
 
 @flow

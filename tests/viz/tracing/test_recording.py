@@ -12,8 +12,8 @@ import pytest
 
 from holon_actors import Actor, ActorRef, ActorSystem, Bounded, ConfigError, Engine, flow
 from holon_actors.distributed import Coordinator, Worker
-from holon_actors.integrations.consuming.message import Message
 from holon_actors.integrations.consuming.settings import ConsumerSettings
+from holon_actors.integrations.consuming.source import Message
 from holon_actors.integrations.grpc import GrpcClient, GrpcServer
 from holon_actors.integrations.http import HttpClient, HttpServer
 from holon_actors.mesh import MeshNode, Router, StaticDiscovery

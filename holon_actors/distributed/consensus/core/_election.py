@@ -3,7 +3,7 @@
 Three rules keep a working leader from being disturbed. A member first asks whether it could win
 (pre-vote). A member that had contact with a leader within an election timeout ignores vote requests
 (stickiness). A leader without contact to a quorum for an election timeout steps down (in
-`_ticking.py`), so that the second rule protects only leaders that can commit. The last two rules
+`raft.py`), so that the second rule protects only leaders that can commit. The last two rules
 depend on the setting `check_quorum`.
 
 Every member votes, even if its own configuration does not list it as a voter: it may be a voter in

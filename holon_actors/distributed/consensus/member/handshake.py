@@ -26,11 +26,11 @@ from holon_actors.distributed.consensus.core.effects import Effects
 from holon_actors.distributed.consensus.core.entries import EntryKind
 from holon_actors.distributed.consensus.core.quorum import reached
 from holon_actors.distributed.consensus.errors import GroupMismatch
+from holon_actors.distributed.consensus.member.identity import Refusals
 from holon_actors.distributed.consensus.member.log_writer import NotSynced
 from holon_actors.distributed.consensus.member.lost_log import log_lost
 from holon_actors.distributed.consensus.member.member_state import MemberState
 from holon_actors.distributed.consensus.member.peers import Peers
-from holon_actors.distributed.consensus.member.refusals import Refusals
 from holon_actors.distributed.consensus.wire.peer_messages import (
     LOST_LOG,
     OTHER_LOG,

@@ -13,6 +13,7 @@ new `RaftGroup` recovers from the disk. Any other error restarts the actor. The 
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable
 from enum import Enum
 from functools import partial
@@ -27,6 +28,7 @@ from holon_actors.distributed.consensus.core import inputs
 from holon_actors.distributed.consensus.core.configuration import Configuration
 from holon_actors.distributed.consensus.core.entries import SnapshotMeta
 from holon_actors.distributed.consensus.core.messages import AppendReply, SnapshotChunk
+from holon_actors.distributed.consensus.core.reasons import DISK_HANGS
 from holon_actors.distributed.consensus.events import (
     Applied,
     LeaderChanged,
@@ -34,7 +36,6 @@ from holon_actors.distributed.consensus.events import (
     SnapshotFailed,
 )
 from holon_actors.distributed.consensus.member.calls import MemberCall
-from holon_actors.distributed.consensus.member.disk_watch import DiskWatch
 from holon_actors.distributed.consensus.member.lasting_parts import LastingParts
 from holon_actors.distributed.consensus.member.log_writer import NotSynced, Synced
 from holon_actors.distributed.consensus.member.member_state import MemberState
@@ -50,7 +51,7 @@ from holon_actors.distributed.consensus.wire import requests
 from holon_actors.distributed.consensus.wire.peer_messages import Packed, SnapshotPart
 from holon_actors.errors import HolonError
 
-__all__ = ["CommitIdleTimer", "RaftMember", "pass_answers_on"]
+__all__ = ["CommitIdleTimer", "DiskWatch", "RaftMember", "pass_answers_on"]
 
 
 # Seconds. Longer than a client takes to send the next command after the result of the last one.
@@ -60,6 +61,55 @@ T = TypeVar("T")
 
 # The time for applying commands in one turn of the loop. A heartbeat takes several turns.
 _APPLY_TICKS = 0.1
+
+
+# Watches for a disk that hangs without an error.
+#
+# Such a disk keeps a member from applying entries, as only durable entries are applied. A leader
+# with such a disk steps down (`core/raft.py`). The calls that wait here for entries to be applied
+# are refused, so that their clients go on with the other members.
+
+
+class DiskWatch:
+    """Watches the disk of one member, and logs when the disk begins to hang and when it answers
+    again.
+    """
+
+    __slots__ = ("_calls", "_hung", "_log", "_member_state", "_reads")
+
+    def __init__(
+        self,
+        member_state: MemberState,
+        calls: PendingCalls[MemberCall],
+        reads: PendingReads,
+        log: logging.LoggerAdapter[logging.Logger],
+    ) -> None:
+        self._member_state = member_state
+        self._calls = calls
+        self._reads = reads
+        self._log = log
+        self._hung = False
+
+    def tick(self) -> None:
+        """Check the disk, and refuse calls that only a working disk could answer."""
+        member_state = self._member_state
+        core = member_state.core
+        hangs = core.disk_waited >= 2 * member_state.settings.core.election_ticks
+        if hangs != self._hung:
+            self._hung = hangs
+            if hangs:
+                waited_s = core.disk_waited * member_state.settings.tick_s
+                self._log.warning("its disk has stored nothing for %.1f s", waited_s)
+            else:
+                self._log.warning("its disk is storing records again")
+        if core.disk_hangs and not member_state.leads:
+            self._refuse_waiting()
+
+    def _refuse_waiting(self) -> None:
+        answering = self._member_state.answers
+        for call, changes in self._calls.take_waiting():
+            call.refuse(DISK_HANGS, "", changes, answering)
+        self._reads.release()
 
 
 # Detects that a leader has committed nothing for 2 ms.

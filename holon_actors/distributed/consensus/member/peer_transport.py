@@ -26,11 +26,10 @@ from holon_actors.distributed.consensus.core.messages import (
 )
 from holon_actors.distributed.consensus.errors import LogLost
 from holon_actors.distributed.consensus.member.handshake import Handshake
-from holon_actors.distributed.consensus.member.identity import GroupIdentity
+from holon_actors.distributed.consensus.member.identity import GroupIdentity, Refusals
 from holon_actors.distributed.consensus.member.lost_log import LostLog
 from holon_actors.distributed.consensus.member.member_state import MemberState
 from holon_actors.distributed.consensus.member.peers import Peers, elsewhere
-from holon_actors.distributed.consensus.member.refusals import Refusals
 from holon_actors.distributed.consensus.wire.peer_messages import (
     LOST_LOG,
     PROTOCOL,

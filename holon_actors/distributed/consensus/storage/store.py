@@ -18,11 +18,6 @@ from holon_actors.distributed.consensus.storage.errors import LogCorrupted
 from holon_actors.distributed.consensus.storage.group_log import GroupLog
 from holon_actors.distributed.consensus.storage.group_state import GroupState
 from holon_actors.distributed.consensus.storage.journal import Journal, Segment
-from holon_actors.distributed.consensus.storage.packed_entries import (
-    PackedEntries,
-    Piece,
-    entries_of,
-)
 from holon_actors.distributed.consensus.storage.record_format import RecordKind
 from holon_actors.distributed.consensus.storage.record_payloads import (
     NONSENSE,
@@ -33,6 +28,11 @@ from holon_actors.distributed.consensus.storage.record_payloads import (
 )
 from holon_actors.distributed.consensus.storage.record_reader import offset_of
 from holon_actors.distributed.consensus.storage.recovery import Extent, Found, recover
+from holon_actors.distributed.consensus.storage.replay import (
+    PackedEntries,
+    Piece,
+    entries_of,
+)
 from holon_actors.distributed.consensus.storage.segments import read_records, segment_name
 from holon_actors.distributed.consensus.storage.settings import StoreSettings
 from holon_actors.distributed.consensus.storage.snapshots import (

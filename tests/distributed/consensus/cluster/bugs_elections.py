@@ -8,8 +8,8 @@ from holon_actors.distributed.consensus.core import raft
 from holon_actors.distributed.consensus.core._election import Election
 from holon_actors.distributed.consensus.core._log import Log
 from holon_actors.distributed.consensus.core._state import CoreState
-from holon_actors.distributed.consensus.core._ticking import Ticking
 from holon_actors.distributed.consensus.core.messages import VoteReply, VoteRequest
+from holon_actors.distributed.consensus.core.raft import Ticking
 from holon_actors.distributed.consensus.core.roles import Role
 from tests.distributed.consensus.cluster.planting import Replace, mutant, send_at_once, take_old
 

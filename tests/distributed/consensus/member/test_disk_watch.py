@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from holon_actors.distributed.consensus import OutcomeUnknown, RaftClient
-from holon_actors.distributed.consensus.member.disk_watch import DiskWatch
+from holon_actors.distributed.consensus.member.member import DiskWatch
 from holon_actors.distributed.consensus.member.pending_calls import PendingCalls
 from holon_actors.testing import DiskProfile, Simulation, eventually
 from holon_actors.testing.delays import Constant

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from holon_actors.distributed.consensus.events import Feed
-from holon_actors.distributed.consensus.member.refusals import Refusals
+from holon_actors.distributed.consensus.member.identity import Refusals
 
 
 def test_of_a_name_without_end_only_the_beginning_is_kept() -> None:

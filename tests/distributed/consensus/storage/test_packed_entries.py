@@ -1,12 +1,12 @@
 from __future__ import annotations
 
 from holon_actors.distributed.consensus.core.entries import SnapshotMeta
-from holon_actors.distributed.consensus.storage.packed_entries import (
+from holon_actors.distributed.consensus.storage.record_payloads import body_of
+from holon_actors.distributed.consensus.storage.replay import (
     PackedEntries,
     Piece,
     entries_of,
 )
-from holon_actors.distributed.consensus.storage.record_payloads import body_of
 from holon_actors.distributed.consensus.wire.packing import pack_entries
 from tests.distributed.consensus.storage.kit import CONFIGURATION, entries, record
 

@@ -16,6 +16,10 @@ from holon_actors.distributed.consensus.machines.key_value.changes import (
     change_of,
     changes_of,
     checked_comparisons,
+    checked_count,
+    checked_key,
+    checked_text,
+    checked_ttl,
     holds,
     swap_of,
 )
@@ -41,12 +45,6 @@ from holon_actors.distributed.consensus.machines.key_value.state import (
     lease_topic,
 )
 from holon_actors.distributed.consensus.machines.key_value.store import Group, KeyValueStore
-from holon_actors.distributed.consensus.machines.key_value.validation import (
-    checked_count,
-    checked_key,
-    checked_text,
-    checked_ttl,
-)
 from holon_actors.distributed.consensus.state_machine import StateMachine
 from holon_actors.errors import ConfigError
 

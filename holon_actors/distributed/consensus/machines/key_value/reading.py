@@ -10,6 +10,13 @@ from holon_transports.codec import loads
 
 from holon_actors.distributed.consensus.errors import NotYet
 from holon_actors.distributed.consensus.machines.errors import InvalidCommand
+from holon_actors.distributed.consensus.machines.key_value.changes import (
+    LIMIT_MAX,
+    checked_count,
+    checked_flag,
+    checked_key,
+    checked_text,
+)
 from holon_actors.distributed.consensus.machines.key_value.history import Past
 from holon_actors.distributed.consensus.machines.key_value.items import StoredValue
 from holon_actors.distributed.consensus.machines.key_value.queries import (
@@ -28,13 +35,6 @@ from holon_actors.distributed.consensus.machines.key_value.queries import (
     Range,
 )
 from holon_actors.distributed.consensus.machines.key_value.state import KeyValueState
-from holon_actors.distributed.consensus.machines.key_value.validation import (
-    LIMIT_MAX,
-    checked_count,
-    checked_flag,
-    checked_key,
-    checked_text,
-)
 
 __all__ = ["answer"]
 
