@@ -1,19 +1,53 @@
 """Conditions of a test: `eventually` waits until a condition is true, `always` checks that it stays
-true.
+true. `call_check` calls these and all other checks of a user.
 """
 
 from __future__ import annotations
 
 import asyncio
 import inspect
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from typing import Any
 
+from holon_actors.errors import ConfigError
 from holon_actors.testing._loop.loop import SimLoop
 from holon_actors.testing.errors import InvariantBroken, NotInTime, SimulationNotRunning
+from holon_actors.testing.linearizability import Verdict
 
 __all__ = ["always", "eventually"]
+
+
+async def call_check(check: Callable[..., Any], *arguments: Any) -> Any:
+    """Call a check of a user, sync or async, and return its result."""
+    result = check(*arguments)
+    if inspect.isawaitable(result):
+        result = await result
+    while inspect.iscoroutine(result):
+        result = await result
+    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise ConfigError(f"the check {_name(check)} returns a generator, which would never run")
+    return result
+
+
+def without_waiting(call: Coroutine[Any, Any, Any], problem: str) -> Any:
+    """Return the result of a coroutine. If it waits, raise `ConfigError` with `problem`."""
+    try:
+        call.send(None)
+    except StopIteration as end:
+        return end.value
+    call.close()
+    raise ConfigError(problem)
+
+
+def assert_not_false(name: str, result: Any) -> None:
+    """Fail if a check has returned False. It may use `assert` instead, so other results pass."""
+    if isinstance(result, Verdict) and not result:
+        raise AssertionError(result.explanation)
+    if str(getattr(result, "dtype", "")) in ("bool", "boolean"):  # of NumPy and pandas
+        result = bool(result.all())
+    if result is False:
+        raise AssertionError(f"{name} has returned False")
 
 
 async def eventually(
@@ -33,8 +67,7 @@ async def eventually(
         async with asyncio.timeout(within) as limit:
             while True:
                 try:
-                    found = predicate()
-                    found = await found if inspect.isawaitable(found) else found
+                    found = await call_check(predicate)
                 except AssertionError as error:
                     found, last = None, error
                 else:
@@ -50,8 +83,9 @@ async def eventually(
 
 @contextmanager
 def always(predicate: Callable[[], object], text: str = "") -> Iterator[None]:
-    """Check `predicate()` after every step of the simulation while the `with` block runs. If it is
-    false, the run fails with `InvariantBroken`, which has `text` in its message.
+    """Check `predicate()` after every step of the simulation while the `with` block runs, and at
+    its end. If it is false, the run fails with `InvariantBroken`, which has `text` in its message.
+    An async predicate that waits fails the run with `ConfigError`.
 
     Raises `SimulationNotRunning` outside of a simulation.
     """
@@ -65,6 +99,11 @@ def always(predicate: Callable[[], object], text: str = "") -> Iterator[None]:
     loop.checks.append(check)
     try:
         yield
+        if check in loop.checks:  # not after the end of the run
+            try:
+                check()
+            except Exception as error:  # noqa: BLE001  # no handler of the program may catch it
+                loop.abort(error)
     finally:
         if check in loop.checks:
             loop.checks.remove(check)
@@ -76,8 +115,13 @@ def invariant(loop: SimLoop, predicate: Callable[[], object], text: str) -> Call
     """
     name = text or _name(predicate)
 
+    problem = (
+        f"the predicate of always ({name}) waits, but is checked between two steps: let it read"
+        " the state directly, or assert in a loop of a task"
+    )
+
     def check() -> None:
-        if not predicate():
+        if not without_waiting(call_check(predicate), problem):
             raise InvariantBroken(name, loop.now_ns / 1e9)
 
     return check

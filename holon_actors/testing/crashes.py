@@ -6,6 +6,7 @@ import asyncio
 import inspect
 import logging
 import tempfile
+import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -16,8 +17,10 @@ from holon_actors.durable import JobPaused
 from holon_actors.durable.testing import FAULTS, Points, Reached
 from holon_actors.errors import ConfigError
 from holon_actors.flows._function import FunctionBody
+from holon_actors.jobs import FINISHED
 from holon_actors.telemetry.tracer import error_line
 from holon_actors.testing._text.timeline_picture import timeline_svg
+from holon_actors.testing.conditions import assert_not_false, call_check, without_waiting
 from holon_actors.testing.engine import TestEngine, add_timeline
 from holon_actors.testing.errors import CrashTestFailed
 from holon_actors.typed_values.setting_checks import check_one_of, require
@@ -42,9 +45,10 @@ def crash_test(
     as "crash after charge#1". Returns the points.
 
     Each run has a new `TestEngine`. After the scenario, time is skipped until no job has a timer,
-    and then the invariant is checked. A run fails if a job is paused, the invariant raises or
-    returns False, or the scenario raises. Exceptions of the scenario are ignored after an error, a
-    cancel, or a crash in a step with `idempotent=False`.
+    and then the invariant is checked. A run fails if a job is paused or never runs out of timers
+    (`JobStuck`), the invariant raises or returns False, or the scenario raises. Exceptions of the
+    scenario are ignored after an error, a cancel, or a crash in a step with `idempotent=False`.
+    A job that still waits at the end of the run without faults causes a warning.
 
     Args:
         scenario: gets the engine, which is async if the scenario is. It has to reset the state of
@@ -156,7 +160,8 @@ class _Trial:
                 _check_not_awaitable("scenario", self.scenario(blocking))
             of_scenario.raise_error()
             blocking._loop.run(_finish(engine, points))
-            _check_invariant(_check_not_awaitable("invariant", self.invariant(blocking)))
+            call = call_check(lambda: _check_not_awaitable("invariant", self.invariant(blocking)))
+            assert_not_false("the invariant", without_waiting(call, "the invariant must not wait"))
         return outcome.error
 
     async def _run_async(self, engine: TestEngine, points: Points) -> BaseException | None:
@@ -166,8 +171,7 @@ class _Trial:
                     await self.scenario(engine)
                 of_scenario.raise_error()
                 await _finish(engine, points)
-                result = self.invariant(engine)
-                _check_invariant(await result if inspect.isawaitable(result) else result)
+                assert_not_false("the invariant", await call_check(self.invariant, engine))
         return outcome.error
 
 
@@ -205,19 +209,17 @@ def _check_not_awaitable(name: str, result: Any) -> Any:
     return result
 
 
-def _check_invariant(result: object) -> None:
-    is_boolean = type(result).__name__ in ("bool", "bool_")  # also that of NumPy and pandas
-    if is_boolean and not result:
-        raise AssertionError("the invariant has returned False")
-
-
 async def _finish(engine: TestEngine, points: Points) -> None:
-    """Let the jobs do all that they can, and end the faults. Raises `JobPaused`."""
+    """Let the jobs do all that they can, and end the faults. Raises `JobPaused`, `JobStuck`."""
     await engine._open_driver.skip_timers_of_jobs()
     points.is_on = False
     for head in tuple(engine._observed.heads.values()):
         if head.status == "paused":
             raise JobPaused(head.id, head.pause_reason or "", head.step, head.error)
+    waiting = [h.id for h in engine._open_driver.jobs_of_test() if h.status not in FINISHED]
+    if waiting and not points.injected:
+        text = f"the invariant is checked although the jobs {waiting} have not finished"
+        warnings.warn(f"{text}: send the events that they wait for", stacklevel=1)
 
 
 def _failure(point: str, error: BaseException, engine: TestEngine) -> CrashTestFailed:

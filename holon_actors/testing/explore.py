@@ -14,28 +14,34 @@ from __future__ import annotations
 import asyncio
 import re
 import time
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+import warnings
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Literal, TypeAlias
 
+from holon_actors.errors import ConfigError
 from holon_actors.testing._choices.schedules import Schedules
 from holon_actors.testing._choices.shrinking import Attempt, shrink
 from holon_actors.testing._choices.sources import LenientChoices, ScheduledChoices
 from holon_actors.testing._choices.tape import Tape
+from holon_actors.testing.conditions import assert_not_false, call_check
 from holon_actors.testing.errors import LivenessFailed, NotDeterministic
 from holon_actors.testing.failure import Run, SimulationFailure
+from holon_actors.testing.faults import FaultPlan
 from holon_actors.testing.simulation import Scenario, Simulation, refuse_running_loop
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Exploration", "Liveness", "explore", "lively"]
 
-Liveness: TypeAlias = "Callable[[Simulation], Awaitable[object]]"
+Liveness: TypeAlias = "Callable[[Simulation], object]"
 
 # Exceptions that are no failure of a run. Those by which pytest and Hypothesis end or skip a test
 # are given by name, as the libraries may not be installed.
 _EXITS = (KeyboardInterrupt, SystemExit, GeneratorExit)
 _TEST_ENDS = {"Skipped", "XFailed", "Exit", "UnsatisfiedAssumption", "StopTest"}
+
+_EVENTS = {"crash": "crashed", "pause": "paused", "busy": "busy", "partition": "partitioned"}
 
 
 @wire_named("holon_actors.testing.explore.Exploration")
@@ -78,9 +84,9 @@ def explore(
             the first one given) with all orders of callbacks, the simplest first: at most `seeds`
             runs, or 1000 if seeds are listed.
         faults: A `FaultPlan`, or a `Swarm` that draws a new plan for each seed.
-        liveness: Awaited as `liveness(sim)` after the scenario, when all faults have been healed.
-            It must succeed within `within` virtual seconds, otherwise the run fails with
-            `LivenessFailed`.
+        liveness: Called as `liveness(sim)`, sync or async, after the scenario, when all faults have
+            been healed. The run fails if it raises or returns False, and with `LivenessFailed` if
+            it takes longer than `within`.
         within: The time limit of `liveness`, in virtual seconds.
         shrink_s: The real seconds that may be used to shrink a failing run. 0: do not shrink.
         check_determinism: Run the first seed twice, and raise `NotDeterministic` if the runs
@@ -91,6 +97,7 @@ def explore(
         **options: Further options of `Simulation`.
 
     Raises `ConfigError` for invalid options, and if an event loop is running in this thread.
+    Warns if no run had a crash, pause, busy phase or partition that a `FaultPlan` asks for.
     """
     refuse_running_loop()
     name = getattr(scenario, "__name__", "scenario")
@@ -101,19 +108,29 @@ def explore(
     explorer = _Explorer(scenario, name, faults, options, shrink_s, again)
     try:
         if strategy == "exhaustive":
-            return explorer.exhaust(seeds)
-        return explorer.sweep(_numbers(seeds), strategy, check_determinism)
+            found = explorer.exhaust(seeds)
+        else:
+            found = explorer.sweep(_numbers(seeds), strategy, check_determinism)
     except SimulationFailure as failure:
         if artifacts is not None:
             failure.write(artifacts)
         raise
+    if not found.runs:
+        raise ConfigError(f"seeds={seeds!r}: expected at least one seed")
+    if explorer.missing_faults:
+        warnings.warn(
+            f"no run of {name} had the faults {explorer.missing_faults} of its plan: it needs more"
+            " virtual time, more nodes, or nodes with a `start`",
+            stacklevel=2,
+        )
+    return found
 
 
 def lively(scenario: Scenario[Any], check: Liveness, within: float = 60.0) -> Scenario[Any]:
     """Return a scenario that runs `scenario`, heals all faults, and then awaits `check(sim)`.
 
     The new scenario raises `LivenessFailed` if the check takes longer than `within` virtual
-    seconds.
+    seconds, and `AssertionError` if it returns False.
     """
 
     async def with_liveness(sim: Simulation) -> Any:
@@ -121,7 +138,7 @@ def lively(scenario: Scenario[Any], check: Liveness, within: float = 60.0) -> Sc
         await sim.calm()
         try:
             async with asyncio.timeout(within) as limit:
-                await check(sim)
+                assert_not_false("the liveness check", await call_check(check, sim))
         except TimeoutError as error:
             if not limit.expired():
                 raise
@@ -149,6 +166,8 @@ class _Explorer:
         self._again = again
         self._runs = 0
         self._virtual_s = 0.0
+        asked = faults.active if isinstance(faults, FaultPlan) else ()
+        self.missing_faults = [fault for fault in asked if fault in _EVENTS]  # in all runs so far
 
     # --- strategies ---
 
@@ -207,6 +226,9 @@ class _Explorer:
             return Run(error, simulation.trace, tape, simulation.faults)
         finally:
             self._virtual_s += simulation.ended_at
+        if self.missing_faults:
+            kinds = {event.kind for event in simulation.trace}
+            self.missing_faults = [f for f in self.missing_faults if _EVENTS[f] not in kinds]
         return None
 
     def _length(self, seed: int) -> int:

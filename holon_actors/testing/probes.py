@@ -20,6 +20,7 @@ from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.reply import DeferredReply
 from holon_actors.actors.system import ActorSystem
 from holon_actors.testing._text.describe import describe
+from holon_actors.testing.conditions import call_check
 from holon_actors.testing.errors import ExpectationFailed
 
 __all__ = ["Probe"]
@@ -81,7 +82,7 @@ class Probe:
         if received is None:
             raise ExpectationFailed(_named(wanted), None, within)
         self._latest = received
-        if not _fits(received.message, wanted):
+        if not await _fits(received.message, wanted):
             raise ExpectationFailed(_named(wanted), describe(received.message), within)
         return received.message
 
@@ -129,11 +130,11 @@ class Probe:
         actor.watch(ref)
 
 
-def _fits(message: Any, wanted: Any) -> bool:
+async def _fits(message: Any, wanted: Any) -> bool:
     if isinstance(wanted, type):
         return isinstance(message, wanted)
     if callable(wanted) and not isinstance(wanted, ActorRef):
-        return bool(wanted(message))
+        return bool(await call_check(wanted, message))
     return bool(message == wanted)
 
 

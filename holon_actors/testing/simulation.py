@@ -34,6 +34,7 @@ from holon_actors.testing.network import SimNetwork
 from holon_actors.testing.probes import Probe
 from holon_actors.testing.store import SimStore
 from holon_actors.testing.trace import Trace
+from holon_actors.typed_values.setting_checks import check_one_of, require
 from holon_actors.util.asyncio_private import running_loop
 
 __all__ = ["Scenario", "Simulation", "Strategy"]
@@ -83,6 +84,9 @@ class Simulation:
     ) -> None:
         if strategy not in _STRATEGIES:
             raise ConfigError(f"strategy={strategy!r}: expected one of {', '.join(_STRATEGIES)}")
+        check_one_of("Simulation(ask_cycles)", ask_cycles, ("fail", "ignore"))
+        is_plan = isinstance(faults, FaultPlan | Swarm | None)
+        require("Simulation(faults)", faults, is_plan, "a FaultPlan, a Swarm or None")
         for name, value in (("depth", depth), ("steps", steps), ("steps_max", steps_max)):
             if value < 1:
                 raise ConfigError(f"{name}={value}: expected at least 1")
@@ -340,7 +344,8 @@ class Simulation:
 
     def always(self, predicate: Callable[[], object], text: str = "") -> None:
         """Check `predicate()` after every step, from now to the end of the run. If it is false, the
-        run fails with `InvariantBroken`, which has `text` in its message.
+        run fails with `InvariantBroken`, which has `text` in its message. An async predicate that
+        waits fails the run with `ConfigError`.
         """
         loop = self._running.loop
         loop.checks.append(invariant(loop, predicate, text))

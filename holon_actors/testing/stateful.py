@@ -22,15 +22,18 @@ from __future__ import annotations
 import asyncio
 import functools
 import inspect
+import warnings
 from collections.abc import Callable
 from typing import Any, ClassVar, TypeAlias
 
-from holon_actors.errors import MissingExtra
+from holon_actors.errors import ConfigError, MissingExtra
 from holon_actors.testing._choices.stepped import SteppedChoices
+from holon_actors.testing.conditions import assert_not_false, call_check
 from holon_actors.testing.simulation import Simulation
+from holon_actors.typed_values.setting_checks import check_one_of
 
 try:
-    from hypothesis import stateful
+    from hypothesis import control, stateful
     from hypothesis import strategies as st
 except ImportError as error:
     raise MissingExtra("testing", "holon_actors.testing.stateful") from error
@@ -41,6 +44,7 @@ Function: TypeAlias = Callable[..., Any]
 
 _ORDERS = st.integers(0, 2**16)
 _PLACES = st.integers(0, 7)
+_FAULTS = ("crash", "pause", "busy", "partition")
 
 
 class SimulationMachine(stateful.RuleBasedStateMachine):
@@ -48,7 +52,8 @@ class SimulationMachine(stateful.RuleBasedStateMachine):
 
     Attributes:
         sim: The simulation.
-        options: Class attribute: the options of `Simulation`.
+        options: Class attribute: the options of `Simulation`. Its `seed` decides what a plan or
+            swarm in its `faults` does. By default Hypothesis draws it.
         faults: Class attribute: the faults that Hypothesis may cause: "crash", "pause", "busy"
             and "partition".
     """
@@ -58,10 +63,23 @@ class SimulationMachine(stateful.RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self._choices = SteppedChoices()
+        for fault in [self.faults] if isinstance(self.faults, str) else self.faults:
+            check_one_of(f"{type(self).__name__}.faults", fault, _FAULTS)
+        if inspect.iscoroutinefunction(self.teardown):
+            raise ConfigError("teardown cannot be async: let it call run_step for its checks")
+        self._choices = SteppedChoices(self._fault_seed())
         self._failed: BaseException | None = None
         self.sim = Simulation.with_choices(self._choices, **self.options)
         self.sim.begin()
+
+    def _fault_seed(self) -> int | None:
+        if self.options.get("faults") is None:
+            return None
+        if "seed" in self.options or not control.currently_in_test_context():
+            return int(self.options.get("seed", 0))
+        seed: int = control.current_build_context().data.draw(_ORDERS)
+        control.note(f"{type(self).__name__}.options['seed'] = {seed}")
+        return seed
 
     @stateful.rule(order=_ORDERS, seconds=st.floats(0.001, 10.0))
     def time_passes(self, order: int, seconds: float) -> None:
@@ -144,7 +162,11 @@ class SimulationMachine(stateful.RuleBasedStateMachine):
     def teardown(self) -> None:
         """Finish the run. Raises errors that were not handled during the run."""
         self._choices.turn(0)
+        is_void = bool(self.sim.nodes) and not self.sim.restartable
         self.sim.end(self._failed)
+        missing = [fault for fault in _FAULTS if fault in self.faults and fault != "partition"]
+        if is_void and missing and self._failed is None:
+            warnings.warn(f"the faults {missing} need a node with a `start`", stacklevel=1)
 
 
 def _stepping(function: Callable[..., Any]) -> Callable[..., Any]:
@@ -174,7 +196,15 @@ def initialize(**settings: Any) -> Callable[[Function], Function]:
 
 def invariant(**settings: Any) -> Callable[[Function], Function]:
     """Declare an invariant, with the arguments of `hypothesis.stateful.invariant`. The function may
-    be async.
+    be async. It fails by raising or by returning False.
     """
     make: Any = stateful.invariant(**settings)
-    return lambda function: make(_stepping(function))
+
+    def declare(function: Function) -> Any:
+        @functools.wraps(function)
+        async def check(self: SimulationMachine) -> None:
+            assert_not_false(f"the invariant {check.__name__}", await call_check(function, self))
+
+        return make(_stepping(check))
+
+    return declare

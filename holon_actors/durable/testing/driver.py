@@ -29,6 +29,7 @@ from holon_actors.durable.entities import Entities, EntityHost, asking_entity
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.host import JobRunner
 from holon_actors.durable.rows import Head, keys
+from holon_actors.durable.rows.schedule_times import schedule_of
 from holon_actors.durable.testing.attempts import current_attempt
 from holon_actors.durable.testing.clock import VirtualClock
 from holon_actors.durable.testing.errors import JobStuck
@@ -55,7 +56,8 @@ _QUIET_ITERATIONS = 16
 
 T = TypeVar("T")
 
-_SKIPS_MAX = 1_000
+_SKIPS_MAX = 1_000  # without those that only bring a timer closer for which the caller waits
+_ALL_SKIPS_MAX = 100_000
 _TOLERANCE_S = 5e-4  # by which a timer may follow the end of `advance`, in the same millisecond
 _OTHER_WORK_S = 1.0  # of real time, for which a caller whose job has finished waits for other jobs
 _TURN_POLL_S = 0.002
@@ -198,7 +200,13 @@ class _Wait:
     skips_time: bool = True
     is_nested: bool = False  # a step or a turn waits, so the test cannot continue before it does
     skips: int = 0
+    all_skips: int = 0
+    own_timer: float = 0.0  # skips to earlier times are not among `skips`
     over_since: float | None = None  # by `time.monotonic`
+
+    @property
+    def is_at_limit(self) -> bool:
+        return self.skips >= _SKIPS_MAX or self.all_skips >= _ALL_SKIPS_MAX
 
 
 class DrivenJobs(JobStore):
@@ -290,8 +298,16 @@ class RunningDriver:
         await self._on_loop(self._wait(until=until))
 
     async def skip_timers_of_jobs(self) -> None:
-        """Skip time until no job has a timer, or for the maximum number of skips."""
+        """Skip time until no job has a timer. At the limit of skips, raises `JobStuck` if one of
+        `jobs_of_test` still has one.
+        """
         await self._on_loop(self._wait(has_timers_to_skip=True))
+
+    def jobs_of_test(self) -> list[Head]:
+        """Return all jobs but those of schedules, and their descendants."""
+        heads = tuple(self.store.heads.values())
+        scheduled = {h.nonce for h in heads if h.parent is None and schedule_of(h.id)}
+        return [head for head in heads if (head.root or head.nonce) not in scheduled]
 
     def new_jobs(self) -> JobStore:
         """See `Driver.new_jobs`."""
@@ -470,8 +486,12 @@ class RunningDriver:
             elif wait.until is not None:
                 if due > wait.until + _TOLERANCE_S and self._clock.now() >= wait.until:
                     self._end(wait)
-            elif not (wait.has_timers_to_skip and wait.skips < _SKIPS_MAX and has_job_timers):
+            elif not (wait.has_timers_to_skip and has_job_timers):
                 self._end(wait)
+            elif wait.is_at_limit:
+                _, job_id = self._own_timer(wait)
+                error = await stuck_error(self._jobs, job_id, wait.all_skips) if job_id else None
+                self._end(wait, error)
         return any(wait not in self._waits for wait in served)
 
     async def _check_job(self, wait: _Wait, job_id: str, due: float) -> None:
@@ -484,9 +504,26 @@ class RunningDriver:
             self._end(wait, JobPaused(head.id, head.pause_reason or "", head.step, head.error))
         elif not wait.skips_time:
             self._end(wait, TimeoutError())
-        elif due == math.inf or wait.skips >= _SKIPS_MAX:
-            skips = 0 if due == math.inf else wait.skips
+        elif due == math.inf or wait.is_at_limit:
+            skips = 0 if due == math.inf else wait.all_skips
             self._end(wait, await stuck_error(self._jobs, job_id, skips))
+
+    def _own_timer(self, wait: _Wait) -> tuple[float, str]:
+        """Return the next timer of the jobs that a caller waits for, and its job, or (0, "")."""
+        if (job := self.store.heads.get(wait.job_id or "")) is None:
+            heads = self.jobs_of_test()
+        else:
+            root = job.root or job.nonce
+            heads = [head for head in self.store.heads.values() if root in (head.root, head.nonce)]
+        now, in_memory = self._clock.now(), {run.head.id: run.due for run in self._runner.programs}
+        timers = (
+            (time, head.id)
+            for head in heads
+            if head.status not in FINISHED
+            for time in (in_memory.get(head.id), head.wake_at, head.deadline)
+            if time is not None and now < time < math.inf
+        )
+        return min(timers, default=(0.0, ""))
 
     async def _skip(self) -> None:
         """Move the clock to the next timer, or to the end of an `advance` before that."""
@@ -494,13 +531,18 @@ class RunningDriver:
         due = self._work.next_timer()
         until = min((wait.until for wait in served if wait.until is not None), default=math.inf)
         is_timer = due <= until + _TOLERANCE_S
+        for wait in served:
+            if wait.until is None and wait.own_timer <= self._clock.now():
+                wait.own_timer = self._own_timer(wait)[0]
+                if wait.has_timers_to_skip and not wait.own_timer:  # such as that of an entity
+                    wait.own_timer = self._work.next_timer(only_of_jobs=True)
+            wait.skips += due + _TOLERANCE_S >= wait.own_timer
+            wait.all_skips += 1
         await self._work.release_waiting_jobs((due if is_timer else until) - self._clock.now())
         if is_timer:
             self._clock.pass_timer(due)
         else:
             self._clock.move_to(until)
-        for wait in served:
-            wait.skips += 1
 
     def _end(self, wait: _Wait, error: BaseException | None = None) -> None:
         self._waits.pop(wait, None)

@@ -6,6 +6,8 @@ from holon_actors.testing._choices.tape import STREAMS, Draw, RecordedStream, Se
 
 __all__ = ["SteppedChoices"]
 
+_OF_FAULTS = ("plan", "clock", "net", "disk")
+
 
 class SteppedStream:
     """A stream of zeros after `turn(0)`, and of the draws of a seed after `turn(seed)`."""
@@ -25,13 +27,20 @@ class SteppedStream:
 
 
 class SteppedChoices:
-    """All streams of a run. `turn(number)` sets the seed of the next step; 0 makes all draws 0."""
+    """All streams of a run. `turn(number)` sets the seed of the next step; 0 makes all draws 0.
 
-    def __init__(self) -> None:
-        self._streams = {name: SteppedStream(name) for name in STREAMS}
+    With `fault_seed`, that seed decides the faults of all steps, as draws of 0 would give a swarm
+    no faults, and leave no time between those of a plan.
+    """
+
+    def __init__(self, fault_seed: int | None = None) -> None:
+        self._stepped = {name: SteppedStream(name) for name in STREAMS}
+        self._streams: dict[str, RecordedStream] = {**self._stepped}
+        if fault_seed is not None:
+            self._streams |= {name: SeededStream(fault_seed, name) for name in _OF_FAULTS}
 
     def turn(self, number: int) -> None:
-        for stream in self._streams.values():
+        for stream in self._stepped.values():
             stream.turn(number)
 
     def stream(self, name: str) -> RecordedStream:
