@@ -59,7 +59,7 @@ class SimulationMachine(stateful.RuleBasedStateMachine):
     """
 
     options: ClassVar[dict[str, Any]] = {}
-    faults: ClassVar[tuple[str, ...]] = ()
+    faults: ClassVar[tuple[str, ...] | str] = ()
 
     def __init__(self) -> None:
         super().__init__()
