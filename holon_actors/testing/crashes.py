@@ -171,6 +171,7 @@ class _Trial:
                     await self.scenario(engine)
                 of_scenario.raise_error()
                 await _finish(engine, points)
+                engine._outcomes.raise_first()
                 assert_not_false("the invariant", await call_check(self.invariant, engine))
         return outcome.error
 
@@ -189,7 +190,7 @@ class _Outcome:
         is_interrupt = isinstance(error, KeyboardInterrupt | SystemExit | asyncio.CancelledError)
         if is_interrupt or type(error).__name__ in _ENDS_THE_TEST:
             return False
-        self.error = None if self._is_ignored() else error
+        self.error = None if isinstance(error, Exception) and self._is_ignored() else error
         return True
 
     def raise_error(self) -> None:

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import sys
+import threading
 from collections.abc import Callable, Iterable
+from concurrent.futures import Future
 from datetime import datetime
+from traceback import walk_stack
 from types import TracebackType
 from typing import Any
 
@@ -11,12 +15,17 @@ from holon_actors.blocking._loop import Loop
 from holon_actors.blocking.durable import DurableEngine
 from holon_actors.durable import Entity, Schedule
 from holon_actors.durable.testing import Call, DrivenEngine, WaitingThread
+from holon_actors.durable.testing.attempts import current_attempt
 from holon_actors.flows.durations import Duration
 from holon_actors.serving.catalog import Flows
+from holon_actors.testing._run.outcomes import Outcomes
+from holon_actors.testing.errors import RealWorldRefused
 from holon_actors.util.libraries import django_app, has_django
 from holon_actors.util.user_errors import add_note
 
 __all__ = ["BlockingTestEngine", "TestEngine", "add_timeline"]
+
+_CALLERS = ("holon_actors.durable.", "holon_actors.flows.", "holon_actors.runtime.")
 
 
 class TestEngine(DrivenEngine):
@@ -29,7 +38,8 @@ class TestEngine(DrivenEngine):
     cannot finish raises `JobStuck`. Steps do real I/O in this process, whatever their isolation.
 
     While it is open, every other `DurableEngine` of the process that runs no jobs yet is only its
-    client. An exception that leaves its block gets the `timeline` as a note.
+    client. An exception that leaves its block gets the `timeline` as a note. `pytest.fail`
+    and the like in a job, step or entity end the test, at the latest when the block ends.
 
     Args:
         flows, schedules, entities: as for `DurableEngine`. Without flows and entities, it has those
@@ -58,6 +68,14 @@ class TestEngine(DrivenEngine):
         super().__init__(flows, schedules, entities=entities, start=start, **settings)
         for each in project.imported if project else ():
             self._registry.add_imported(each)
+        self._outcomes = Outcomes(_is_of_a_job)
+
+    async def start(self) -> None:
+        """Open the engine. Raises `ConfigError` if another `TestEngine` is open."""
+        is_new = self._state == "new"
+        await super().start()
+        if is_new:
+            self._parts.enter_context(self._outcomes.watching())
 
     async def __aexit__(
         self,
@@ -67,6 +85,7 @@ class TestEngine(DrivenEngine):
     ) -> None:
         add_timeline(error, self.timeline)
         await self.shutdown()
+        self._outcomes.raise_first(error)
 
     def __enter__(self) -> BlockingTestEngine:
         self._blocking = BlockingTestEngine(self)
@@ -100,8 +119,16 @@ class BlockingTestEngine(DurableEngine):
             loop.close()
             raise
         self._own_loop = loop
-        thread = engine._steps.thread = WaitingThread()
-        Loop.while_waiting = thread.wait
+        self._thread = engine._steps.thread = WaitingThread()
+        self._thread_id = threading.get_ident()
+        Loop.while_waiting = self._wait
+
+    def _wait(self, start: Callable[[], Future[Any]]) -> Future[Any]:
+        try:
+            return self._thread.wait(start)
+        finally:
+            if threading.get_ident() == self._thread_id and current_attempt.get() is None:
+                self._engine._outcomes.raise_first(sys.exception())
 
     @property
     def submitted(self) -> list[Call]:
@@ -144,6 +171,15 @@ class BlockingTestEngine(DurableEngine):
     ) -> None:
         add_timeline(error, self.timeline)
         self.shutdown()
+        self._engine._outcomes.raise_first(error)
+
+
+def _is_of_a_job(outcome: BaseException) -> bool:
+    """Return True in the code of a job, a step or an entity, and False in that of the test."""
+    if isinstance(outcome, RealWorldRefused):  # it belongs to a simulation
+        return False
+    modules = (frame.f_globals.get("__name__", "") for frame, _ in walk_stack(sys._getframe()))
+    return any(name.startswith(_CALLERS) for name in modules)
 
 
 def add_timeline(error: BaseException | None, timeline: str) -> None:

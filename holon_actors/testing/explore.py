@@ -176,7 +176,7 @@ class _Explorer:
         options = {**self._options, "strategy": strategy}
         for seed in seeds:
             if strategy == "pct" and "steps" not in options:
-                options["steps"] = self._length(seed)
+                options["steps"] = self._length()
             found = self._run(simulation := Simulation(seed, faults=self._faults, **options))
             if found is not None:
                 line = self._line("Simulation", {"seed": seed, **options}, found)
@@ -231,9 +231,11 @@ class _Explorer:
             self.missing_faults = [f for f in self.missing_faults if _EVENTS[f] not in kinds]
         return None
 
-    def _length(self, seed: int) -> int:
-        """Return the number of steps of a run, over which "pct" spreads its priority changes."""
-        simulation = Simulation(seed, faults=self._faults, **{**self._options, "strategy": "fifo"})
+    def _length(self) -> int:
+        """Return the number of steps over which "pct" spreads its priority changes. It is always
+        that of seed 0, so that a seed gives the same run alone as among others.
+        """
+        simulation = Simulation(0, faults=self._faults, **{**self._options, "strategy": "fifo"})
         self._run(simulation)
         self._runs -= 1
         return max(1, simulation.steps)

@@ -10,8 +10,11 @@
 from __future__ import annotations
 
 import functools
+import inspect
 import os
+import shlex
 from collections.abc import Awaitable, Callable
+from pathlib import Path
 from typing import Any, TypeAlias, overload
 
 from holon_actors.errors import ConfigError
@@ -58,7 +61,11 @@ def simulated(
 
             # The line that repeats a run has to name a function that takes a simulation.
             run.__name__ = f"{scenario.__name__}.__wrapped__"
-            explore(run, _seeds(seeds), again=_again(scenario), **options)
+            chosen = _seeds(seeds)
+            # These runs all have one seed, so only their number leads to the failure again.
+            is_counted = options.get("strategy") == "exhaustive" and isinstance(chosen, int)
+            setting = f"{_SEEDS}={chosen}" if is_counted else f"{_SEED}={{seed}}"
+            explore(run, chosen, again=_again(scenario, setting), **options)
 
         shown = [p for name, p in signature.parameters.items() if name != "sim"]
         test.__signature__ = signature.replace(parameters=shown)  # type: ignore[attr-defined]
@@ -75,8 +82,15 @@ def _seeds(asked: int) -> int | list[int]:
         raise ConfigError(f"{_SEED}={one!r}, {_SEEDS}={many!r}: expected integers") from None
 
 
-def _again(scenario: AsyncTest) -> str:
-    """Return the command that repeats this test, with a placeholder for the seed."""
-    current = os.environ.get("PYTEST_CURRENT_TEST", "").rpartition(" ")[0]
-    test = f'"{current}"' if current else f"-k {scenario.__name__}"
-    return f"{_SEED}={{seed}} pytest {test}"
+def _again(scenario: AsyncTest, setting: str) -> str:
+    """Return the command that repeats this test from the working directory, with `setting`."""
+    if hash_seed := os.environ.get("PYTHONHASHSEED"):
+        setting = f"PYTHONHASHSEED={hash_seed} {setting}"
+    file, _, name = os.environ.get("PYTEST_CURRENT_TEST", "").rpartition(" ")[0].partition("::")
+    if not name:
+        return f"{setting} pytest -k {scenario.__name__}"
+    # The file is relative to the root directory of pytest, which need not be the working directory.
+    roots = (Path(), *Path(inspect.getfile(inspect.unwrap(scenario))).parents)
+    path = next((root / file for root in roots if (root / file).is_file()), file)
+    test = shlex.quote(f"{path}::{name}").replace("{seed}", "{''seed}")  # no placeholder
+    return f"{setting} pytest {test}"

@@ -3,8 +3,8 @@
 In the thread of the simulation, clocks and random sources return values of the simulation, also for
 random generators without a seed, and sets of coroutines are processed in a fixed order. Operations
 that cannot be simulated raise `RealWorldRefused`: threads, sockets, processes, sleeping, opening
-files for writing. Other threads of the process are not affected. The standard library is restored
-when the last simulation of the process stops.
+files for writing (but no other use of the disk). Other threads of the process are not affected. The
+standard library is restored when the last simulation of the process stops.
 
 Functions written in C, such as `datetime.now()`, cannot be replaced, and neither can functions that
 a module has imported by name before (`from time import time`). Operations of the event loop are

@@ -7,7 +7,10 @@ the same loop, and ends with `finish`.
 from __future__ import annotations
 
 import random
-from collections.abc import Coroutine
+import sys
+import threading
+from collections.abc import Coroutine, Iterator
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar
 
 from holon_actors.actors.system import ActorSystem
@@ -22,6 +25,7 @@ from holon_actors.testing._loop.scheduling import CallbackScheduler
 from holon_actors.testing._nemesis.nemesis import Nemesis
 from holon_actors.testing._run.cluster import SimNodes
 from holon_actors.testing._run.guard import Guard
+from holon_actors.testing._run.outcomes import Outcomes
 from holon_actors.testing.disk import SimDisk
 from holon_actors.testing.faults import FaultPlan
 from holon_actors.testing.network import SimNetwork
@@ -71,7 +75,8 @@ class SimulationRun:
         seed = choices.stream("work").draw("seed", 1 << 62)
         self.recorder = RunRecorder()
         self.loop = SimLoop(scheduler, steps_max=limits.steps, time_max=limits.time_s)
-        self.loop.on_time = self.recorder.advance
+        self.loop.on_time = self._on_time
+        self._outcomes = Outcomes(lambda _: threading.get_ident() == self.loop.thread_id)
         waits = Waits(self.loop.abort if limits.ask_cycles else None)
         self.platform = SimPlatform(self.loop, self.recorder, waits, seed)
         self.loop.holon_platform = self.platform
@@ -90,11 +95,26 @@ class SimulationRun:
 
     def run(self, main: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine to its end, together with all other work of the cluster."""
-        with self._guard:
+        with self._guarded():
             if self._nemesis is not None and not self._begun:
                 self._nemesis.start()
             self._begun = True
             return self.loop.run_until_complete(main)
+
+    @contextmanager
+    def _guarded(self, error: BaseException | None = None) -> Iterator[None]:
+        """Guard a block, and raise an outcome that it has caught, unless the run has an `error`."""
+        with self._guard, self._outcomes.watching():
+            try:
+                yield
+            finally:
+                if error is None:
+                    self._outcomes.raise_first(sys.exception())
+
+    def _on_time(self, now_ns: int) -> None:
+        self.recorder.advance(now_ns)
+        if self._outcomes.created:
+            self._outcomes.raise_first()
 
     def scenario_system(self) -> ActorSystem:
         """Return the actor system of the scenario, which is not a node and has no faults."""
@@ -151,7 +171,8 @@ class SimulationRun:
         """
         self.recorder.close()
         self.loop.checks.clear()
-        with self._guard:
+        self.loop.on_time = self.recorder.advance
+        with self._guarded(error):
             try:
                 if error is None:
                     self.loop.run_until_complete(self._shut_down())
