@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from hashlib import blake2b
+from hashlib import blake2b
 from typing import Any
 
 from holon_transports.errors import CodecError
@@ -353,7 +354,8 @@ class SubmitOnce:
     def _job_of(self, submission: Submission, options: SubmitOptions) -> NewJob:
         rng = self._connection.rng
         target = submission.target
-        job_id: Any = submission.options["id"] or rng.randbytes(16).hex()
+        # All attempts write the same row, so that a later one replaces an earlier placeholder.
+        job_id: Any = submission.options["id"] or blake2b(self._receipt, digest_size=16).hexdigest()
         name = self._registry.name_of(target)
         job = new_job(job_id, rng.randbytes(16), target, submission.data, name=name)
         check_flow_name("flows.submit(flow)", job.head.flow)
