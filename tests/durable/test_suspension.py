@@ -44,7 +44,7 @@ async def test_started_jobs_continue_behind_a_suspended_backlog_that_nobody_read
     assert await started == 1
     assert world.runs == {"begin": 1, "end": 2}
     await asyncio.sleep(1)
-    read = world.engines[node]._runner.poller._next_jobs.plan_read()
+    read = world.engines[node]._runner.poller._next_jobs.plan_read(is_on_duty=True)
     rows = [row for rows in (await world.sim.store().read(read.ranges)).rows for row in rows]
     assert {row.key[:1] for row in rows} <= {keys.SUSPENDED[:1], keys.LANES}
 

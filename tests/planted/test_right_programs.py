@@ -9,7 +9,8 @@ from holon_actors.testing import explore
 from tests.support.soak import runs
 
 HERE = Path(__file__)
-PROGRAMS = sorted(path.stem for path in HERE.parent.glob("test_*.py") if path != HERE)
+WITHOUT = (HERE, HERE.with_name("test_compositions.py"))  # a scenario for the simulation
+PROGRAMS = sorted(path.stem for path in HERE.parent.glob("test_*.py") if path not in WITHOUT)
 SEEDS = runs(40, quick=3)
 
 

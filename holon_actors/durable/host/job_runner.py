@@ -96,7 +96,8 @@ def expired_range(connection: StoreConnection, leases: Leases | None, limit: int
     newer = leases.peers.newer_than(leases.engine_id) if leases else 0
     until = connection.now() - newer * _AGE_S
     expired = keys.until(keys.EXPIRIES, until, limit)
-    is_oldest = leases is None or newer >= len(leases.peers.leases) - 1
+    older = leases.peers.leases[: -newer - 1] if leases else []
+    is_oldest = all(each.until <= connection.now() for each in older)
     start = keys.EXPIRIES + keys.time(until - _AGE_S)
     return expired if is_oldest else expired._replace(start=start)
 
