@@ -9,7 +9,6 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from hashlib import blake2b
-from hashlib import blake2b
 from typing import Any
 
 from holon_transports.errors import CodecError
