@@ -29,8 +29,6 @@ from holon_actors.util.forks import new_rng
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["Platform", "RealPlatform", "platform_of"]
-
 
 class Platform(Protocol):
     """The parts of an actor system that differ between the real machine and a simulation."""

@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["ShutdownReport", "begin_shutdown"]
 
 # Seconds that actors which were killed at the time limit have for their last `finally` blocks.
 _FINALLY_S = 0.2

@@ -15,29 +15,6 @@ from holon_actors.errors import HolonError
 from holon_actors.util.user_errors import error_text, safe_repr
 from holon_actors.util.wire_names import wire_named
 
-__all__ = [
-    "ActorError",
-    "ActorLimitReached",
-    "ActorNotFound",
-    "ActorStopped",
-    "AlreadyReplied",
-    "AskDeadlock",
-    "AskTimeout",
-    "HandlerCancelled",
-    "HandlerExited",
-    "InvalidAddress",
-    "MailboxFull",
-    "MessageUnhandled",
-    "NameTaken",
-    "NodeUnreachable",
-    "NotInHandler",
-    "RemoteError",
-    "RestartsExhausted",
-    "SpawnRefused",
-    "SystemNotRunning",
-]
-
-
 # The characters of another error's text that fit into a line.
 _SHORT = 200
 

@@ -19,7 +19,6 @@ from holon_actors.trace_context import current_trace
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["trace_actors", "untrace_actors"]
 
 # The kinds of cells that can be traced, and what they turn into.
 _TRACED: dict[type[Cell], type[Cell]] = {

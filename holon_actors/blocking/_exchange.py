@@ -15,8 +15,6 @@ from typing import Any
 from holon_actors.blocking._loop import Loop
 from holon_actors.distributed.client.sources import snapshot
 
-__all__ = ["exchanged"]
-
 _INPUT_MOST = 1_000
 _INPUT_S = 0.01  # a slow source gives single items
 _RESULTS_MOST = 1_000  # that wait for the caller

@@ -19,8 +19,6 @@ from holon_actors.errors import HolonError
 from holon_actors.util.green_threads import new_event_loop
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["BlockedLoop", "EndedByBlock", "Loop", "client_loop"]
-
 T = TypeVar("T")
 
 # Seconds that the remaining tasks of user code have to end when the loop is closed.

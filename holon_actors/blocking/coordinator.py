@@ -12,8 +12,6 @@ from holon_actors.blocking._loop import EndedByBlock, Loop
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.jobs import JobInfo, JobStatus, Progress
 
-__all__ = ["Coordinator", "Job"]
-
 
 class Job:
     """A job of a coordinator, and a `BlockingJobHandle`."""

@@ -11,8 +11,6 @@ from holon_actors.blocking._loop import EndedByBlock, Loop
 from holon_actors.flows import Flow
 from holon_actors.flows.inputs import NO_INPUT
 
-__all__ = ["Debugger"]
-
 T = TypeVar("T")
 
 

@@ -36,7 +36,6 @@ if TYPE_CHECKING:
     from holon_actors.blocking.entity_ref import EntityRef
     from holon_actors.blocking.system import ActorSystem
 
-__all__ = ["DurableEngine", "DurableJob"]
 
 T = TypeVar("T")
 

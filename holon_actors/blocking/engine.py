@@ -16,8 +16,6 @@ from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.asyncio_private import quiet_shield
 
-__all__ = ["Engine", "Execution"]
-
 T = TypeVar("T")
 
 

@@ -25,7 +25,6 @@ from holon_actors.typed_values.setting_checks import check_integer, require
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
 
-__all__ = ["EntityRef"]
 
 R = TypeVar("R")
 

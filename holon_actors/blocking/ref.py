@@ -10,8 +10,6 @@ from holon_actors.actors import ActorStopped, Address, Request
 from holon_actors.actors.kernel.watchers import reason_after_shutdown
 from holon_actors.blocking._loop import Loop
 
-__all__ = ["ActorRef", "PoolRef"]
-
 M = TypeVar("M")
 R = TypeVar("R")
 

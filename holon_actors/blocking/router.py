@@ -9,8 +9,6 @@ from holon_actors import mesh
 from holon_actors.blocking._loop import EndedByBlock, Loop
 from holon_actors.flows.inputs import NO_INPUT
 
-__all__ = ["Router"]
-
 
 class Router(EndedByBlock):
     """A router in its own thread. Takes the arguments of `holon_actors.mesh.Router`, except

@@ -26,8 +26,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.peer import Peer
     from holon_actors.telemetry.metric_values import Source
 
-__all__ = ["ActorSystem", "Cluster", "Events"]
-
 
 class ActorSystem(EndedByBlock):
     """An actor system in its own thread. Takes the arguments of `holon_actors.ActorSystem`.

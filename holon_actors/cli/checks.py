@@ -20,8 +20,6 @@ from typing import Literal
 
 from holon_actors import __version__
 
-__all__ = ["EXTRAS", "REQUIREMENTS", "Finding", "run_checks"]
-
 Status = Literal["ok", "absent", "broken"]
 
 PYTHON_MINIMUM = (3, 11)

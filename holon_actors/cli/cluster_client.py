@@ -31,7 +31,6 @@ if TYPE_CHECKING:
     from holon_actors.cli.execution import FinishedRun
     from holon_actors.distributed.client.api import JobApi
 
-__all__ = ["cluster_at", "failure_of", "reducer", "run_on"]
 
 BACKENDS = ("dask://", "ray://")
 

@@ -15,8 +15,6 @@ from typing import NoReturn
 
 from holon_actors.cli.errors import FlowTimedOut
 
-__all__ = ["load_limit", "time_limit"]
-
 
 @asynccontextmanager
 async def time_limit(what: str, timeout_s: float | None) -> AsyncIterator[None]:

@@ -17,8 +17,6 @@ from holon_actors.flows import Flow, FlowInputError, coerce_input
 from holon_actors.flows.keep_going import excerpt, failure
 from holon_actors.runtime import Engine, WrongIsolation
 
-__all__ = ["check_items", "run_each", "split_outcomes"]
-
 IN_FLIGHT = 1_000  # items that the engine has, running or queued
 
 

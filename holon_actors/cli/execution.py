@@ -32,8 +32,6 @@ from holon_actors.runtime import (
 from holon_actors.runtime.outcomes import CallOutcome, is_stop_request, outcome_of_error
 from holon_actors.util.secret_errors import without_secrets
 
-__all__ = ["FinishedRun", "RunOptions", "error_from", "make_engine", "run_flow"]
-
 LIBRARY = str(Path(holon_actors.__path__[0]))
 _LINES = re.compile(r'^ *File "(.+)", line (\d+)', re.MULTILINE)  # of a traceback
 

@@ -15,8 +15,6 @@ from holon_actors.cli import errors
 from holon_actors.cli.attach import errors as attach_errors
 from holon_actors.errors import ConfigError
 
-__all__ = ["ExitCode", "exit_code_of"]
-
 
 class ExitCode(IntEnum):
     """The exit codes of `holon`."""

@@ -20,8 +20,6 @@ from typing import Any, NoReturn, TypeVar
 from holon_actors.cli.errors import Interrupted
 from holon_actors.util.forks import ParentHandler
 
-__all__ = ["kill_and_exit", "run_interruptible"]
-
 T = TypeVar("T")
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM)

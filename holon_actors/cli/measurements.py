@@ -21,8 +21,6 @@ from holon_actors.actors import Actor, ActorSystem, Unbounded
 from holon_actors.flows import Isolation, flow
 from holon_actors.runtime import Engine
 
-__all__ = ["WORKS", "Measurement", "measure"]
-
 Timed = Callable[[int], Awaitable[float]]
 
 REPEATS = 3

@@ -20,8 +20,6 @@ from holon_actors.mesh.node_actor import ACTOR_NAME
 from holon_actors.runtime.outcomes import mark_in_flow
 from holon_actors.serving import Code, OutcomeUnknown
 
-__all__ = ["call_flow", "describe", "stream_flow"]
-
 _ACTOR = f"/user/{ACTOR_NAME}"
 _TRANSIT_S = 1.0  # for the way to the node and back, in addition to the time of the call
 

@@ -7,8 +7,6 @@ from typing import Any
 
 from holon_actors.actors import Actor, ActorRef
 
-__all__ = ["ProcessProbe"]
-
 
 class ProcessProbe(Actor):
     """Replies to any message with the id of its process."""

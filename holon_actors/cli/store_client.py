@@ -11,8 +11,6 @@ from holon_actors.cli.output.logs import only_errors
 from holon_actors.durable import DurableEngine
 from holon_actors.storage.addresses import store_at
 
-__all__ = ["client_at", "responding"]
-
 
 @asynccontextmanager
 async def client_at(

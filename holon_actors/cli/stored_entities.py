@@ -27,9 +27,6 @@ from holon_actors.durable.admin import (
 from holon_actors.durable.client import check_id
 from holon_actors.integrations.consuming.letters import LetterNotFound
 
-__all__ = ["StoredEntities", "stored_letters"]
-
-
 _CONNECT_S = 5.0
 
 _EVENTS_PAGE = 200

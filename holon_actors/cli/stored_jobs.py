@@ -42,8 +42,6 @@ from holon_actors.jobs import FINISHED
 if TYPE_CHECKING:
     from holon_actors.cli.servers.durable_file import DurableFile
 
-__all__ = ["RESUMABLE", "Selection", "StoredJobs"]
-
 
 RESUMABLE = ("paused", "failed")
 _PAGE = 1_000

@@ -13,8 +13,6 @@ from holon_actors.cli.output.writing import json_line, terminal_width
 from holon_actors.cli.store_client import responding
 from holon_actors.durable import DurableEngine, Schedule, ScheduleInfo
 
-__all__ = ["delete_schedule", "list_schedules", "put_schedule"]
-
 _PAGE = 1_000
 
 

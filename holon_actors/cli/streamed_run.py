@@ -27,8 +27,6 @@ from holon_actors.runtime.submission import make_execution
 from holon_actors.typed_values.json_values import BytesText
 from holon_actors.typed_values.to_json import plain
 
-__all__ = ["Show", "StreamedRun", "with_item_list"]
-
 AnyFlow = Flow[Any, Any]
 Show = Callable[[Any, int], Awaitable[None]]  # takes an item and the number of the attempt
 

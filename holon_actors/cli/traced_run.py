@@ -19,8 +19,6 @@ from holon_actors.flows.shape import is_generator
 from holon_actors.runtime import Span
 from holon_actors.typed_values.units import parse_size
 
-__all__ = ["spans_of"]
-
 _MAX_INPUT = parse_size("64MB")
 
 

@@ -12,8 +12,6 @@ from collections.abc import Iterable
 from holon_actors.actors import message
 from holon_actors.distributed.packed import Packed, size_of
 
-__all__ = ["DropKept", "KeptResults", "KeptSent", "ReadKept", "SendKept"]
-
 KEPT_BYTES_MAX = 2**30
 
 

@@ -12,37 +12,6 @@ from holon_actors.distributed.packed import Packed
 from holon_actors.distributed.plain_message import plain_message
 from holon_actors.distributed.reports import LogLine
 
-__all__ = [
-    "EACH",
-    "PROTOCOL",
-    "AddInput",
-    "BatchCrashed",
-    "BatchDone",
-    "BatchLogged",
-    "BatchRefused",
-    "CancelBatch",
-    "CancelJob",
-    "ClientHello",
-    "CoordinatorAddresses",
-    "Enlist",
-    "FlowFacts",
-    "FollowJob",
-    "HoldJob",
-    "InputPiece",
-    "JobEnded",
-    "JobOpened",
-    "JobWarning",
-    "Leading",
-    "OpenJob",
-    "RecallBatch",
-    "Results",
-    "RunBatch",
-    "SlotsChanged",
-    "TasksReturned",
-    "WorkerLeaving",
-    "WorkerReady",
-]
-
 # What a peer understands; 0 is 0.1.0. With 1 came `RecallBatch`, `BatchLogged`, `SlotsChanged`,
 # `JobWarning`, `HoldJob`, tasks that are returned, labels and compositions.
 PROTOCOL = 1

@@ -17,8 +17,6 @@ from holon_actors.runtime.execution import without_slot
 from holon_actors.runtime.nesting import current_execution
 from holon_actors.util.asyncio_private import quiet_shield
 
-__all__ = ["Nesting", "current_nesting", "waiting_for_job"]
-
 T = TypeVar("T")
 
 

@@ -18,8 +18,6 @@ from holon_actors.actors import message
 from holon_actors.actors.remote.large_messages import UNSPLIT_LIMITS, VALUE_LIMITS
 from holon_actors.distributed.slices import sliced
 
-__all__ = ["PART_BYTES", "Packed", "detached", "owned", "pack", "pack_parts", "size_of", "unpack"]
-
 PART_BYTES = 16 * 2**20
 
 # Nodes of older releases take few buffers with a message. A value that is small enough for them

@@ -26,7 +26,6 @@ from holon_actors.util.backoff import jittered_backoff_s
 if TYPE_CHECKING:
     from holon_transports.security import Curve
 
-__all__ = ["Linked", "NotLinked", "PeerLink", "checked_urls", "is_protected"]
 
 CONNECT_S = 2.0
 RETRY_S = 0.1

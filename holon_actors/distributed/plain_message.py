@@ -8,8 +8,6 @@ from typing import TypeVar, dataclass_transform
 
 from holon_transports.codec import register_message
 
-__all__ = ["plain_message"]
-
 T = TypeVar("T")
 
 

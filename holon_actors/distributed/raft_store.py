@@ -20,8 +20,6 @@ from holon_actors.distributed.consensus.machines.key_value import (
 )
 from holon_actors.serving import Record
 
-__all__ = ["RaftStore"]
-
 
 class _Hold(NamedTuple):
     """The key of a call that runs here."""

@@ -20,8 +20,6 @@ from holon_actors.distributed.table_slices import (
 from holon_actors.flows import Flow
 from holon_actors.flows.inputs import Args, parameters_of
 
-__all__ = ["check_partitionable", "input_of_slice", "join", "join_neighbours", "joining", "sliced"]
-
 COPY_BYTES = 4 * 2**20  # at a time: a few milliseconds, or 30 if the memory was never used
 JOIN_BYTES = 2**20  # slices this large are worth a call of their own, without a copy
 

@@ -11,8 +11,6 @@ from typing import Any
 
 from holon_actors.jobs import JobError
 
-__all__ = ["joined_tables", "library_of", "sliced_table", "table_bytes"]
-
 
 def library_of(data: Any) -> str | None:
     """Return the name of the library if `data` is a table or a column of one, else None."""

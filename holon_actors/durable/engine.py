@@ -55,7 +55,6 @@ if TYPE_CHECKING:
     from holon_actors.durable.schedules import Scheduler, StoredScheduler
     from holon_actors.runtime import Engine
 
-__all__ = ["DurableEngine", "EngineShare"]
 
 DRAIN_S = 10.0
 _STEPS = 200

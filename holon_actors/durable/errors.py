@@ -7,8 +7,6 @@ from holon_actors.jobs import JobError
 from holon_actors.serving import errors as serving_errors
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["JobPaused", "PoisonMessage", "StateUnreadable", "StoreUnavailable"]
-
 
 @wire_named("holon.JobPaused")
 class JobPaused(JobError, RuntimeError):

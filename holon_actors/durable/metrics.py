@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from holon_actors.durable.entities import Entities, EntityHost
     from holon_actors.durable.host import JobRunner
 
-__all__ = ["ENTITY_METRICS", "METRICS", "EngineMetrics"]
 
 FINISHED_COUNTED = 100_000  # of one flow and status
 _REFRESH_S = 2.0

@@ -55,7 +55,6 @@ if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
     from holon_actors.serving.jobs import StoreSetting
 
-__all__ = ["ServedJobs"]
 
 AnyFlow = Flow[Any, Any]
 

@@ -16,8 +16,6 @@ from holon_actors.flows.shape import entry_of, outcome_of
 from holon_actors.typed_values.adapters import check_of
 from holon_actors.typed_values.hints import bare
 
-__all__ = ["item_check", "item_flow"]
-
 _LISTS = (list, Sequence, MutableSequence, Collection, Iterable)
 
 

@@ -22,8 +22,6 @@ from typing import Any, Literal
 
 from holon_actors.typed_values.hints import layers_of
 
-__all__ = ["GeneratorKind", "generator_kind", "is_async", "without_partials"]
-
 GeneratorKind = Literal["sync", "async"] | None
 
 _SCOPES = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda, ast.GeneratorExp, ast.ClassDef)

@@ -20,7 +20,6 @@ from holon_actors.flows.resources import OVERRIDES, Resource
 if TYPE_CHECKING:
     from holon_actors.flows._function import FunctionBody
 
-__all__ = ["CallResources", "injecting", "with_own_resources"]
 
 Keywords = dict[str, Any]
 

@@ -16,17 +16,6 @@ from importlib.machinery import SourceFileLoader
 from types import FunctionType, MethodType, ModuleType
 from typing import Any, NamedTuple
 
-__all__ = [
-    "Source",
-    "has_source",
-    "is_installed",
-    "is_standard_or_holon",
-    "keep_sources",
-    "namespace_of",
-    "short_module_name",
-    "source_at",
-]
-
 _HOLON = os.path.dirname(os.path.dirname(os.path.abspath(__file__))) + os.sep
 _STANDARD = os.path.dirname(os.__file__) + os.sep
 _FILES_MAX = 500  # that are read at once, before they are needed

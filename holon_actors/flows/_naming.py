@@ -8,9 +8,6 @@ from typing import Any
 
 from holon_actors.util.forks import this_process
 
-__all__ = ["Token", "new_token"]
-
-
 Token = tuple[int, bytes]  # later ones of a process are greater
 
 _numbers = count()

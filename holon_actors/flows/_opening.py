@@ -13,8 +13,6 @@ from holon_actors.flows.errors import ResourceError, add_note
 from holon_actors.flows.resources import Resource
 from holon_actors.util.retry_log import cause_of
 
-__all__ = ["Instance"]
-
 _NO_YIELD = "its generator finished without yielding a value"
 _SECOND_YIELD = "its generator yielded more than once"
 

@@ -33,9 +33,6 @@ from holon_actors.flows.running import (
 from holon_actors.flows.stopping import stops
 from holon_actors.trace_context import current_trace
 
-__all__ = ["SharedError"]
-
-
 S = TypeVar("S")
 _UNSET: Any = object()
 

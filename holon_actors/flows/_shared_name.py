@@ -15,8 +15,6 @@ from typing import Any
 
 from holon_actors.flows.flow import Flow
 
-__all__ = ["shared_name"]
-
 
 def shared_name(flow: Flow[Any, Any]) -> str:
     """Return the name of a flow, without its version."""

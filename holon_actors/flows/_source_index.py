@@ -15,8 +15,6 @@ from hashlib import blake2b
 from types import CodeType
 from typing import Any, NamedTuple
 
-__all__ = ["Definition", "Import", "SourceIndex", "code_digest", "digest", "index_of", "nested"]
-
 Dotted = tuple[str, ...]  # a name and the attributes that follow it
 
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)

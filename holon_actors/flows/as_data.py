@@ -30,9 +30,6 @@ from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.stages import attempt_of
 from holon_actors.typed_values.setting_checks import require
 
-__all__ = ["COMBINATORS", "Composition", "build", "composition_of"]
-
-
 FORMAT = 1
 DEPTH_MAX = 64
 STAGES_MAX = 10_000  # a flow counts as often as it is used

@@ -20,8 +20,6 @@ from holon_actors.flows.running import current_step
 if TYPE_CHECKING:
     from asyncio import Timeout
 
-__all__ = ["function_clock", "now", "store_clock", "use_test_clock", "whole_milliseconds"]
-
 
 Clock = Callable[[], float]  # returns the seconds since 1970
 

@@ -28,8 +28,6 @@ from holon_actors.typed_values.hints import (
     with_real_defaults,
 )
 
-__all__ = ["Contract"]
-
 _ONE_VALUE = Signature([Parameter("value", Parameter.POSITIONAL_ONLY)])
 
 

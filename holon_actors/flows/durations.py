@@ -10,9 +10,6 @@ from holon_actors.errors import ConfigError
 from holon_actors.typed_values.setting_checks import check_finite_seconds, require
 from holon_actors.typed_values.units import parse_duration, starts_with_unit
 
-__all__ = ["Duration", "Rate", "is_rate", "parse_rate", "seconds_of"]
-
-
 _RATE = re.compile(r"\s*(\d+)\s*/\s*(\S.*?)\s*")
 
 Duration = float | str | timedelta

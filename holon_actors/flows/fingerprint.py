@@ -52,8 +52,6 @@ from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.resources import Resource
 from holon_actors.flows.stages import NO_SETTINGS
 
-__all__ = ["fingerprint_of", "module_of"]
-
 # For one flow.
 _FILES_MAX = 200
 _STEPS_MAX = 50_000

@@ -15,19 +15,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 if TYPE_CHECKING:
     from holon_actors.flows.resources import Resource
 
-__all__ = [
-    "PLAIN_CALLS",
-    "FunctionCalls",
-    "RunningFunction",
-    "hidden_loop",
-    "inline_executor",
-    "internal",
-    "is_executor_inline",
-    "is_internal",
-    "running_function",
-    "thread_work",
-    "through_engine",
-]
 
 F = TypeVar("F", bound=Callable[..., Any])
 Call = Callable[[Any], Any]

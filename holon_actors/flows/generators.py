@@ -14,8 +14,6 @@ from holon_actors.flows.stages import summary_of
 if TYPE_CHECKING:
     from holon_actors.flows.combinators.piping import PipeBody
 
-__all__ = ["close_all", "close_all_async", "may_hold_resources", "read_to_end"]
-
 
 def read_to_end(result: Any) -> Any:
     """Return the result of a stage. A generator is run here, and replaced by its items."""

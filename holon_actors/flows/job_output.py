@@ -7,8 +7,6 @@ from typing import Protocol
 
 from holon_actors.flows.running import current_step
 
-__all__ = ["OutputSink", "Retries", "current_retries", "current_sink", "emit", "set_progress"]
-
 
 class OutputSink(Protocol):
     """Takes the values of one attempt of a step, or of a durable function, in any thread."""

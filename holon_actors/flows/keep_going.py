@@ -20,8 +20,6 @@ from holon_actors.flows.secret_input import masked_input
 from holon_actors.flows.shape import outcome_of
 from holon_actors.util.secret_errors import without_secrets
 
-__all__ = ["excerpt", "failure", "keep_going", "name_within"]
-
 _INPUT_CHARS = 200
 _MESSAGE_CHARS = 1_000
 

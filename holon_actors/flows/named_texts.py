@@ -21,7 +21,6 @@ from holon_actors.typed_values.json_values import ContentError, exact_value, wit
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
 
-__all__ = ["PADDING", "read_named_texts"]
 
 PADDING = ("", "=")  # what follows the first `=` of base64
 

@@ -27,7 +27,6 @@ from holon_actors.flows.inputs import (
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
 
-__all__ = ["plain_input"]
 
 _TO_ALL_PARTS = frozenset({"fallback", "parallel", "race", "when"})  # each gets the whole input
 _BY_VALUE = frozenset({"loop"})  # its parts get one value, which it takes from the input

@@ -21,8 +21,6 @@ from holon_actors.flows.errors import FlowInputError, add_note
 from holon_actors.flows.inputs import CallArguments
 from holon_actors.flows.results import Ok
 
-__all__ = ["Readers", "in_turn", "inputs_for", "readers_of"]
-
 ITEMS_MAX = 10_000
 BYTES_MAX = 32 * 2**20
 _SCALARS = frozenset({int, str, bool, float, bytes, type(None)})

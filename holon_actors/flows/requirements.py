@@ -7,8 +7,6 @@ from typing import Any
 
 from holon_actors.flows.flow import Flow
 
-__all__ = ["labels_of", "stages_of"]
-
 
 def labels_of(flow: Flow[Any, Any]) -> frozenset[str]:
     """Return the labels that a flow and its stages, at any depth, name in `requires`."""

@@ -24,7 +24,6 @@ from holon_actors.flows.running import current_execution
 if TYPE_CHECKING:
     from asyncio import AbstractEventLoop, Task
 
-__all__ = ["ResourceSet", "current_resources", "outside_engines", "override_of"]
 
 _OPENING_S = 3.0  # for which closing waits for a thread that is still opening its resource
 

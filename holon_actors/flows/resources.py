@@ -43,20 +43,6 @@ from holon_actors.typed_values.hints import (
 )
 from holon_actors.typed_values.setting_checks import check_one_of, require
 
-__all__ = [
-    "OVERRIDES",
-    "Override",
-    "Resource",
-    "Resources",
-    "check_fits_every_call",
-    "check_sync_needs",
-    "checked_resources",
-    "needed_by_hint",
-    "needs",
-    "needs_of",
-    "resource",
-]
-
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 Scope = Literal["engine", "call"]

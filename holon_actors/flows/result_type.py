@@ -22,7 +22,6 @@ from holon_actors.typed_values.results import ResultEncoder
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
 
-__all__ = ["check_job_result", "result_encoder", "result_hint"]
 
 _LISTS = (list, set, frozenset, Sequence, Collection, Iterable)
 

@@ -21,18 +21,6 @@ from holon_actors.typed_values.setting_checks import require
 from holon_actors.util.annotations import signature_of
 from holon_actors.util.wire_names import wire_named
 
-__all__ = [
-    "WAIT_MAX_S",
-    "AttemptNumbers",
-    "Backoff",
-    "RetryAfter",
-    "RetryOn",
-    "asked_backoff",
-    "check_retry_on",
-    "give_up",
-    "is_covered",
-]
-
 RetryOn = type[Exception] | tuple[type[Exception], ...] | Callable[[Exception], bool]
 
 WAIT_MAX_S = 100 * 365.25 * 86_400  # the timers of the operating system overflow at 292 years

@@ -13,8 +13,6 @@ from holon_actors.flows.durations import Duration
 from holon_actors.typed_values.units import parse_duration, parse_size
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["METHODS", "Route", "Segment"]
-
 METHODS = ("GET", "POST", "PUT", "PATCH", "DELETE")
 _SEGMENT = re.compile(r"([^{}]*)(?:\{([^\W\d]\w*)(:path)?\}([^{}]*))?")
 

@@ -16,22 +16,6 @@ from holon_actors.typed_values.setting_checks import require
 from holon_actors.util.headers import Cookies, Headers
 from holon_actors.util.wire_names import wire_named
 
-__all__ = [
-    "NO_ORIGIN",
-    "CallInfo",
-    "Origin",
-    "StepInfo",
-    "as_caller",
-    "current_call",
-    "current_caller",
-    "current_execution",
-    "current_origin",
-    "current_step",
-    "earlier_attempts",
-    "idempotency_key",
-    "shared_step",
-]
-
 
 class Origin(NamedTuple):
     """What the protocol says about a call. It stays with the server that has received the call."""

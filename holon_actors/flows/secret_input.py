@@ -22,7 +22,6 @@ from holon_actors.util.secret_types import MASK, SecretType, secret_type
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
 
-__all__ = ["masked_input", "masked_items", "note_item_flow", "takes_secrets"]
 
 _ITEM_FLOW = "_secret_item_flow"
 

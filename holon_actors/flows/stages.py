@@ -16,17 +16,6 @@ if TYPE_CHECKING:
     from holon_actors.flows.meta import FlowMeta
     from holon_actors.flows.resources import Resource
 
-__all__ = [
-    "NO_SETTINGS",
-    "Limit",
-    "Settings",
-    "StageCancelled",
-    "Summary",
-    "attempt_of",
-    "is_durable",
-    "summary_of",
-]
-
 
 class StageCancelled(BaseException):
     """Unwinds a sync composition that waits for a stage, when its call is cancelled. Like

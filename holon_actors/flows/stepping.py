@@ -19,8 +19,6 @@ from holon_actors.flows.wiring import child_path, lifted, located, rooted
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
 
-__all__ = ["NodeRunner", "stepped"]
-
 
 class NodeRunner(Protocol):
     """Runs the nodes of a flow. `call` is the node without its runner; its parts have theirs."""

@@ -32,9 +32,6 @@ from holon_actors.flows.stages import Limit, Settings, attempt_of
 from holon_actors.typed_values.setting_checks import require
 from holon_actors.util.asyncio_private import running_loop, set_running_loop
 
-__all__ = ["as_in_thread", "in_durable_function", "record", "step", "step_flow", "submit"]
-
-
 P = ParamSpec("P")
 R = TypeVar("R")
 

@@ -18,8 +18,6 @@ from holon_actors.flows.resources import Resource, check_sync_needs
 from holon_actors.flows.running import current_step
 from holon_actors.storage.app_connections import AppConnection, adapt, run_now
 
-__all__ = ["NO_RECEIPT", "TransactionBody", "with_transaction"]
-
 NO_RECEIPT = "none"  # as `StepInfo.receipt`: the engine knows that none is written
 
 _CONNECTION = "<transaction>"  # among the needs of the function, which has no such parameter

@@ -5,8 +5,6 @@ from __future__ import annotations
 from types import TracebackType
 from typing import Self
 
-__all__ = ["ClosedByBlock"]
-
 
 class ClosedByBlock:
     """Makes `async with` close a client."""

@@ -7,8 +7,6 @@ from __future__ import annotations
 
 from holon_actors.util.user_errors import add_note
 
-__all__ = ["is_store_outage", "mark_store_outage"]
-
 _NOTE = "the store of a cache, rate limit or lock is unavailable"
 
 

@@ -23,8 +23,6 @@ from typing import Any, ClassVar
 
 from holon_actors.interprocess.lazy_code import reduce_lazy_code
 
-__all__ = ["code_dumps", "code_pickler", "packed_variables", "set_variables"]
-
 _SCALARS = frozenset({int, float, str, bytes, bool, type(None)})
 _CONTAINERS = frozenset({tuple, list, dict, set, frozenset})
 

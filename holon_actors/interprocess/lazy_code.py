@@ -13,8 +13,6 @@ from typing import Any, ForwardRef
 
 from holon_actors.util.annotations import annotations_of
 
-__all__ = ["reduce_lazy_code"]
-
 _COPIED = ("__qualname__", "__module__", "__doc__", "__kwdefaults__", "__dict__")
 
 

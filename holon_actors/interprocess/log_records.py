@@ -37,7 +37,6 @@ from holon_actors.util.secret_errors import without_secrets
 if TYPE_CHECKING:
     import asyncio  # slow to import, and worker processes import this module
 
-__all__ = ["LevelWatch", "Levels", "LogReceiver", "LogSender"]
 
 _HEAD = struct.Struct("<QII")  # number of the record, number of the part, number of parts
 _PART_BYTES = 1 << 15

@@ -12,15 +12,6 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 from typing import Any
 
-__all__ = [
-    "FallbackHandler",
-    "configure_if_asked",
-    "enable_own_loggers",
-    "logs_uncaught",
-    "replaced",
-    "uncaught_logged",
-]
-
 # Holon's loggers, and those of the libraries that report its failures.
 _OWN = ("holon_actors", "holon_transports", "asyncio", "aiohttp", "py")
 

@@ -14,8 +14,6 @@ from contextlib import suppress
 from importlib.machinery import SourceFileLoader
 from typing import Any
 
-__all__ = ["imported_sources", "pin_sources"]
-
 _INSTALLED = frozenset({"site-packages", "dist-packages"})
 _OWN = frozenset({"holon_actors", "holon_transports", "__main__"})
 

@@ -16,8 +16,6 @@ from collections.abc import Sequence
 from threading import Thread
 from typing import TypeAlias
 
-__all__ = ["FrameReader", "end_with_parent", "flush_output", "framed", "import_path"]
-
 _COUNT = struct.Struct("<I")
 _SINGLE = struct.Struct("<IQ")  # the header of a message with one frame
 _JOINED_BYTES = 1 << 16  # a single frame below this size is copied behind its header: one write

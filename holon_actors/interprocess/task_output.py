@@ -15,8 +15,6 @@ from threading import Lock, get_ident
 from types import FrameType
 from typing import Any, Protocol, Self
 
-__all__ = ["Output", "PrintCapture", "current_output"]
-
 _STREAMS = ("stdout", "stderr")
 _CALL_HANDLERS = logging.Logger.callHandlers.__code__
 _HANDLER_FRAMES = 12  # between a logger and the stream to which its handler writes, at most

@@ -9,17 +9,6 @@ from typing import Any, Literal, Protocol, TypeVar, runtime_checkable
 from holon_actors.actors import message
 from holon_actors.util.wire_names import wire_named
 
-__all__ = [
-    "FINISHED",
-    "STATUSES",
-    "BlockingJobHandle",
-    "JobHandle",
-    "JobInfo",
-    "JobStatus",
-    "Progress",
-]
-
-
 # Plain strings and not an enum: they are stored, sent to older releases, and printed.
 JobStatus = Literal[
     "queued",

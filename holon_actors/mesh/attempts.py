@@ -13,8 +13,6 @@ from typing import Literal
 from holon_actors.mesh.balancing import Outcome
 from holon_actors.serving import Code
 
-__all__ = ["End", "may_retry", "outcome_of"]
-
 ATTEMPTS_MAX = 3  # of a call that may have run
 
 

@@ -54,8 +54,6 @@ from holon_actors.serving.stored_answers import key_of_caller
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_number
 
-__all__ = ["Caller", "Calling"]
-
 KEY_PAUSE_S = 0.5  # between two looks for the answer of a call that runs elsewhere
 PATIENCE_S = 5.0  # longer: a dead service is reported later; must exceed a link's time to come back
 

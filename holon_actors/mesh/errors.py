@@ -8,15 +8,6 @@ from holon_actors.errors import HolonError
 from holon_actors.util.user_errors import add_note
 from holon_actors.util.wire_names import wire_named
 
-__all__ = [
-    "CallTimeout",
-    "MeshError",
-    "NoHealthyEndpoint",
-    "ServiceNotFound",
-    "ServiceOverloaded",
-    "note_may_have_run",
-]
-
 
 @wire_named("holon_actors.mesh.errors.MeshError")
 class MeshError(HolonError):

@@ -7,18 +7,6 @@ from typing import Any, ClassVar
 
 from holon_actors.actors import message, register_message
 
-__all__ = [
-    "Answered",
-    "CallFlow",
-    "CancelCall",
-    "CheckHealth",
-    "Describe",
-    "Offer",
-    "Offers",
-    "Subscribe",
-    "Unsubscribe",
-]
-
 
 @dataclass(slots=True)
 class CallFlow:

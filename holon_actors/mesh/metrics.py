@@ -7,8 +7,6 @@ from holon_actors.serving.call import Code
 from holon_actors.serving.statistics import BOUNDS_S
 from holon_actors.telemetry.metric_values import Distribution, Metric, Readings
 
-__all__ = ["METRICS", "read_router"]
-
 NODES = Metric("holon_mesh_nodes", "gauge", "Nodes that the router knows.")
 CALLS = Metric(
     "holon_mesh_calls_total",

@@ -55,7 +55,6 @@ if TYPE_CHECKING:
     from holon_actors.mesh.discovery.base import Discovery
     from holon_actors.serving.jobs import StoreSetting
 
-__all__ = ["MeshNode", "call"]
 
 WITHDRAW_S = 5.0
 

@@ -35,9 +35,6 @@ from holon_actors.serving import Answer, Call, Code, FlowServer
 from holon_actors.serving.last_notice import ListPeers
 from holon_actors.trace_context import TraceContext
 
-__all__ = ["ACTOR_NAME", "Changed", "NodeActor", "call_of", "current_node"]
-
-
 _AHEAD_MAX = 1_000
 _AHEAD_BYTES_MAX = 256 * 2**20
 

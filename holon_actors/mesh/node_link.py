@@ -37,8 +37,6 @@ from holon_actors.mesh.service_table import BUSY, KnownNode, ServiceTable
 from holon_actors.serving import Code
 from holon_actors.util.backoff import jittered_backoff_s
 
-__all__ = ["Check", "DiscoveryActor", "NodeLink", "start_discovery"]
-
 CONNECT_S = 2.0
 RETRY_S = 0.25
 RETRY_MAX_S = 5.0

@@ -17,8 +17,6 @@ from holon_actors.typed_values.responses import Response, with_value
 from holon_actors.util.hidden_fields import shown_fields
 from holon_actors.util.lazy_items import dump_model
 
-__all__ = ["without_classes"]
-
 # Frequent classes that every caller has. They skip the slower checks.
 _STANDARD = frozenset({date, datetime, timedelta, Decimal, UUID})
 

@@ -34,7 +34,6 @@ if TYPE_CHECKING:
 
     from holon_actors.mesh.discovery.base import Discovery
 
-__all__ = ["Router"]
 
 TIMEOUT_S = 30.0
 

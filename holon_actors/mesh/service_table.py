@@ -27,17 +27,6 @@ from holon_actors.serving.parameters import (
     parameters_from_list,
 )
 
-__all__ = [
-    "BUSY",
-    "KnownNode",
-    "LatencyQuantile",
-    "Service",
-    "ServiceTable",
-    "offer_of",
-    "parameters_of",
-]
-
-
 _STEP = 0.1
 _SAMPLE = 20  # calls, before there is an estimate
 _LEAST_S = 1e-6  # from nothing no relative step leads up

@@ -26,8 +26,6 @@ from holon_actors.mesh.errors import CallTimeout, NoHealthyEndpoint, note_may_ha
 from holon_actors.mesh.messages import Answered, ConfirmItems, Item, LastItem, ReadOn
 from holon_actors.serving import Code
 
-__all__ = ["stream"]
-
 _AHEAD = 64  # items that a node may send before they are read
 _AHEAD_BYTES = 32 * 2**20  # and their size, which one item may exceed
 

@@ -24,8 +24,6 @@ from holon_actors.serving import (
 )
 from holon_actors.serving.call import code_of_error
 
-__all__ = ["answer_of", "described", "described_flow", "measured", "with_schemas"]
-
 # The errors of the router itself.
 _CODES: tuple[tuple[type[Exception], Code], ...] = (
     (ServiceNotFound, Code.NOT_FOUND),

@@ -25,8 +25,6 @@ from holon_actors.interprocess.context_parts import code_dumps, code_pickler
 from holon_actors.interprocess.module_places import with_places
 from holon_actors.util.lazy_items import with_lists
 
-__all__ = ["ADVICE", "dumps_flow", "dumps_value"]
-
 ADVICE = (
     "In worker processes, plain pickle and multiprocessing can find a script's functions and"
     ' classes only if the script starts its work under `if __name__ == "__main__"`. Imported'

@@ -14,8 +14,6 @@ import psutil
 from holon_actors.runtime.resources import Usage
 from holon_actors.util.cgroups import available_cores
 
-__all__ = ["ProcessTree"]
-
 _RELIST_S = 1.0
 
 

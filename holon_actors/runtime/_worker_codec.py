@@ -13,17 +13,6 @@ from typing import Any, NamedTuple
 from holon_actors.interprocess.context_parts import code_dumps
 from holon_actors.interprocess.module_places import learn, places_named_in
 
-__all__ = [
-    "CLOSE",
-    "FlowWithResources",
-    "WorkerReply",
-    "WorkerRequest",
-    "is_plain",
-    "pack",
-    "pickled",
-    "unpack",
-]
-
 _SCALARS = frozenset({int, float, str, bytes, bool, type(None), complex})
 _WIDTH_MAX = 32  # checking more items costs more than plain pickle saves
 

@@ -24,8 +24,6 @@ from holon_actors.runtime.nesting import inherited_deadline
 from holon_actors.runtime.worker_output import OutputSender
 from holon_actors.trace_context import TraceContext
 
-__all__ = ["surrounded"]
-
 
 @contextmanager
 def surrounded(

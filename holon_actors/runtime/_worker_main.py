@@ -45,7 +45,6 @@ try:
 except ImportError:  # not a POSIX system; the engine does not start workers there
     resource = None  # type: ignore[assignment]
 
-__all__ = ["main"]
 
 _READ_BYTES = 1 << 18
 

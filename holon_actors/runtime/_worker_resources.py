@@ -19,7 +19,6 @@ from holon_actors.util.retry_log import cause_of
 if TYPE_CHECKING:
     from holon_actors.runtime.process_hop import Stage
 
-__all__ = ["WorkerResources", "packed_overrides"]
 
 # The token, the pickled resource, and the pickled value or the reason why there is none.
 Packed = tuple[Any, bytes, bytes | str]

@@ -13,8 +13,6 @@ from types import FrameType
 
 from holon_actors.util.forks import ParentHandler
 
-__all__ = ["TermHandler", "Terminated"]
-
 
 class Terminated(SystemExit):
     """Raised by SIGTERM in a process that may have resources, so that they are closed."""

@@ -22,8 +22,6 @@ from holon_actors.runtime.planner import SlotLease
 from holon_actors.runtime.trace import SpanRecorder
 from holon_actors.util.interrupts import is_from_user
 
-__all__ = ["Outcome", "begin", "drive", "perform"]
-
 Outcome = tuple[bool, Any]  # (True, result) or (False, error)
 
 

@@ -35,8 +35,6 @@ if TYPE_CHECKING:
     from holon_actors.runtime.execution import Execution
     from holon_actors.runtime.flow_watch import FlowWatch
 
-__all__ = ["INTERVALS", "INTERVAL_S", "BatchResult", "CallCounts", "CallLog", "input_text"]
-
 
 INTERVAL_S = 2.0  # calls are counted by the interval in which they finish
 INTERVALS = 300  # that are kept

@@ -17,14 +17,6 @@ from typing import Any
 from holon_actors.util.asyncio_private import quiet_shield, running_loop
 from holon_actors.util.libraries import has_django
 
-__all__ = [
-    "as_request",
-    "databases_for_workers",
-    "default_concurrency",
-    "set_up_worker",
-    "with_own_thread",
-]
-
 _CONCURRENCY = 16  # each call may hold a connection, and PostgreSQL allows 100 by default
 _POOL_SIZE = 4  # the default of psycopg
 

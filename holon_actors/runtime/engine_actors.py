@@ -37,17 +37,6 @@ if TYPE_CHECKING:
     from holon_actors.flows import Flow
     from holon_actors.runtime.engine import Engine
 
-__all__ = [
-    "EngineActor",
-    "EngineSupervisor",
-    "Execute",
-    "GetCall",
-    "GetStats",
-    "ListCalls",
-    "ReadCalls",
-    "WatchFlows",
-]
-
 
 _CHECK_SLICES = Wake()
 

@@ -26,8 +26,6 @@ if TYPE_CHECKING:
     from holon_actors.runtime.process_pool import FlowCodes
     from holon_actors.runtime.worker_slot import WorkerSlot
 
-__all__ = ["EngineState", "ExecutorPool"]
-
 
 E = TypeVar("E", bound=Hashable)
 L = TypeVar("L")

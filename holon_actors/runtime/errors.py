@@ -19,29 +19,6 @@ from holon_actors.errors import HolonError
 from holon_actors.util.user_errors import add_note
 from holon_actors.util.wire_names import wire_named
 
-__all__ = [
-    "CpuTimeExceeded",
-    "EngineClosed",
-    "EngineError",
-    "EngineOverloaded",
-    "ExecutionCancelled",
-    "ExecutionTimeout",
-    "ExecutorCrashed",
-    "FlowExited",
-    "MemoryLimitExceeded",
-    "NotPicklable",
-    "RemoteFlowError",
-    "UnpicklableFlow",
-    "UnpicklableInput",
-    "UnpicklableResult",
-    "WorkerCrashed",
-    "WorkerStartError",
-    "WrongIsolation",
-    "WrongThread",
-    "annotate",
-    "signal_name",
-]
-
 
 @wire_named("holon_actors.runtime.errors.EngineError")
 class EngineError(HolonError):

@@ -26,16 +26,6 @@ if TYPE_CHECKING:
     from holon_actors.runtime.trace import Trace
     from holon_actors.runtime.workload import Workload
 
-__all__ = [
-    "MOVES",
-    "Execution",
-    "OutsideWait",
-    "PriorityLevel",
-    "Status",
-    "level_of",
-    "without_slot",
-]
-
 
 PriorityLevel = Literal["low", "normal", "high"] | int
 

@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from holon_actors.runtime.process_pool import ProcessPool
     from holon_actors.runtime.worker_slot import WorkerSlot
 
-__all__ = ["Executor"]
 
 _STOPPED = "it was stopped"  # why an execution has lost its executor
 

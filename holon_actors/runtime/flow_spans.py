@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
     from holon_actors.runtime.engine import Engine
 
-__all__ = ["follow_call", "offer_for_tracing", "system_recorder", "trace_execution", "tracer_of"]
 
 # That of `Execution` is for flows that wait for others.
 _add_done_callback = Future.add_done_callback

@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from holon_actors.flows import Flow
     from holon_actors.runtime.execution import Execution
 
-__all__ = ["FlowWatch"]
 
 IDLE_S = 90.0  # longer than the longest pause of a dashboard
 _FLOWS_MAX = 50

@@ -11,8 +11,6 @@ from typing import Any
 
 from holon_actors.runtime.threads import Completions
 
-__all__ = ["CancelScope", "HopThreads", "current_scope"]
-
 
 class CancelScope:
     """The waits of one thread's work. A thread cannot be stopped, but what it waits for can be

@@ -37,7 +37,6 @@ if TYPE_CHECKING:
     from holon_actors.runtime.process_pool import ProcessPools
     from holon_actors.runtime.workload import Workload
 
-__all__ = ["Call", "Hop", "Hops"]
 
 Call = Callable[[Any], Any]
 # To be awaited on the engine's loop. It returns the error of a stage and does not raise it, as

@@ -33,7 +33,6 @@ if TYPE_CHECKING:
     from holon_actors.flows.resources import Resource
     from holon_actors.runtime.hops import Call, Hops
 
-__all__ = ["IsolationResolver", "Placement"]
 
 AnyFlow = Flow[Any, Any]
 

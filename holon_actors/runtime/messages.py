@@ -12,8 +12,6 @@ from holon_actors.actors import ActorRef
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.planner import SlotLease
 
-__all__ = ["AddExecutors", "AnyLease", "RemoveExecutor", "RunLease", "Wake"]
-
 AnyLease = SlotLease[Execution[Any]]
 
 

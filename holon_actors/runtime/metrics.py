@@ -9,7 +9,6 @@ from holon_actors.telemetry.metric_values import Metric, Readings
 if TYPE_CHECKING:
     from holon_actors.runtime.stats import EngineStats
 
-__all__ = ["METRICS", "read_engine"]
 
 SLOTS = Metric("holon_engine_slots", "gauge", "Maximum number of concurrent flows.", ("engine",))
 RUNNING = Metric("holon_engine_running", "gauge", "Flows that are running.", ("engine",))

@@ -24,14 +24,6 @@ if TYPE_CHECKING:
     from holon_actors.runtime.execution import Execution
     from holon_actors.runtime.queues import Permit
 
-__all__ = [
-    "current_execution",
-    "held_permits",
-    "inherit",
-    "inherited_deadline",
-    "retried_elsewhere",
-    "time_remaining",
-]
 
 # The execution whose flow is running in this context.
 current_execution: ContextVar[Execution[Any] | None] = running.current_execution

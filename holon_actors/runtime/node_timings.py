@@ -11,8 +11,6 @@ from typing import Any
 
 from holon_actors.runtime.trace import Span, Trace
 
-__all__ = ["NODES_MAX", "SPANS_MAX", "NodeTimings", "Sampler", "Timing"]
-
 NODES_MAX = 500  # of a flow; others are not timed
 _WEIGHT = 0.1  # of the latest run in the mean, once there have been ten
 SPANS_MAX = 200  # that are kept of one execution

@@ -15,8 +15,6 @@ from holon_actors.flows.inputs import Args
 from holon_actors.flows.results import Err, Ok
 from holon_actors.util.wire_names import stable_name
 
-__all__ = ["ADAPTERS"]
-
 
 def _described(outcome: Err) -> list[Any]:
     error: object = outcome.error

@@ -20,17 +20,6 @@ from holon_actors.flows.errors import FlowInputError, failure_path
 from holon_actors.runtime.errors import ExecutionTimeout, FlowExited, WrongIsolation
 from holon_actors.util.interrupts import EXITS, is_from_user
 
-__all__ = [
-    "CallOutcome",
-    "error_of_run",
-    "is_failed_check",
-    "is_in_flow",
-    "is_rejection",
-    "is_stop_request",
-    "mark_in_flow",
-    "outcome_of_error",
-]
-
 # In a caller, each of these would end its task or its program.
 _ENDS = (*EXITS, asyncio.CancelledError, GeneratorExit)
 

@@ -26,8 +26,6 @@ from holon_actors.runtime.rate_limit import TokenBucket
 if TYPE_CHECKING:
     from holon_actors.runtime.queues import Permit
 
-__all__ = ["SLICE_S", "Job", "LeaseNotHeld", "LeaseTable", "Pace", "Plan", "Planner", "SlotLease"]
-
 
 H = TypeVar("H")
 

@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from holon_actors.runtime.isolation import Placement
     from holon_actors.runtime.worker_slot import WorkerSlot
 
-__all__ = ["has_to_release", "prepare", "release"]
 
 _log = logging.getLogger("holon_actors.resources")
 

@@ -19,8 +19,6 @@ if TYPE_CHECKING:
     from holon_actors.flows import Flow
     from holon_actors.runtime.execution import Execution
 
-__all__ = ["ProcessHop", "Stage", "place_of_whole"]
-
 
 def place_of_whole(flow: Flow[Any, Any]) -> str | None:
     """Return where a flow runs as one piece, or None if its parts make their own hops. A `retry` or

@@ -24,8 +24,6 @@ if TYPE_CHECKING:
     from holon_actors.flows.stages import Limit
     from holon_actors.runtime.worker_slot import WorkerSlot
 
-__all__ = ["FlowCodes", "KnownFlows", "ProcessPool", "ProcessPools", "ProcessSettings"]
-
 
 _REMEMBERED = 256
 

@@ -17,8 +17,6 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar
 if TYPE_CHECKING:
     from holon_actors.flows.stages import Limit
 
-__all__ = ["ExecutionQueue", "Gates", "Limited", "Limits", "Permit", "Queueable"]
-
 
 # An execution that waits at a stage keeps a task, and maybe a thread. While this many do, others
 # that have the stage ahead of them do not start.

@@ -13,8 +13,6 @@ from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.typed_values.setting_checks import check_integer
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["RateLimit", "TokenBucket"]
-
 # After the time that `wait_s` returned, rounding may leave slightly less than one token.
 _ALMOST_ONE = 1 - 1e-4
 

@@ -37,8 +37,6 @@ from holon_actors.util.backoff import GROWTHS, backoff_s
 from holon_actors.util.random_source import UniformSource
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["ErrorRecovery", "RetryBudget", "RetryLedger"]
-
 _FAILS_AGAIN = (
     CpuTimeExceeded,
     EngineClosed,

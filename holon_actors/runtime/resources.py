@@ -21,8 +21,6 @@ from holon_actors.typed_values.setting_checks import (
 from holon_actors.typed_values.units import parse_duration, parse_size
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["ResourceGate", "ResourceLimits", "Usage", "UsageProbe"]
-
 
 @wire_named("holon_actors.runtime.resources.ResourceLimits")
 @dataclass(frozen=True, kw_only=True)

@@ -33,8 +33,6 @@ from holon_actors.runtime.errors import FlowExited
 from holon_actors.util.libraries import has_django, has_sentry
 from holon_actors.util.tracebacks import exc_info_of
 
-__all__ = ["ScopedCalls", "reported_to_sentry"]
-
 Call = Callable[[Any], Any]
 
 _REPORTED = "_holon_reported"

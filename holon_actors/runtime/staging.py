@@ -41,8 +41,6 @@ from holon_actors.runtime.hops import Call, Hop, Hops
 from holon_actors.runtime.process_hop import Stage, place_of_whole
 from holon_actors.util.cgroups import available_cores
 
-__all__ = ["Compiler", "Site", "in_order", "needs_staging", "pool_of", "processes_at_once"]
-
 AnyFlow = Flow[Any, Any]
 
 _BLOCKING_S = 0.1

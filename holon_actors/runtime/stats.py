@@ -7,8 +7,6 @@ from typing import Literal
 
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["Counters", "EngineStats", "LeaseInfo"]
-
 
 @dataclass(slots=True)
 class Counters:

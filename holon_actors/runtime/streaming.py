@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from holon_actors.runtime.engine import Engine
     from holon_actors.runtime.isolation import Placement
 
-__all__ = ["is_in_process", "items_of", "pass_on_from_loop", "stream", "submit_stream"]
 
 _AHEAD = 16  # items that a flow may be ahead of its reader
 

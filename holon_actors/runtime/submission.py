@@ -40,8 +40,6 @@ if TYPE_CHECKING:
     from holon_actors.runtime.engine_state import EngineState
     from holon_actors.runtime.isolation import Placement
 
-__all__ = ["make_execution", "submit_now", "submit_valid"]
-
 
 T = TypeVar("T")
 

@@ -21,8 +21,6 @@ from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.planner import SLICE_S, SlotLease
 from holon_actors.util.green_threads import threads_are_green
 
-__all__ = ["Completions", "WorkerThread"]
-
 AnyLease = SlotLease[Execution[Any]]
 
 

@@ -23,7 +23,6 @@ from holon_actors.util.wire_names import wire_named
 if TYPE_CHECKING:
     from holon_actors.flows import Flow
 
-__all__ = ["Span", "SpanRecorder", "Trace"]
 
 _BRANCH_IDS = 2**32  # are set aside for each stage in another process
 _STRIDE = 0x9E3779B97F4A7C15  # odd, so that no two spans of a trace get the same id

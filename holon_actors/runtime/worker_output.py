@@ -26,7 +26,6 @@ from holon_actors.runtime._worker_codec import is_plain
 if TYPE_CHECKING:
     import asyncio
 
-__all__ = ["OutputReceiver", "OutputSender", "RemoteSink"]
 
 _OPEN = b"o"
 _BEHIND = b"b"

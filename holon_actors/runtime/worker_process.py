@@ -31,9 +31,6 @@ from holon_actors.runtime.process_pool import KnownFlows
 from holon_actors.runtime.worker_output import OutputReceiver
 from holon_actors.util.asyncio_private import quiet_shield
 
-__all__ = ["WorkerDied", "WorkerProcess"]
-
-
 _LOOK_S = 0.1  # between two looks at a process that the kernel does not report
 
 # The worker has to import this package from the same place as the engine. The first message has

@@ -68,7 +68,6 @@ if TYPE_CHECKING:
     from holon_actors.flows.resources import Resource
     from holon_actors.runtime.engine_state import EngineState
 
-__all__ = ["WorkerSlot"]
 
 # Seconds between the measurements of a worker with limits. Shorter for memory, of which a process
 # can take some gigabytes per second.

@@ -36,9 +36,6 @@ from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.libraries import has_django, has_sentry
 from holon_actors.util.retry_log import RetryLog, cause_of, retry_text
 
-__all__ = ["CommonResources", "Workload", "without_engine"]
-
-
 T = TypeVar("T")
 
 

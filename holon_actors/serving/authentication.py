@@ -18,8 +18,6 @@ from holon_actors.serving.errors import AuthenticationFailed, ServerDraining
 from holon_actors.serving.jobs import Jobs
 from holon_actors.util.headers import Cookies, Headers
 
-__all__ = ["Authenticator", "Credentials"]
-
 TIMEOUT_S = 10.0
 RETRY_S = 1.0
 

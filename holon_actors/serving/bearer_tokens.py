@@ -7,8 +7,6 @@ from collections.abc import Collection
 
 from holon_actors.errors import ConfigError
 
-__all__ = ["BearerTokens"]
-
 
 class BearerTokens:
     """The tokens that a server accepts. Without any it is false, and everybody may call."""

@@ -16,8 +16,6 @@ from holon_actors.trace_context import TraceContext
 from holon_actors.util.tracebacks import short_text
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["Answer", "Call", "Code", "answer_to_error", "code_of_error", "log_failure"]
-
 
 @wire_named("holon_actors.serving.call.Call")
 @dataclass(kw_only=True)  # not frozen, as one is made for each call, and that takes longer

@@ -27,17 +27,6 @@ from holon_actors.serving.errors import FlowNotServed, NameNeeded
 from holon_actors.typed_values.hints import mentions, signature_of
 from holon_actors.util.wire_names import wire_named
 
-__all__ = [
-    "Catalog",
-    "Flows",
-    "ServedFlow",
-    "allow_classes",
-    "allow_hinted_classes",
-    "hints_digest",
-    "module_of",
-]
-
-
 # In a flow, by `owners`: its classes, and the registry's generation that has them.
 _KEPT = "_hinted_classes", "_hinted_classes_and_owners"
 _SELF: Any = Self

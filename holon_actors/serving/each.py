@@ -36,9 +36,6 @@ from holon_actors.runtime.outcomes import (
 )
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["Batch", "Part", "each"]
-
-
 Apply = Callable[[Any], Any]
 
 

@@ -7,8 +7,6 @@ from typing import NamedTuple
 from holon_actors.actors import ActorNotFound, AskTimeout, MailboxFull, NodeUnreachable
 from holon_actors.serving.errors import KeyReused, StoreUnavailable
 
-__all__ = ["EntityFailure", "entity_failure", "mark_as_of_entity"]
-
 
 class EntityFailure(NamedTuple):
     """`kind` is "timeout", "unavailable" or "reused". `detail` has no key and no address."""

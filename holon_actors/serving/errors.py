@@ -9,20 +9,6 @@ from holon_actors.errors import HolonError
 from holon_actors.flows.errors import FlowOutputError
 from holon_actors.util.wire_names import wire_named
 
-__all__ = [
-    "AuthenticationFailed",
-    "FlowNotServed",
-    "KeyInUse",
-    "KeyReused",
-    "NameNeeded",
-    "OutcomeUnknown",
-    "ServerDraining",
-    "ServingError",
-    "StoreUnavailable",
-    "StreamNeeded",
-    "TooManyStreams",
-]
-
 
 def listed(versions: Collection[str | None]) -> str:
     """Return the versions of a flow as a text."""

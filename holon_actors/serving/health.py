@@ -20,8 +20,6 @@ from holon_transports import EndpointInUse
 
 from holon_actors.serving.lifecycle import STARTING
 
-__all__ = ["HealthServer"]
-
 TURN_S = 1.0
 _PLAIN = "text/plain; charset=utf-8"
 _METRICS = "text/plain; version=0.0.4; charset=utf-8"

@@ -14,8 +14,6 @@ from typing import Literal, Protocol
 
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["IdempotencyStore", "MemoryStore", "Record"]
-
 _LARGE_BYTES = 10_000  # of an answer
 
 

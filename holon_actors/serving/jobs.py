@@ -25,8 +25,6 @@ if TYPE_CHECKING:
 
     StoreSetting = str | os.PathLike[str] | DurableEngine
 
-__all__ = ["JobState", "Jobs", "StreamUpdate", "check_without_store", "job_id_of"]
-
 
 @dataclass(frozen=True, slots=True)
 class JobState:

@@ -15,8 +15,6 @@ from holon_actors.errors import ResultNotJson
 from holon_actors.typed_values.json_walker import json_walker
 from holon_actors.typed_values.served_values import with_bytes
 
-__all__ = ["dumps", "loads"]
-
 _ALL_TEXTS = "surrogatepass"
 
 # As `with_bytes`, but with all floats of plain lists and dicts: gRPC has NaN and the infinities.

@@ -6,8 +6,6 @@ from typing import Any
 
 from holon_actors.typed_values.responses import Response
 
-__all__ = ["is_large"]
-
 _ITEMS_MAX = 2_000  # they take a few milliseconds at most, and a thread costs a tenth of one
 _SCALARS = frozenset({int, float, str, bool, bytes, type(None)})
 _CONTAINERS = frozenset({list, tuple, dict, set})

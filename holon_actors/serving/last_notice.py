@@ -12,8 +12,6 @@ from typing import Any
 from holon_actors.actors import ActorRef
 from holon_actors.errors import HolonError
 
-__all__ = ["ListPeers", "give_last_notice"]
-
 HEARD_S = 5.0  # longer: a peer that stands still holds up the end; shorter: its calls are lost
 
 

@@ -34,22 +34,6 @@ from holon_actors.util.random_source import RandomSource
 if TYPE_CHECKING:
     from holon_transports.security import Curve
 
-__all__ = [
-    "DRAINING",
-    "DRAIN_S",
-    "STARTING",
-    "FlowHost",
-    "FlowServing",
-    "Lifecycle",
-    "Startable",
-    "SystemUser",
-    "check_first_start",
-    "default_engine",
-    "flow_server",
-    "observing_signals",
-    "wait_for_signal",
-]
-
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
 

@@ -14,15 +14,6 @@ from holon_actors.serving.statistics import BOUNDS_S, FlowStatistics
 from holon_actors.telemetry.application_metrics import read_default_registry
 from holon_actors.telemetry.metric_values import Distribution, Metric, Readings
 
-__all__ = [
-    "METRICS",
-    "metrics_text",
-    "read_application",
-    "read_flows",
-    "read_unmatched",
-    "readings_of",
-]
-
 CALLS = Metric(
     "holon_flow_calls_total",
     "counter",

@@ -12,17 +12,6 @@ from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.inputs import NO_INPUT, Args, Parameters, bind_input, by_parameter
 from holon_actors.flows.shape import entry_of
 
-__all__ = [
-    "arguments_for",
-    "entry_hints",
-    "entry_parameters",
-    "match_of",
-    "only_argument",
-    "parameters_as_list",
-    "parameters_from_list",
-    "unlisted",
-]
-
 
 def entry_parameters(flow: Flow[Any, Any]) -> Parameters | None:
     """Return the parameters of the function that gets a flow's whole input, if there is one."""

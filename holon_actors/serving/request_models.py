@@ -9,8 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-__all__ = ["Models", "models_in", "needs_unset"]
-
 # JSON values. For each place that takes a model, its choices: the names of their "fields" and of
 # the "required" ones, and the "tags", which are the fields with one possible value.
 Models = list[list[dict[str, Any]]]

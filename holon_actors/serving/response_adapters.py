@@ -9,8 +9,6 @@ from holon_transports.codec.adapters import adapter
 from holon_actors.typed_values.responses import Response, settings_of, with_settings
 from holon_actors.util.wire_names import stable_name
 
-__all__ = ["ADAPTERS"]
-
 
 def _parts(response: Response[Any]) -> list[Any]:
     return [response.value, settings_of(response)]

@@ -75,8 +75,6 @@ from holon_actors.typed_values.json_values import exact_value
 from holon_actors.typed_values.responses import Response, with_value
 from holon_actors.util.random_source import RandomSource
 
-__all__ = ["FlowServer"]
-
 S = TypeVar("S")
 Put = Callable[[Any], Awaitable[None]]
 

@@ -8,8 +8,6 @@ from typing import TypeVar
 
 from holon_actors.util.asyncio_private import quiet_shield
 
-__all__ = ["whole"]
-
 T = TypeVar("T")
 
 

@@ -12,8 +12,6 @@ from operator import add
 from holon_actors.serving.call import Code
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["BOUNDS_S", "FlowStatistics"]
-
 # The upper bounds of the classes of latencies. One more class has what is slower.
 BOUNDS_S = tuple(base * 10.0**power for power in range(-4, 2) for base in (1.0, 2.5, 5.0))
 

@@ -27,8 +27,6 @@ from holon_actors.serving.large_results import is_large
 from holon_actors.typed_values.responses import Response, settings_of, with_settings
 from holon_actors.util.asyncio_private import quiet_shield
 
-__all__ = ["Encoding", "StoredAnswers"]
-
 HOLD_S = 10.0  # longer: a key of a server that died is free later; shorter: more renewals
 KEEP_S = 24 * 3600.0
 ASK_AGAIN_S = 0.5

@@ -12,8 +12,6 @@ from typing import Any, TypeVar
 
 from holon_actors.util.asyncio_private import quiet_shield
 
-__all__ = ["background_thread", "end_of", "run_in_thread"]
-
 T = TypeVar("T")
 
 _NICE = 10  # niceness: about a tenth of a processor that other threads want as well

@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from caio.abstract import AbstractOperation
     from caio.linux_aio import Context
 
-__all__ = ["Flusher", "KernelFlusher", "ThreadFlusher", "flush", "flusher_of"]
 
 # Called when a flush has ended, with its `errno`, or 0 if it succeeded.
 Ended: TypeAlias = Callable[[int], None]

@@ -10,8 +10,6 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import TypeAlias
 
-__all__ = ["SharedSync", "Told", "conclude"]
-
 # Called when a sync has ended, with the error if it failed, else None.
 Told: TypeAlias = Callable[[BaseException | None], None]
 

@@ -11,28 +11,6 @@ from holon_actors.storage._store_threads import FORMAT_SINCE
 from holon_actors.storage.shared_table import DATABASE_IDENTITY
 from holon_actors.storage.store import FORMAT
 
-__all__ = [
-    "COMMIT",
-    "COMMIT_IF_PRESENT",
-    "COMMIT_MANY",
-    "COMMIT_WITH_TIME",
-    "CREATE_FUNCTIONS",
-    "CREATE_TABLES",
-    "CREATE_WITH_TIME",
-    "IDENTITY",
-    "LISTEN",
-    "LOCATE",
-    "NOTIFY",
-    "PREPARE",
-    "PREPARED",
-    "READ",
-    "READ_FORMAT",
-    "SIZES",
-    "SWAP_FORMAT",
-    "TIMELINE",
-    "TOTALS",
-]
-
 # A connection is replaced when this changes, as it does behind a pooler or in a switchover.
 _STATE = f"""boolsend(current_setting('transaction_read_only')::bool)
     || boolsend(current_setting('default_transaction_isolation') <> 'read committed')

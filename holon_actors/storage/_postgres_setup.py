@@ -20,8 +20,6 @@ from holon_actors.storage.postgres_script import checked_schema, creation_script
 from holon_actors.storage.shared_table import SharedTable, first_store_in
 from holon_actors.storage.store import StoreFailure
 
-__all__ = ["KnownServer", "Setup"]
-
 _log = logging.getLogger("holon_actors.durable")
 
 _EXISTS = ("23505", "42P06", "42P07", "42710", "42723")  # error codes

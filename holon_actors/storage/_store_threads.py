@@ -32,8 +32,6 @@ from holon_actors.storage.store import (
 )
 from holon_actors.util.green_threads import call_in_native_thread, halt_if_forked, threads_are_green
 
-__all__ = ["FORMAT_SINCE", "TIMEOUT_S", "Connection", "ThreadedStore", "check_format"]
-
 T = TypeVar("T")
 
 FORMAT_SINCE = "0.2.0"  # the first version of Holon that reads `FORMAT`

@@ -12,8 +12,6 @@ from holon_actors.errors import ConfigError, MissingExtra
 from holon_actors.storage.memory_store import LoopClock, MemoryStore
 from holon_actors.storage.store import Store
 
-__all__ = ["address_of", "reopen", "store_at"]
-
 _EXPECTED = 'expected the path of a SQLite file, "sqlite:///PATH", "postgresql://..." or ":memory:"'
 _SQLITE = "sqlite:///"
 _POSTGRES = ("postgresql://", "postgres://")

@@ -17,8 +17,6 @@ from typing import Any, TypeVar
 
 from holon_actors.errors import ConfigError
 
-__all__ = ["Address", "AppConnection", "adapt", "address_of", "is_transient", "run_now", "sqlstate"]
-
 T = TypeVar("T")
 
 Address = tuple[str, int, str]  # the host, the port and the database, as the client names them

@@ -7,8 +7,6 @@ from typing import NamedTuple, Protocol, TypeVar, runtime_checkable
 
 from holon_actors.storage.store import Store
 
-__all__ = ["INCOMPLETE", "STAMP_MODULUS", "CopyQueries", "CopyableStore", "Format", "Totals"]
-
 T = TypeVar("T")
 
 # The format number of the target until a copy is verified. Every release rejects such a store.

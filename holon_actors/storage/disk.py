@@ -24,8 +24,6 @@ from typing import Protocol, TypeAlias, TypeVar
 from holon_actors.storage._group_commit import Told
 from holon_actors.storage.errors import InvalidFileName
 
-__all__ = ["Disk", "File"]
-
 Buffer: TypeAlias = bytes | bytearray | memoryview
 T = TypeVar("T")
 

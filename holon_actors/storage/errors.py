@@ -9,17 +9,6 @@ from typing import Any
 from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
 
-__all__ = [
-    "DiskFull",
-    "DiskLocked",
-    "FileMissing",
-    "InvalidFileName",
-    "StorageClosed",
-    "StorageError",
-    "SyncFailed",
-]
-
-
 # The numbers of `DiskFull`.
 FULL = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 

@@ -11,8 +11,6 @@ from collections.abc import Callable, Sequence
 
 from holon_actors.storage.store import ABSENT, Range, Row, Snapshot, Write
 
-__all__ = ["LoopClock", "MemoryStore", "Table"]
-
 
 class Table:
     """The rows of a store, and the meaning of its operations."""

@@ -16,8 +16,6 @@ from typing import Protocol, TypeGuard
 from holon_actors.errors import HolonError
 from holon_actors.util.green_threads import halt_if_forked
 
-__all__ = ["MISSED", "Channel", "Listener", "NotifyingStore", "OpenChannel", "can_notify"]
-
 MISSED = 1 << 8  # for a listener: it has connected or lost its connection, and may have missed any
 
 _RETRY_S = 0.5

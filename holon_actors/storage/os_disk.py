@@ -31,9 +31,6 @@ from holon_actors.storage.errors import (
     storage_error,
 )
 
-__all__ = ["ALIGNED", "PIECE", "DirectWriter", "OsDisk", "make_folder"]
-
-
 PIECE = 1 << 20  # bytes per device write, for which syncs of other files have to wait
 ALIGNED = 4_096  # bytes; no usual device or file system needs a larger alignment
 

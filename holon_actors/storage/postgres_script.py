@@ -11,9 +11,6 @@ from holon_actors.errors import ConfigError
 from holon_actors.storage._postgres_schema import CREATE_FUNCTIONS, CREATE_TABLES
 from holon_actors.storage.shared_table import first_store_in
 
-__all__ = ["CREATE_VIEW", "checked_schema", "creation_script", "literal"]
-
-
 _NAME_BYTES_MAX = 63
 
 

@@ -32,8 +32,6 @@ from holon_actors.storage.copy_support import STAMP_MODULUS, Format, Totals
 from holon_actors.storage.shared_table import SharedTable, find_table
 from holon_actors.storage.store import ABSENT, Range, Row, Snapshot, StoreFailure, Write
 
-__all__ = ["PostgresStore"]
-
 _VERSION_MIN = 12
 _STATEMENT_BYTES_MAX = 64 * 1024 * 1024  # a larger batch is split: a message has at most 1 GB
 _SENT_BYTES_MAX = 1024 * 1024  # of a batch that an event loop encodes and sends itself

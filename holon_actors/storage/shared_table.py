@@ -14,15 +14,6 @@ from holon_actors.errors import ConfigError
 from holon_actors.storage.app_connections import Address, AppConnection
 from holon_actors.storage.store import FORMAT
 
-__all__ = [
-    "DATABASE_IDENTITY",
-    "SharedStore",
-    "SharedTable",
-    "find_table",
-    "first_store_in",
-    "is_shared",
-]
-
 # A physical copy has all that is stored, even the system identifier, but not the time at which the
 # server has started. These are bytes, which no setting or encoding of a session changes.
 DATABASE_IDENTITY = (

@@ -30,9 +30,6 @@ from holon_actors.storage._store_threads import (
 from holon_actors.storage.copy_support import STAMP_MODULUS, Format, Totals
 from holon_actors.storage.store import FORMAT, Range, Row, Snapshot, StoreFailure, Write
 
-__all__ = ["SqliteStore"]
-
-
 _SIGNALS = range(8)
 _WIDTH = 4
 _IN_MODIFY = 0x2

@@ -14,19 +14,6 @@ from typing import NamedTuple, Protocol
 from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
 
-__all__ = [
-    "ABSENT",
-    "FORMAT",
-    "BlockingConnection",
-    "Range",
-    "Row",
-    "Snapshot",
-    "Store",
-    "StoreFailure",
-    "Write",
-    "locked_stores",
-]
-
 FORMAT = 1  # of the tables, the keys and the rows of a store
 ABSENT = 0  # the stamp of a row that does not exist
 

@@ -13,7 +13,6 @@ from holon_actors.telemetry.metric_values import Readings
 if TYPE_CHECKING:
     from prometheus_client.metrics_core import Metric as Family
 
-__all__ = ["ApplicationTotals", "read_default_registry", "texts_of"]
 
 _WAIT_S = 0.2  # for the collectors of the default registry, which may do I/O
 _ADDITIVE = ("counter", "histogram", "summary")

@@ -16,8 +16,6 @@ from itertools import accumulate
 from operator import add
 from typing import Literal, TypeAlias
 
-__all__ = ["Distribution", "Metric", "Readings", "Source", "Value"]
-
 
 @dataclass(frozen=True, slots=True)
 class Metric:

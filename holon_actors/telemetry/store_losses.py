@@ -9,8 +9,6 @@ from collections import Counter
 
 from holon_actors.telemetry.metric_values import Metric, Readings
 
-__all__ = ["METRICS", "count_loss", "read_losses"]
-
 LOSSES = Metric(
     "holon_store_losses_total",
     "counter",

@@ -22,8 +22,6 @@ from holon_actors.util.random_source import RandomSource
 from holon_actors.util.secret_errors import without_secrets
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["Attributes", "SpanKind", "SpanRecord", "Tracer", "current_tracer", "error_line", "hop"]
-
 Attributes: TypeAlias = Mapping[str, str | int | float]
 # A run of a flow's node; a message in its handler; a call that came in, and one that went out; a
 # durable job.

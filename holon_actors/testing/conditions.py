@@ -15,8 +15,6 @@ from holon_actors.testing._loop.loop import SimLoop
 from holon_actors.testing.errors import InvariantBroken, NotInTime, SimulationNotRunning
 from holon_actors.testing.linearizability import Verdict
 
-__all__ = ["always", "eventually"]
-
 
 async def call_check(check: Callable[..., Any], *arguments: Any) -> Any:
     """Call a check of a user, sync or async, and return its result."""

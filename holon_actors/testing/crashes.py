@@ -26,7 +26,6 @@ from holon_actors.testing.errors import CrashTestFailed
 from holon_actors.typed_values.setting_checks import check_one_of, require
 from holon_actors.util.asyncio_private import running_loop
 
-__all__ = ["crash_test"]
 __tracebackhide__ = True  # pytest shows the frames of the test, and not those of this module
 
 _LOGGERS = ("holon_actors", "holon_actors.actor", "holon_actors.durable", "holon_actors.retries")

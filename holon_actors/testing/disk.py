@@ -24,8 +24,6 @@ from holon_actors.testing._disk.file import SimFile
 from holon_actors.testing._disk.state import Change, DiskState, Inode, Write
 from holon_actors.testing.profiles import DiskProfile
 
-__all__ = ["SimDisk"]
-
 T = TypeVar("T")
 
 # Called with kind, node and text for each fault.

@@ -23,8 +23,6 @@ from holon_actors.testing.errors import RealWorldRefused
 from holon_actors.util.libraries import django_app, has_django
 from holon_actors.util.user_errors import add_note
 
-__all__ = ["BlockingTestEngine", "TestEngine", "add_timeline"]
-
 _CALLERS = ("holon_actors.durable.", "holon_actors.flows.", "holon_actors.runtime.")
 
 

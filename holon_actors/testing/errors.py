@@ -13,27 +13,6 @@ from typing import Any
 from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
 
-__all__ = [
-    "AskCycle",
-    "CrashTestFailed",
-    "ExpectationFailed",
-    "InvalidHistory",
-    "InvariantBroken",
-    "LivenessFailed",
-    "NotDeterministic",
-    "NotInTime",
-    "RealWorldRefused",
-    "SimulationDeadlock",
-    "SimulationNotRunning",
-    "StepLimitReached",
-    "TapeMalformed",
-    "TapeMismatch",
-    "TimeLimitReached",
-    "UnhandledErrors",
-    "UnknownCall",
-    "UnknownNode",
-]
-
 
 @wire_named("holon_actors.testing.errors.InvalidHistory")
 class InvalidHistory(HolonError, ValueError):

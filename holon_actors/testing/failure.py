@@ -14,8 +14,6 @@ from holon_actors.testing._choices.tape import Tape
 from holon_actors.testing.trace import Trace
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["Run", "SimulationFailure"]
-
 _SHOWN = 40
 _DRAWN = 25
 _CHOICES_SHOWN = 12

@@ -23,8 +23,6 @@ from holon_actors.testing.profiles import DiskProfile, LinkProfile, StoreProfile
 from holon_actors.typed_values.setting_checks import check_fraction, invalid_setting, require
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["PARTITION_KINDS", "FaultPlan", "Swarm"]
-
 PARTITION_KINDS = ("isolate", "split", "one-way", "bridge", "ring")
 
 # The fields of each fault. The first one turns the fault on.

@@ -29,8 +29,6 @@ from holon_actors.testing.delays import Constant
 from holon_actors.testing.profiles import LinkProfile, LinkStatistics
 from holon_actors.util.deprecation import deprecated
 
-__all__ = ["SimNetwork"]
-
 # Called with kind, sending node, receiving node and text for each fault and each loss.
 NetworkTrace = Callable[[str, str, str, str], None]
 

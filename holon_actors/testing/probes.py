@@ -23,8 +23,6 @@ from holon_actors.testing._text.describe import describe
 from holon_actors.testing.conditions import call_check
 from holon_actors.testing.errors import ExpectationFailed
 
-__all__ = ["Probe"]
-
 M = TypeVar("M")
 
 

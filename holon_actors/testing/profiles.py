@@ -11,9 +11,6 @@ from holon_actors.testing.delays import Constant, Delay, Exponential, Uniform
 from holon_actors.typed_values.setting_checks import check_fraction, invalid_setting
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["DiskProfile", "LinkProfile", "LinkStatistics", "StoreProfile"]
-
-
 _SHORT = Uniform(0.000_1, 0.001)
 
 

@@ -17,8 +17,6 @@ from holon_actors.durable.client import history_path
 from holon_actors.errors import ConfigError
 from holon_actors.serving.catalog import Flows
 
-__all__ = ["check_replay"]
-
 T = TypeVar("T")
 
 _NOTED_MAX = 20  # further files that fail

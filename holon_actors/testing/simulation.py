@@ -37,8 +37,6 @@ from holon_actors.testing.trace import Trace
 from holon_actors.typed_values.setting_checks import check_one_of, require
 from holon_actors.util.asyncio_private import running_loop
 
-__all__ = ["Scenario", "Simulation", "Strategy"]
-
 T = TypeVar("T")
 
 Strategy: TypeAlias = Literal["random", "pct", "fifo"]

@@ -22,8 +22,6 @@ from holon_actors.testing.delays import Exponential
 from holon_actors.testing.network import SimNetwork
 from holon_actors.testing.profiles import StoreProfile
 
-__all__ = ["SimStore"]
-
 _TIMEOUT_NS = 10 * S  # as that of a real store
 _HELD_RETRY_NS = S // 10
 _HELD_MAX_NS = 60 * S  # after which a request or response on a held link is lost

@@ -17,8 +17,6 @@ from holon_actors.testing._kernel.recording import Note
 from holon_actors.testing._text.describe import describe, describe_ref
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["Event", "Trace"]
-
 _SHOWN = 60
 _MESSAGES = ("sent", "asked", "arrived", "handled", "answered")
 _ARROWS = {"sent": "->>", "arrived": "->>", "asked": "->>", "answered": "-->>", "dropped": "-x"}

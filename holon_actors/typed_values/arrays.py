@@ -11,8 +11,6 @@ from typing import Any, get_args, get_origin
 from holon_actors.errors import ResultNotJson
 from holon_actors.util.core_schemas import schemas_in, with_parts
 
-__all__ = ["labelled", "reader_of", "with_arrays"]
-
 
 def with_arrays(schema: Any, hint: Any) -> Any:
     """Return a pydantic core schema that also reads an array from a list, and a data frame from

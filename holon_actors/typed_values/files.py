@@ -16,8 +16,6 @@ from typing import IO, Any
 
 from holon_actors.errors import ConfigError
 
-__all__ = ["FileResponse", "UploadFile"]
-
 BINARY = "application/octet-stream"
 SPOOL_BYTES = 1_000_000
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")

@@ -8,8 +8,6 @@ from holon_actors.typed_values.adapters import adapter_of, check_of
 from holon_actors.typed_values.json_fitting import MISFIT, Fitting
 from holon_actors.typed_values.json_values import without_marks
 
-__all__ = ["from_json"]
-
 
 def from_json(hint: Any, value: Any) -> Any:
     """Return a JSON value as the type `hint` has it. The value may have `JsonFloat`s and marked

@@ -11,8 +11,6 @@ from dataclasses import fields
 from math import isfinite
 from typing import Any
 
-__all__ = ["NoJsonForm", "fields_of", "json_walker"]
-
 Convert = Callable[[Any], Any]
 
 _CONTAINERS = frozenset({dict, list, tuple})

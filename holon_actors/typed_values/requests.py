@@ -26,8 +26,6 @@ from holon_actors.typed_values.to_json import in_order, plain
 from holon_actors.util.core_schemas import with_parts
 from holon_actors.util.lazy_items import has_lazy_fields, with_lists
 
-__all__ = ["ObjectFields", "has_unset", "request_value", "with_unset_where"]
-
 _CLASSES = ("model", "dataclass")
 _READERS = ("json", "function-before", "function-after", "function-wrap", "function-plain")
 _NOTHING: Any = object()

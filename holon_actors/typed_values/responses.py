@@ -12,18 +12,6 @@ from typing import Annotated, Any, Generic, Literal, TypeVar, Union, final, get_
 from holon_actors.util.response_headers import ResponseHeaders, check_text, checked_status, is_token
 from holon_actors.util.wire_names import wire_named
 
-__all__ = [
-    "Cookie",
-    "Response",
-    "is_response_hint",
-    "mentions_response",
-    "sent_hint",
-    "settings_of",
-    "with_settings",
-    "with_value",
-    "without_responses",
-]
-
 T_co = TypeVar("T_co", covariant=True)
 
 # RFC 6265, section 4.1.1.

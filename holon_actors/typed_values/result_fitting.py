@@ -19,8 +19,6 @@ from holon_actors.typed_values.json_records import ANY
 from holon_actors.typed_values.to_json import in_order
 from holon_actors.util.core_schemas import choices_of, is_required, item_schemas
 
-__all__ = ["MISFIT", "ResultFitting"]
-
 Schema = Mapping[str, Any]
 
 MISFIT: Any = object()  # the value has nothing in common with the type

@@ -16,8 +16,6 @@ from holon_actors.typed_values.json_records import ANY
 from holon_actors.typed_values.served_values import marked
 from holon_actors.util.core_schemas import schemas_in, with_parts
 
-__all__ = ["BASE64", "ResultRules", "is_users"]
-
 Schema = dict[str, Any]
 
 BASE64 = "holon_base64"  # in the metadata of a schema whose bytes are sent in this way

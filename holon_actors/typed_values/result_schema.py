@@ -11,8 +11,6 @@ from pydantic.json_schema import GenerateJsonSchema
 
 from holon_actors.typed_values.result_rules import BASE64, is_users
 
-__all__ = ["COMPUTED", "READ_AS", "RESERVED", "NumberedSchema", "ResultSchema", "SentSchema"]
-
 COMPUTED = "x-computed"  # marks a computed field
 RESERVED = "x-reserved"  # marks a property that is never sent
 READ_AS = "x-read-as"  # the name of a property in an input, if it is sent under another

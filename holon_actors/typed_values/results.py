@@ -37,9 +37,6 @@ from holon_actors.util.core_schemas import is_required, item_schemas
 from holon_actors.util.hidden_fields import shown_fields
 from holon_actors.util.lazy_items import makes_iterators, with_lists
 
-__all__ = ["ResultEncoder"]
-
-
 Schema = Mapping[str, Any]
 Check = Callable[[Any], bool]
 

@@ -19,17 +19,6 @@ from holon_actors.typed_values.json_walker import fields_of, json_walker
 from holon_actors.typed_values.to_json import plain
 from holon_actors.util.lazy_items import dump_model
 
-__all__ = [
-    "json_key",
-    "marked",
-    "served_json",
-    "served_plain",
-    "walk_served",
-    "with_bytes",
-    "with_escapes",
-    "without_marked",
-]
-
 # Stands in front of bytes until the JSON is written. No text of a user can be taken for it.
 _MARK = os.urandom(16).hex()
 _MARK_BYTES = _MARK.encode()

@@ -14,18 +14,6 @@ from typing import Any
 
 from holon_actors.errors import ConfigError
 
-__all__ = [
-    "check_encodable",
-    "check_finite_seconds",
-    "check_fraction",
-    "check_integer",
-    "check_number",
-    "check_one_of",
-    "check_seconds",
-    "invalid_setting",
-    "require",
-]
-
 _SHOWN_MAX = 1_000  # characters of a value
 
 

@@ -16,8 +16,6 @@ from datetime import timedelta
 from holon_actors.errors import ConfigError
 from holon_actors.typed_values.setting_checks import check_finite_seconds, invalid_setting
 
-__all__ = ["may_mean_months", "parse_duration", "parse_size", "starts_with_unit", "to_seconds"]
-
 _NUMBER = r"(\d{1,18}(?:\.\d{1,9})?|\.\d{1,9})"
 _QUANTITY = re.compile(rf"\s*{_NUMBER}\s*([A-Za-zµμ]*)\s*")
 _PART = re.compile(rf"\s*{_NUMBER}\s*([A-Za-zµμ]+)")

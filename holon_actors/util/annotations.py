@@ -8,8 +8,6 @@ from collections.abc import Callable
 from inspect import Signature
 from typing import Any
 
-__all__ = ["annotations_of", "signature_of"]
-
 _LAZY: dict[str, Any] = {}
 if sys.version_info >= (3, 14):
     from annotationlib import Format

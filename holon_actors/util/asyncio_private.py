@@ -15,34 +15,6 @@ from functools import partial
 from types import FrameType, FunctionType
 from typing import Any, TypeVar
 
-__all__ = [
-    "LOG_SHIELDED_ERROR",
-    "arguments_of",
-    "async_generators_of",
-    "awaited_by",
-    "callback_of",
-    "context_of",
-    "enter_task",
-    "error_of",
-    "gathered_by",
-    "has_exited",
-    "has_unretrieved_error",
-    "is_bookkeeping",
-    "is_exiting",
-    "leave_task",
-    "loop_of",
-    "owner_of",
-    "quiet_shield",
-    "run_handle",
-    "running_loop",
-    "set_running_loop",
-    "shielded_in",
-    "silence_destruction",
-    "take_over",
-    "task_group_in",
-    "uncancel_owner",
-]
-
 T = TypeVar("T")
 
 # Aliases, not wrappers: these run for each message or callback.

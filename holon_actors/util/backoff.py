@@ -6,8 +6,6 @@ from typing import Literal, get_args
 
 from holon_actors.util.random_source import UniformSource
 
-__all__ = ["GROWTHS", "Growth", "backoff_s", "jittered_backoff_s"]
-
 Growth = Literal["constant", "linear", "exponential"]
 GROWTHS: tuple[str, ...] = get_args(Growth)
 

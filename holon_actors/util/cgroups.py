@@ -10,8 +10,6 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-__all__ = ["available_cores", "cpu_quota", "memory_quota"]
-
 _ROOT = Path("/")
 _NO_LIMIT_BYTES = 1 << 60
 _MOUNTS = "sys/fs/cgroup"

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-__all__ = ["choices_of", "is_required", "item_schemas", "schemas_in", "with_parts"]
-
 # Parts of a core schema that hold values and settings, not schemas.
 _NO_SCHEMAS = frozenset({"cls", "config", "default", "expected", "metadata", "serialization"})
 

@@ -7,8 +7,6 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-__all__ = ["FailedTask", "failed_task_of", "set_failed_task"]
-
 _KEY = "_holon_failed_task"
 
 

@@ -14,8 +14,6 @@ from abc import ABC, abstractmethod
 from types import FrameType
 from weakref import WeakSet
 
-__all__ = ["ParentHandler", "new_rng", "this_process"]
-
 _TERM = {signal.SIGTERM}
 _forking = threading.local()  # `mask`: the thread's signal mask, if it was changed for a fork
 _PROGRAM = os.urandom(8).hex()

@@ -21,8 +21,6 @@ from weakref import WeakKeyDictionary, WeakSet
 
 from holon_actors.util.asyncio_private import running_loop, set_running_loop
 
-__all__ = ["call_in_native_thread", "halt_if_forked", "new_event_loop", "threads_are_green"]
-
 T = TypeVar("T")
 
 _traced_hubs: WeakSet[Any] = WeakSet()

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-__all__ = ["Cookies", "Headers", "JoinedLater", "joined"]
-
 
 def joined(pairs: Iterable[tuple[str, Any]]) -> dict[str, Any]:
     """Return header values by their names in lower case. Several lines with one name become one

@@ -17,8 +17,6 @@ from typing import Any, Literal, NamedTuple, Optional
 from holon_actors.util.core_schemas import schemas_in
 from holon_actors.util.secret_types import MASK
 
-__all__ = ["Audience", "Hidden", "HiddenFields", "hidden_fields", "shown_fields"]
-
 Audience = Literal["caller", "operator"]
 
 _RECORDS = ("model", "dataclass")

@@ -7,8 +7,6 @@ as worker processes import flows.
 
 from __future__ import annotations
 
-__all__ = ["EXITS", "is_from_user"]
-
 # The exceptions with which asyncio ends the program.
 EXITS = (SystemExit, KeyboardInterrupt)
 

@@ -18,8 +18,6 @@ from typing import Any
 
 from holon_actors.util.core_schemas import schemas_in
 
-__all__ = ["dump_model", "has_lazy_fields", "is_lazy", "makes_iterators", "with_lists"]
-
 _ITEMS_MAX = 1_000_000  # of a generator, which may be endless
 _LAZY = ("ValidatorIterator", "SerializationIterator")
 _REWINDABLE: tuple[type, ...] = (type(iter([])), type(iter(())))

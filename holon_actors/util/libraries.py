@@ -5,8 +5,6 @@ from __future__ import annotations
 import sys
 from typing import Any
 
-__all__ = ["TASK_PACKAGES", "django_app", "has_django", "has_sentry", "package_of_task"]
-
 TASK_PACKAGES = ("django.tasks", "django_tasks")
 
 

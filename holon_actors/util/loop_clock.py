@@ -6,8 +6,6 @@ import asyncio
 import time
 from collections.abc import Callable
 
-__all__ = ["is_simulated", "precise_clock"]
-
 
 def is_simulated(loop: asyncio.AbstractEventLoop) -> bool:
     """Return whether an event loop is that of a simulation, which has no threads or processes."""

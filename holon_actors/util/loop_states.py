@@ -8,8 +8,6 @@ from contextlib import AsyncExitStack, suppress
 from typing import Any, Generic, TypeVar
 from weakref import WeakSet
 
-__all__ = ["LoopStates"]
-
 S = TypeVar("S")
 
 

@@ -11,8 +11,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, TypeGuard
 
-__all__ = ["ShownProgress", "shown_progress"]
-
 _TEXT_MAX = 500  # characters
 _NUMBER_MAX = 1e30  # a larger integer may not fit in a float
 

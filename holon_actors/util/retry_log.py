@@ -10,8 +10,6 @@ from threading import Lock
 from holon_actors.util.secret_errors import without_secrets
 from holon_actors.util.throttle import Throttle
 
-__all__ = ["LOGGER", "RetryLog", "cause_of", "retry_text", "warn_of_long_delay"]
-
 LOGGER = "holon_actors.retries"
 
 _LINES_MAX = 10  # for one flow within the window

@@ -15,8 +15,6 @@ from typing import Any, TypeVar
 
 from holon_actors.util.secret_types import MASK, SecretType, secret_type
 
-__all__ = ["hiding_secrets", "without_secrets"]
-
 E = TypeVar("E", bound=BaseException)
 
 _SCALARS = (str, bytes, int, float)

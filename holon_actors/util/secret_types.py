@@ -11,8 +11,6 @@ from typing import Any
 
 from holon_actors.util.core_schemas import choices_of, schemas_in
 
-__all__ = ["MASK", "SecretType", "masked_paths", "secret_type", "with_masks"]
-
 MASK = "**********"
 
 Schema = Mapping[str, Any]

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import math
 
-__all__ = ["Throttle"]
-
 
 class Throttle:
     """Admits up to `most` events in `window_s` seconds and counts the rest.

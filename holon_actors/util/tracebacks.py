@@ -10,17 +10,6 @@ from typing import Any
 
 from holon_actors.util.secret_errors import without_secrets
 
-__all__ = [
-    "TRACEBACK_TITLE",
-    "application_frames",
-    "exc_info_of",
-    "is_logged",
-    "mark_as_logged",
-    "short_error",
-    "short_text",
-    "traceback_text",
-]
-
 TRACEBACK_TITLE = "Traceback (most recent call last):"
 
 _TEXT_MAX = 65_536  # characters of an error in a log

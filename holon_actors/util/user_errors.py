@@ -5,8 +5,6 @@ from __future__ import annotations
 import traceback
 from types import TracebackType
 
-__all__ = ["add_note", "error_text", "safe_repr", "traceback_entries"]
-
 
 def add_note(error: BaseException, note: str) -> None:
     """Add `note` to the traceback, once.

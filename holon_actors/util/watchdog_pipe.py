@@ -8,8 +8,6 @@ from __future__ import annotations
 import os
 from contextlib import suppress
 
-__all__ = ["report_to_watchdog", "set_watchdog_pipe", "watchdog_pipe"]
-
 _pipes: dict[int, int] = {}  # by process id, so that a fork has none
 
 

@@ -11,16 +11,6 @@ import sys
 from collections.abc import Callable, Iterator
 from typing import TypeVar
 
-__all__ = [
-    "SOURCE_ROOTS",
-    "former_names",
-    "note_former_module",
-    "note_script",
-    "other_spellings",
-    "stable_name",
-    "wire_named",
-]
-
 C = TypeVar("C", bound=type)
 
 _NAMES = "__holon_wire_names__"

@@ -6,8 +6,6 @@ from collections.abc import Iterator
 
 from holon_actors.viz.drawing import Arrow, Box, Drawing, Item, Subgraph
 
-__all__ = ["to_dot"]
-
 HEADER = """\
     rankdir=LR
     fontname="Helvetica"

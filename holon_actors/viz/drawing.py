@@ -9,8 +9,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
-__all__ = ["Arrow", "Box", "Drawing", "Item", "Subgraph", "one_line"]
-
 LINE_LIMIT = 60
 
 

@@ -18,8 +18,6 @@ from holon_actors.runtime import Span
 from holon_actors.viz.drawing import Arrow, Box, Drawing, Item, Subgraph, one_line
 from holon_actors.viz.node_times import NodeTime, node_times
 
-__all__ = ["draw"]
-
 # The fill of a box that took at least this share of the time.
 _HEAT = ((0.5, "#ff9966"), (0.2, "#ffcc99"), (0.05, "#fff0d9"))
 _NOT_RUN = "#e6e6e6"

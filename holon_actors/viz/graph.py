@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from holon_actors.distributed.consensus import RaftGroup
     from holon_actors.mesh import MeshNode, Router
 
-__all__ = ["Format", "render", "visualize"]
 
 Format = Literal["dot", "mermaid", "json", "svg"]
 

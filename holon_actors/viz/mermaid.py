@@ -7,8 +7,6 @@ from collections.abc import Iterator
 
 from holon_actors.viz.drawing import Arrow, Box, Drawing, Item, Subgraph
 
-__all__ = ["to_mermaid"]
-
 # All other characters below U+0080 may have a meaning in Mermaid, Markdown or HTML.
 PLAIN = frozenset(" .,:()=-+/'")
 # Some versions read labels as Markdown: the begin of a list, or of a link.

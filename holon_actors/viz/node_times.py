@@ -12,8 +12,6 @@ from dataclasses import dataclass
 
 from holon_actors.runtime import Span
 
-__all__ = ["NodeTime", "node_times"]
-
 
 @dataclass(frozen=True, kw_only=True)
 class NodeTime:

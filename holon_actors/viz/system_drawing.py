@@ -11,8 +11,6 @@ from typing import Any, Protocol
 
 from holon_actors.viz.drawing import Arrow, Box, Drawing, Subgraph, one_line
 
-__all__ = ["ActorFacts", "draw_actors", "draw_mesh", "draw_node", "draw_raft"]
-
 _ACTORS_MAX = 500  # more fit on no picture
 _GOOD, _BUSY, _BAD = "#d9f2d9", "#fff0d9", "#ffb3b3"
 

@@ -12,8 +12,6 @@ from holon_actors.mesh import MeshNode, Router
 from holon_actors.viz.drawing import Drawing
 from holon_actors.viz.system_drawing import draw_actors, draw_mesh, draw_node, draw_raft
 
-__all__ = ["view_of"]
-
 
 def view_of(subject: object) -> tuple[Drawing, Any]:
     """Return the diagram of a system, mesh or Raft group, and what it shows as data. Raises

@@ -16,8 +16,6 @@ from holon_actors.actors.kernel._holding import is_held
 from holon_actors.actors.kernel._inspect import current_message, oldest_arrival, since
 from holon_actors.actors.kernel._state import State
 
-__all__ = ["SORTS", "Picker", "row_of", "state_of", "walk"]
-
 # Sort keys. The largest value comes first.
 SORTS: dict[str, Callable[[Cell, float], float]] = {
     "depth": lambda cell, now: cell.depth,

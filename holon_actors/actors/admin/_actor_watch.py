@@ -26,7 +26,6 @@ from holon_actors.actors.kernel._inspect import current_message, oldest_arrival,
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["ActorWatch"]
 
 _SLICE = 500
 _ROWS_MAX = 20_000

@@ -21,8 +21,6 @@ from holon_actors.actors.kernel._inspect import doing
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["deliver", "refusal", "stop"]
-
 
 async def deliver(system: ActorSystem, queries: QueryHandler, request: Deliver) -> Any:
     """Deliver a message by tell or ask. Returns the actor's answer to an ask in plain values."""

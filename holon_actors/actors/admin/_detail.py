@@ -11,8 +11,6 @@ from holon_actors.actors.kernel._threads import ThreadCell
 from holon_actors.actors.kernel.mailbox import Mailbox
 from holon_actors.util.user_errors import safe_repr
 
-__all__ = ["detail_of"]
-
 _LISTED_MAX = 100
 
 

@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.node import Node
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["facts_of", "links_of", "members_of", "version_of"]
 
 _PACKAGES = ("holon-actors", "pyzmq", "msgpack", "pydantic", "pykka", "uvloop")
 

@@ -32,7 +32,6 @@ from holon_actors.util.user_errors import traceback_entries
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["RECORDED", "EventHistory"]
 
 # All events except the ends of actors, which are frequent and usually orderly.
 RECORDED = (

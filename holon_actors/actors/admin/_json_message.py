@@ -20,8 +20,6 @@ from holon_actors.typed_values.from_json import from_json
 from holon_actors.typed_values.hints import resolved_hints
 from holon_actors.typed_values.json_values import exact_value, without_marks
 
-__all__ = ["message_from"]
-
 _TEXT_MAX = 16 * 1024 * 1024
 _SHOWN = 5
 

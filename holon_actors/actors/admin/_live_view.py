@@ -28,8 +28,6 @@ from holon_actors.actors.admin.watch_messages import (
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["LIVE", "LiveView", "LogTail"]
-
 
 _KEPT = 500
 _TEXT_MAX = 4_000

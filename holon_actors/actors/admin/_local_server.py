@@ -29,8 +29,6 @@ from holon_actors.actors.admin.framing import read_blocking, write_blocking
 from holon_actors.actors.admin.messages import Refused
 from holon_actors.actors.admin.runtime_folder import Place
 
-__all__ = ["BLOCKED_S", "LocalServer"]
-
 # A loop that runs no callback for this long counts as blocked.
 BLOCKED_S = 0.5
 # The same limit if the loop was blocked at the previous request.

@@ -34,7 +34,6 @@ from holon_actors.actors.kernel.mailbox import is_marker, opened
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["PAUSING", "Pausing"]
 
 PAUSING = (PauseActor, ResumeActor, ReadMailbox, StepActor)
 

@@ -23,8 +23,6 @@ from holon_actors.actors.kernel.message import wire_name
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.util.hidden_fields import Audience, shown_fields
 
-__all__ = ["TooLarge", "in_words", "plain"]
-
 _DEPTH_MAX = 48
 _ITEMS_MAX = 1_000_000
 _BYTES_MAX = 16 * 2**20

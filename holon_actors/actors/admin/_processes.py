@@ -17,7 +17,6 @@ from holon_actors.actors.kernel._cell import Cell
 if TYPE_CHECKING:
     from holon_actors.actors.process.cell import ProcessCell
 
-__all__ = ["ProcessRows", "levels_below", "pass_on", "with_processes"]
 
 _WAIT_S = 2.0  # a handler may block the event loop of its own process
 _PROMPT_S = 0.2  # after which a live view shows the previous rows of a process

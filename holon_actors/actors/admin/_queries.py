@@ -43,7 +43,6 @@ from holon_actors.actors.kernel._inspect import current_message
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["QueryHandler", "attempt", "not_found"]
 
 # Actors that a walk visits before it yields to the event loop.
 _SLICE = 2_000

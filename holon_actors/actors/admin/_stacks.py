@@ -34,16 +34,6 @@ from holon_actors.actors.kernel._dispatcher import Dispatcher
 from holon_actors.actors.kernel._tasks import BeginsFirst, steps_in
 from holon_actors.actors.kernel.ref import ActorRef
 
-__all__ = [
-    "all_tasks",
-    "all_threads",
-    "is_call_of_user_code",
-    "of_actor",
-    "of_loop",
-    "of_task",
-    "of_thread",
-]
-
 _FRAMES_MAX = 200
 _CODE_MAX = 200
 

@@ -12,8 +12,6 @@ from dataclasses import dataclass
 from holon_actors.actors.admin.messages import TraceBatch, TraceRecord
 from holon_actors.util.throttle import Throttle
 
-__all__ = ["LEASE_S", "Seen", "TraceBuffer"]
-
 LEASE_S = 10.0
 _ROOM = 5_000
 _PER_SECOND = 2_000

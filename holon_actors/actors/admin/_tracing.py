@@ -28,8 +28,6 @@ from holon_actors.actors.kernel.signals import Signal
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["Tracer"]
-
 
 class Tracer:
     """The active traces of a system."""

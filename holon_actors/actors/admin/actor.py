@@ -39,8 +39,6 @@ from holon_actors.actors.kernel.reasons import UNHANDLED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.reply import DeferredReply
 
-__all__ = ["Admin"]
-
 _RUNNING_MAX = 256
 _TRACES_MAX = 16
 _SWEEP_S = 2.0

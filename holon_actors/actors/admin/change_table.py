@@ -12,8 +12,6 @@ from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 from typing import Any
 
-__all__ = ["ChangeTable", "Changes"]
-
 _REMOVED_MAX = 20_000
 
 

@@ -6,8 +6,6 @@ from holon_actors.actors.errors import ActorError
 from holon_actors.errors import ConfigError
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["AttachClosed", "AttachError", "MessageRejected", "RuntimeFolderRefused"]
-
 
 @wire_named("holon_actors.actors.admin.errors.AttachError")
 class AttachError(ActorError):

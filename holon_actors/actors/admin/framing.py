@@ -13,8 +13,6 @@ from typing import Any
 from holon_transports import CodecError
 from holon_transports.codec import dumps, loads
 
-__all__ = ["read_blocking", "read_value", "write_blocking", "write_value"]
-
 _LENGTH = struct.Struct("!I")
 _FRAME_MAX = 64 * 1024 * 1024
 

@@ -13,7 +13,6 @@ from holon_actors.errors import ConfigError
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["admin_of", "install"]
 
 _VISIBLE = ("tcp://", "ipc://")
 

@@ -7,16 +7,6 @@ from typing import Any
 
 from holon_actors.actors.kernel.message import message
 
-__all__ = [
-    "MailboxPage",
-    "PauseActor",
-    "ReadMailbox",
-    "ResumeActor",
-    "StepActor",
-    "Stepped",
-    "UnreadMessage",
-]
-
 
 @message(name="holon.admin.PauseActor")
 class PauseActor:

@@ -25,15 +25,6 @@ from pathlib import Path
 
 from holon_actors.actors.admin.errors import RuntimeFolderRefused
 
-__all__ = [
-    "LocalSystem",
-    "Place",
-    "folders_elsewhere",
-    "local_systems",
-    "runtime_folder",
-    "systems_elsewhere",
-]
-
 _FORMAT = 1
 _ENTRY_MAX = 16_384
 # Bytes in the path of a Unix socket: a little less than the smallest limit of any platform.

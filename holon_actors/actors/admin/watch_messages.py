@@ -12,17 +12,6 @@ from typing import Any
 
 from holon_actors.actors.kernel.message import message
 
-__all__ = [
-    "ActorChanges",
-    "AskActor",
-    "FindActors",
-    "GetActorChanges",
-    "GetNodes",
-    "GetSystemLog",
-    "SystemLogLine",
-    "SystemLogPage",
-]
-
 
 @message(name="holon.admin.GetActorChanges")
 class GetActorChanges:

@@ -44,8 +44,6 @@ from holon_actors.util.asyncio_private import quiet_shield
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["Cluster"]
-
 
 T = TypeVar("T")
 

@@ -16,9 +16,6 @@ from holon_actors.actors.cluster.settings import SwimSettings
 from holon_actors.actors.cluster.view import View
 from holon_actors.util.random_source import RandomSource
 
-__all__ = ["Detector", "Probes", "RoundRobin"]
-
-
 # The order of probes and the probes in progress, as in SWIM (Das, Gupta, Motivala 2002).
 #
 # Members are probed in a random order, which is shuffled again only after a full round (section

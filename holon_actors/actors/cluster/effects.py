@@ -8,8 +8,6 @@ from typing import Literal, TypeAlias
 from holon_actors.actors.cluster.messages import Message
 from holon_actors.actors.cluster.record import MemberRecord
 
-__all__ = ["Announcement", "ChangeKind", "MembershipEffects", "Split", "SplitReason"]
-
 ChangeKind: TypeAlias = Literal[
     "joined", "suspected", "recovered", "left", "down", "self-down", "superseded"
 ]

@@ -5,8 +5,6 @@ from __future__ import annotations
 from holon_actors.actors.errors import ActorError
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["ClusterError", "ClusterUnreachable", "InvalidGossip", "UnknownMember"]
-
 
 @wire_named("holon_actors.actors.cluster.errors.ClusterError")
 class ClusterError(ActorError):

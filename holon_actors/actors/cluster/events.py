@@ -10,20 +10,6 @@ from holon_actors.actors.kernel.events import ActorEvent
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.util.wire_names import wire_named
 
-__all__ = [
-    "Member",
-    "MemberDown",
-    "MemberEvent",
-    "MemberJoined",
-    "MemberLeft",
-    "MemberRecovered",
-    "MemberSuspected",
-    "SelfDown",
-    "event_of",
-    "member_of",
-]
-
-
 # The public view of a member of the cluster.
 
 

@@ -34,8 +34,6 @@ from holon_actors.actors.remote.remote_ref import RemoteRef
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["GroupStreams", "is_entry"]
-
 
 class GroupStreams:
     """Keeps a `GroupTable` in step with those of the other members. Calls `on_change` with each

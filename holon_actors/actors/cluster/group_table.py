@@ -20,16 +20,6 @@ from typing import TypeAlias
 
 from holon_actors.actors.kernel.message import DeadLetterSuppression, message
 
-__all__ = [
-    "Entry",
-    "GroupChange",
-    "GroupEffects",
-    "GroupMessage",
-    "GroupResend",
-    "GroupSnapshot",
-    "GroupTable",
-]
-
 Entry: TypeAlias = tuple[str, str]  # a membership: the group's name, and the actor's address
 
 

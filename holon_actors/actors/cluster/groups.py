@@ -21,8 +21,6 @@ from holon_actors.errors import ConfigError
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["ClusterGroups"]
-
 
 def _is_ordinary(ref: object) -> bool:
     """Return whether this is a reference that can be watched, unlike a blocking one."""

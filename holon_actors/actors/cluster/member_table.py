@@ -11,8 +11,6 @@ from dataclasses import dataclass
 
 from holon_actors.actors.cluster.record import FINAL, RANKS, MemberRecord, merge
 
-__all__ = ["MemberEntry", "MemberTable"]
-
 
 @dataclass(slots=True)
 class MemberEntry:

@@ -10,22 +10,6 @@ from typing import NamedTuple, TypeAlias
 
 from holon_actors.actors.cluster.record import MemberRecord
 
-__all__ = [
-    "Ack",
-    "Addressee",
-    "Confirm",
-    "Gossip",
-    "Invite",
-    "Join",
-    "Message",
-    "Nack",
-    "Ping",
-    "PingRequest",
-    "Poll",
-    "Sync",
-    "Welcome",
-]
-
 Records: TypeAlias = tuple[MemberRecord, ...]
 
 

@@ -18,8 +18,6 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Literal, TypeAlias
 
-__all__ = ["FINAL", "NUMBER_MAX", "RANKS", "MemberRecord", "State", "Vote", "merge"]
-
 State: TypeAlias = Literal["alive", "suspect", "down", "left"]
 
 # `left` ranks highest: the member itself reports it, while `down` is a guess of other members.

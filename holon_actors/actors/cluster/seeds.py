@@ -18,8 +18,6 @@ from holon_actors.actors.cluster.effects import Split, SplitReason
 from holon_actors.actors.cluster.settings import SwimSettings
 from holon_actors.actors.cluster.view import NEVER, View
 
-__all__ = ["SeedIdentity", "Seeds"]
-
 
 @dataclass(frozen=True, slots=True)
 class SeedIdentity:

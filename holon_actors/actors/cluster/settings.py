@@ -9,8 +9,6 @@ from dataclasses import dataclass
 
 from holon_actors.errors import ConfigError
 
-__all__ = ["SwimSettings"]
-
 
 @dataclass(frozen=True, kw_only=True)
 class SwimSettings:

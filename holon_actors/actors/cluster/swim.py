@@ -45,9 +45,6 @@ from holon_actors.actors.cluster.settings import SwimSettings
 from holon_actors.actors.cluster.view import NEVER, View, tally, voters
 from holon_actors.util.random_source import RandomSource
 
-__all__ = ["Swim"]
-
-
 # Confirms that a majority still suspects a member before the member is declared down.
 #
 # Votes spread by gossip can be out of date. A voter may have been isolated when it voted, and may

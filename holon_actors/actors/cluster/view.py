@@ -17,9 +17,6 @@ from holon_actors.actors.cluster.member_table import MemberEntry, MemberTable
 from holon_actors.actors.cluster.record import NUMBER_MAX, MemberRecord, State, Vote, merge
 from holon_actors.actors.cluster.settings import SwimSettings
 
-__all__ = ["View", "admitted", "majority", "suspicion_time", "tally", "voters"]
-
-
 NEVER = float("inf")
 
 _BECAME: dict[State, ChangeKind] = {

@@ -35,8 +35,6 @@ from holon_actors.actors.cluster.record import NUMBER_MAX, RANKS, MemberRecord, 
 from holon_actors.actors.errors import InvalidAddress
 from holon_actors.actors.kernel.address import check_name
 
-__all__ = ["pack", "pack_versions", "unpack"]
-
 Plain: TypeAlias = list[Any]
 
 # The position is the code on the wire: only ever append.

@@ -16,8 +16,6 @@ from holon_actors.actors.errors import AskTimeout
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.ref import ActorRef
 
-__all__ = ["AskDeadlines"]
-
 
 # The number of time limits that keep their timer while no ask is pending. A caller that computes
 # its limit (the time left until a deadline) has a new one for each ask, and these must not pile up.

@@ -14,7 +14,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
     from holon_actors.actors.kernel.ref import ActorRef
 
-__all__ = ["Handler", "MessageObserver", "become", "note_sent", "observe", "unbecome"]
 
 Handler: TypeAlias = Callable[[Any, Any], Any]
 

@@ -49,9 +49,6 @@ from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Drained, Signal, Terminated
 from holon_actors.actors.kernel.supervision import FailureDecision
 
-__all__ = ["Cell", "admit_senders", "wait_for_room"]
-
-
 # Backpressure: `send` waits here for room in a bounded mailbox.
 
 

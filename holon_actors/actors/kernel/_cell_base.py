@@ -36,8 +36,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel.actor import Actor
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["CellBase"]
-
 
 class CellBase(ActorRef[Any]):
     """The fields of a cell, and what follows from them."""

@@ -15,7 +15,6 @@ from holon_actors.actors.kernel.address import Address
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["current_system", "enter_system", "leave_system"]
 
 _systems: ContextVar[tuple[ActorSystem, ...]] = ContextVar("holon_actor_systems", default=())
 

@@ -32,16 +32,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel._log import KernelLog
     from holon_actors.telemetry.tracer import Tracer
 
-__all__ = [
-    "BOUNDS_S",
-    "RUN_NOW",
-    "TURN_S",
-    "Dispatcher",
-    "HandlerTimes",
-    "MeteredDispatcher",
-    "Watchdog",
-]
-
 
 T = TypeVar("T")
 

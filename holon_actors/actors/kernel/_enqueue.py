@@ -19,8 +19,6 @@ from holon_actors.actors.kernel.reasons import MAILBOX_FULL, STOPPED
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
 
-__all__ = ["first_queue", "refuse", "spill", "take_first", "take_unread"]
-
 
 def first_queue(cell: Cell, item: Any) -> Queue | None:
     """Return the queue for an item whose actor had none. Returns None if the item has been dealt

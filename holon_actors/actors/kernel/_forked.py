@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
     from holon_actors.actors.kernel._system_base import SystemBase
 
-__all__ = ["mark_in_forks"]
 
 # Only forked processes read this.
 _systems: weakref.WeakSet[SystemBase] = weakref.WeakSet()

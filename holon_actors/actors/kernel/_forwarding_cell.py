@@ -26,8 +26,6 @@ from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Drained
 from holon_actors.actors.kernel.supervision import Directive
 
-__all__ = ["ForwardingCell"]
-
 
 class ForwardingCell(ProxyCell):
     """Passes messages on while there is `room`. A subclass adds the connection."""

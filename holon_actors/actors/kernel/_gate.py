@@ -2,19 +2,6 @@
 
 from __future__ import annotations
 
-__all__ = [
-    "BATCH",
-    "BUSY",
-    "CLOSED",
-    "CONTROL",
-    "ELSEWHERE",
-    "EXITS",
-    "HELD",
-    "PAUSED",
-    "SIGNALS",
-    "WAITING",
-]
-
 BUSY = 1  # a handler or hook is waiting, or a thread is running the actor's code
 SIGNALS = 2  # kernel signals are waiting, and are handled before messages
 CONTROL = 4  # a lifecycle step is due

@@ -36,8 +36,6 @@ from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Drained, Signal, Terminated
 
-__all__ = ["GuestCell", "Home", "Inbox"]
-
 _popleft = deque.popleft
 
 

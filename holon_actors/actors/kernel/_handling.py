@@ -29,8 +29,6 @@ from holon_actors.actors.kernel.reasons import KILLED
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
 
-__all__ = ["call_handler", "conclude", "deliver", "exited", "failed", "open_item", "reply"]
-
 
 def deliver(cell: Cell, item: Any) -> bool:
     """Deliver any item that was taken from the mailbox, on the event loop. Returns False if the

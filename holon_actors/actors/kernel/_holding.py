@@ -17,8 +17,6 @@ from holon_actors.actors.kernel._threads import ThreadCell
 from holon_actors.actors.kernel.mailbox import is_marker, is_own_message, is_pooled, opened
 from holon_actors.actors.kernel.pools import PoolRef
 
-__all__ = ["can_step", "handle_next", "hold", "is_held", "let_go", "mailboxes_of"]
-
 
 def is_held(cell: Cell) -> bool:
     """Return whether the actor is held."""

@@ -21,19 +21,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel.mailbox import Mailbox
     from holon_actors.actors.kernel.supervision import Strategy
 
-__all__ = [
-    "Holdings",
-    "current_message",
-    "doing",
-    "holdings",
-    "is_deferred",
-    "note_backlog",
-    "oldest_arrival",
-    "since",
-    "unread_items",
-    "watch_depth",
-]
-
 
 def note_backlog(cell: Cell, unread: Sized) -> None:
     """Record when the messages left after a turn arrived, and check how many there are."""

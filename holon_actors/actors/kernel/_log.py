@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
     from holon_actors.actors.kernel.events import ActorFailed, BlockingHandler, DeadLetter
 
-__all__ = ["KernelLog", "instance_advice", "is_own"]
 
 _PER_SECOND = 10
 # The actors of these packages serve Holon's own protocols. Those of the others, such as the proxy

@@ -47,9 +47,6 @@ from holon_actors.actors.kernel.supervision import Directive
 from holon_actors.errors import ConfigError
 from holon_actors.trace_context import current_trace
 
-__all__ = ["Host", "NodePoolCell", "level", "merge", "take_pooled"]
-
-
 _arrival = itemgetter(4)
 
 

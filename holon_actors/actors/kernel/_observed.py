@@ -18,7 +18,6 @@ from holon_actors.telemetry.tracer import Tracer
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
 
-__all__ = ["measure", "use_tracer"]
 
 T = TypeVar("T")
 

@@ -27,21 +27,6 @@ if TYPE_CHECKING:
 
     from holon_actors.actors.kernel._cell import Cell
 
-__all__ = [
-    "OrderedRestart",
-    "continue_awaited",
-    "is_in_vain",
-    "is_ready",
-    "leave_order",
-    "next_change",
-    "note_request",
-    "set_position",
-    "set_start_timeout",
-    "succeed",
-    "wait_until_ready",
-    "waits_in_vain",
-]
-
 
 class OrderedRestart:
     """Replaces the instances of some siblings. `retire` and `start` begin to do that for one."""

@@ -33,15 +33,6 @@ from holon_actors.actors.kernel.reasons import FAILED, KILLED
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
 
-__all__ = [
-    "abandon",
-    "enforce_limit",
-    "limit_if_ending",
-    "limit_next_phase",
-    "start_limit",
-    "youngest_first",
-]
-
 
 def limit_if_ending(cell: Cell) -> None:
     """Limit the time of the current handler or hook, if a stop or a restart waits for it."""

@@ -21,8 +21,6 @@ from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.mailbox import Envelope, is_own_message, opened
 from holon_actors.actors.kernel.supervision import Strategy
 
-__all__ = ["HostedCell", "ProxyCell"]
-
 
 class ProxyCell(Cell):
     """The cell of an actor in the system that spawned it, while its instance runs elsewhere."""

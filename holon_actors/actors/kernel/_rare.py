@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel.reply import DeferredReply
     from holon_actors.actors.kernel.supervision import Strategy
 
-__all__ = ["START_TIMEOUT_S", "LifecycleRecord", "LimitRecord", "OrderRecord", "Phase", "Rare"]
 
 START_TIMEOUT_S = 10.0
 

@@ -7,8 +7,6 @@ from typing import Any
 
 from holon_actors.util.user_errors import safe_repr
 
-__all__ = ["for_future", "reject"]
-
 
 def reject(answer: asyncio.Future[Any] | None, error: BaseException) -> None:
     """End an ask with an error, unless the ask has ended. `answer` is None if the message was no

@@ -11,7 +11,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["call_as", "is_of_holon", "running_cell"]
 
 T = TypeVar("T")
 

@@ -28,23 +28,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
     from holon_actors.actors.kernel.actor import Actor
 
-__all__ = [
-    "DEFAULT_S",
-    "GRACE_S",
-    "abandon_task",
-    "cancel_task",
-    "clear_limit",
-    "detach",
-    "lift_limit",
-    "mark_abandoned",
-    "mark_cancelled",
-    "mark_overdue",
-    "reset_limit",
-    "restore_limit",
-    "set_shutdown",
-    "set_timer",
-    "shutdown_s",
-]
 
 DEFAULT_S = 10.0  # as for the shutdown of a system
 GRACE_S = 1.0  # for `finally` blocks after a cancellation

@@ -14,8 +14,6 @@ from holon_actors.actors.kernel.mailbox import Envelope
 from holon_actors.actors.kernel.reasons import NODE_LOST
 from holon_actors.actors.kernel.signals import Terminated
 
-__all__ = ["crash", "single_turn"]
-
 # Messages between two checks of the length of a mailbox.
 _LOOK_EVERY = 64
 

@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.placement.spec import Remote
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["Options", "check_class", "constructed", "options", "spawn"]
 
 _UNBOUNDED = Unbounded()
 _ONE_FOR_ONE = OneForOne()

@@ -16,8 +16,6 @@ from __future__ import annotations
 
 import enum
 
-__all__ = ["ENDED", "TRANSITIONS", "State"]
-
 
 class State(enum.Enum):
     """The state of an actor. The value is shown as `ActorSnapshot.state`."""

@@ -16,8 +16,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
     from holon_actors.actors.kernel.actor import Actor
 
-__all__ = ["build", "run_hook", "run_step"]
-
 
 class _Abandoned(BaseException):
     """Ends a step whose hook has returned after its actor stopped waiting for it."""

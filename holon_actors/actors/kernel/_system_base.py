@@ -40,7 +40,6 @@ if TYPE_CHECKING:
     from holon_actors.telemetry.metric_values import Source
     from holon_actors.telemetry.tracer import Tracer
 
-__all__ = ["SystemBase"]
 
 T = TypeVar("T")
 

@@ -16,17 +16,6 @@ from typing import Any, Protocol, TypeVar
 
 from holon_actors.util.asyncio_private import enter_task, leave_task
 
-__all__ = [
-    "BeginsFirst",
-    "EagerTasks",
-    "HandlerTasks",
-    "SpareTasks",
-    "TaskStarter",
-    "cancelled_from_outside",
-    "steps_in",
-]
-
-
 T = TypeVar("T")
 
 Work = Coroutine[Any, Any, None]

@@ -22,8 +22,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
     from holon_actors.actors.kernel._rare import Rare
 
-__all__ = ["finish", "leave_instance", "reject_late", "release_callers"]
-
 
 def finish(cell: Cell) -> None:
     """End an actor: reject pending asks, notify watchers, and turn unread messages into dead

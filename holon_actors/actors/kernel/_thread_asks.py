@@ -26,18 +26,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel._system_base import SystemBase
     from holon_actors.actors.kernel.ref import ActorRef
 
-__all__ = [
-    "AskFuture",
-    "BlockedAsk",
-    "ask_in_task",
-    "gathered",
-    "limit_ask",
-    "post_ask",
-    "reject_anywhere",
-    "wait_for_answer",
-    "wait_for_future",
-]
-
 
 class AskFuture(Future[Any]):
     """The future of an ask. The asker may cancel it at any time, so an answer may come too late."""

@@ -33,8 +33,6 @@ from holon_actors.actors.kernel._thread_asks import BlockedAsk
 from holon_actors.actors.kernel.construction import Construction
 from holon_actors.actors.kernel.mailbox import Envelope, is_marker, is_own_message, opened
 
-__all__ = ["ThreadCell", "Threads"]
-
 
 class _Worker(pykka.ThreadingActor):
     """A thread that calls the functions sent to its inbox."""

@@ -27,9 +27,6 @@ from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.telemetry.tracer import Tracer, current_tracer
 from holon_actors.trace_context import TraceContext, current_trace
 
-__all__ = ["TracedCell", "TracedThreadCell", "handle", "record_message"]
-
-
 T = TypeVar("T")
 
 _LABELS_MAX = 10_000

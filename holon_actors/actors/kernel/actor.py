@@ -45,8 +45,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.placement.spec import Remote
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["Actor", "Cancellable", "ReceiveTimer", "Timer"]
-
 
 R = TypeVar("R")
 

@@ -14,8 +14,6 @@ from dataclasses import dataclass
 from holon_actors.actors.errors import InvalidAddress
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["Address", "check_name"]
-
 _SEGMENT = re.compile(r"[A-Za-z0-9_.~$@+:=-]{1,255}")
 _ADDRESS = re.compile(
     r"holon://(?P<system>[^/@#]+)(@(?P<endpoint>[^/#]+))?(?P<path>(/[^/#]+)+)(#(?P<uid>[0-9]{1,128}))?"

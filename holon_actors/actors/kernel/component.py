@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel.ref import ActorRef
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["ALWAYS_RESTART", "LIMITED_RESTARTS", "NEVER_RESTART", "Component"]
 
 _BACKOFF = Backoff(initial=0.01, max=1.0)
 

@@ -12,8 +12,6 @@ import threading
 from collections.abc import Callable
 from contextvars import ContextVar
 
-__all__ = ["Construction", "release_loop"]
-
 _running: ContextVar[Construction | None] = ContextVar("holon_construction", default=None)
 
 

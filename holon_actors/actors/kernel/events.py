@@ -25,24 +25,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
     from holon_actors.actors.system import ActorSystem
 
-__all__ = [
-    "ActorEvent",
-    "ActorFailed",
-    "ActorRestarted",
-    "ActorTerminated",
-    "BlockingHandler",
-    "DeadLetter",
-    "EventStream",
-    "Events",
-    "LateAnswer",
-    "LinkBusy",
-    "LinkDown",
-    "LinkResponsive",
-    "LinkUp",
-    "MailboxHighWater",
-    "Subscription",
-]
-
 
 class ActorEvent:
     """Base of all events. A subscription to it gets every event."""

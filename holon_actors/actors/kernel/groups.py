@@ -16,8 +16,6 @@ from holon_actors.actors.kernel.watchers import Watcher
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["Group", "GroupJoined", "GroupLeft", "GroupWatcher", "Groups"]
-
 
 @message(name="holon_actors.actors.groups.GroupJoined", aliases=("holon.GroupJoined",))
 class GroupJoined:

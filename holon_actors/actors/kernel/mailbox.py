@@ -24,30 +24,6 @@ from holon_actors.actors.kernel._gate import EXITS
 from holon_actors.errors import ConfigError
 from holon_actors.util.wire_names import wire_named
 
-__all__ = [
-    "Bounded",
-    "Envelope",
-    "Mailbox",
-    "OwnSource",
-    "Priority",
-    "Queue",
-    "QueueBase",
-    "Unbounded",
-    "capacity_of",
-    "enveloped",
-    "extract",
-    "in_any_order",
-    "is_marker",
-    "is_own_message",
-    "is_pooled",
-    "is_traced",
-    "make_queue",
-    "opened",
-    "put_marker",
-    "put_own",
-]
-
-
 # Message, sender, and the future that waits for the answer of an ask. A plain tuple, as it is made
 # for many messages. A message without sender and answer needs no envelope, unless it is a tuple or
 # None.

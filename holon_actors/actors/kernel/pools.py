@@ -46,7 +46,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.placement.spec import Remote
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["IDLE_CHECK_S", "PerNode", "PoolCell", "PoolRef", "Worker", "spawn_pool"]
 
 M_contra = TypeVar("M_contra", contravariant=True)
 

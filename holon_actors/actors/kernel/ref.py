@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["ActorRef", "DeadRef", "may_be_alive"]
 
 M_contra = TypeVar("M_contra", contravariant=True)
 R = TypeVar("R")

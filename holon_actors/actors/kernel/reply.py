@@ -11,8 +11,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
     from holon_actors.actors.kernel.mailbox import Envelope
 
-__all__ = ["DeferredReply"]
-
 
 class DeferredReply:
     """A handle to reply to one message, once, from `Actor.defer_reply`.

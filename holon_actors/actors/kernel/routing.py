@@ -20,8 +20,6 @@ from typing import Any, Literal, Protocol, TypeAlias, TypeVar
 from holon_actors.errors import ConfigError
 from holon_actors.util.random_source import RandomSource
 
-__all__ = ["HashRing", "Routing", "make_router"]
-
 Routing: TypeAlias = Literal[
     "round-robin", "least-loaded", "random", "consistent-hash", "broadcast"
 ]

@@ -10,8 +10,6 @@ from typing import Any
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["ChildFailed", "Drained", "PipeFailed", "ReceiveTimeout", "Signal", "Terminated"]
-
 
 class Signal:
     """Base of all signals, to distinguish signals from messages."""

@@ -9,8 +9,6 @@ from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._inspect import current_message, oldest_arrival, since
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["ActorSnapshot", "SystemStatistics", "take_snapshot"]
-
 
 @wire_named("holon_actors.actors.snapshot.SystemStatistics")
 @dataclass(frozen=True, slots=True)

@@ -20,20 +20,6 @@ from holon_actors.util.random_source import UniformSource
 from holon_actors.util.user_errors import add_note, safe_repr
 from holon_actors.util.wire_names import wire_named
 
-__all__ = [
-    "Backoff",
-    "Directive",
-    "FailureDecision",
-    "OneForAll",
-    "OneForOne",
-    "RestForOne",
-    "Strategy",
-    "allow_restart",
-    "check_shutdown",
-    "judge",
-    "judge_restart",
-]
-
 C = TypeVar("C")
 
 

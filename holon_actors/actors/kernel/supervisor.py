@@ -28,7 +28,6 @@ from holon_actors.util.wire_names import wire_named
 if TYPE_CHECKING:
     from holon_actors.actors.placement.spec import Remote
 
-__all__ = ["Child", "RestartType", "Supervisor"]
 
 RestartType: TypeAlias = Literal["permanent", "transient", "temporary"]
 

@@ -16,8 +16,6 @@ from holon_actors.actors.kernel.signals import Signal, Terminated
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.ref import ActorRef
 
-__all__ = ["EndWaiter", "Watcher", "reason_after_shutdown", "wait_stopped"]
-
 
 class Watcher:
     """Base of watchers that are no actors. Subclasses override `_signal`."""

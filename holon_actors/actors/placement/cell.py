@@ -29,8 +29,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.placement.spec import Remote
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["Pin", "RemoteCell", "check_remote"]
-
 
 class Pin(NamedTuple):
     """Ties a cell to one host. When that is lost or shuts down, the cell stops without a failure.

@@ -6,8 +6,6 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-__all__ = ["SLOW_S", "WINDOW_MAX", "WINDOW_MIN", "Loads", "Window"]
-
 WINDOW_MIN = 2  # one is handled while the next is on its way
 WINDOW_MAX = 256
 # Behind such a handler, more messages in flight gain nothing, and could be lost. It is a little

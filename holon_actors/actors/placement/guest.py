@@ -34,8 +34,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel.actor import Actor
     from holon_actors.actors.placement.guests import Guests
 
-__all__ = ["ORDERS", "Guest"]
-
 
 class _Answer:
     """Stands for the future of an ask at home. It has the methods that the kernel calls."""

@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel.actor import Actor
     from holon_actors.actors.remote.conversation import Conversation
 
-__all__ = ["Guests"]
 
 _CLASSES_MAX = 4_096  # that one peer may ask for
 

@@ -17,8 +17,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.placement.decisions import Loads
     from holon_actors.actors.remote.conversation import Conversation
 
-__all__ = ["HostLink"]
-
 
 class HostLink:
     """See the module. `node` is the host in the form of `Member.address`. The `listeners` are

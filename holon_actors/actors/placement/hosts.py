@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.placement.spec import Remote
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["Hosts"]
 
 _REDIAL_BEATS = 0.5
 _OBJECTIONS_MAX = 8  # in one warning

@@ -26,8 +26,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["Placement"]
-
 
 class RemotePoolCell(NodePoolCell):
     """A pool whose workers of class `cls` are remote children, each tied to its host."""

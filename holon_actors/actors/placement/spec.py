@@ -16,8 +16,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel.actor import Actor
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["Remote"]
-
 
 @wire_named("holon.Remote")
 @dataclass(frozen=True, init=False)

@@ -36,8 +36,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.placement.host_link import HostLink
     from holon_actors.actors.remote.conversation import Conversation
 
-__all__ = ["REPORTS", "Stay"]
-
 
 class Sender:
     """Adds messages to `window`, their futures to `asks`, and sends them. `on_unsent` is called

@@ -30,8 +30,6 @@ from holon_actors.actors.process import forkserver_process
 from holon_actors.actors.process.forkserver_process import CONNECT
 from holon_actors.interprocess.processes import end_with_parent, flush_output
 
-__all__ = ["BEGUN", "DUMP", "END", "EXITED", "RECORD", "START", "UNSTARTED", "main"]
-
 RECORD: Final = struct.Struct("<BQi")
 # To the fork server: start a process. With the descriptor of its link, and those for its standard
 # output and error, unless it shall have the fork server's.

@@ -40,8 +40,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.process.rpc import Handler
     from holon_actors.interprocess.log_records import Levels
 
-__all__ = ["ActorProcess"]
-
 
 # Bits for the actors that one process spawns, and for the processes that an actor has had. With
 # more than that, uids could collide with those of other actors.

@@ -36,8 +36,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.process.rpc import RpcConnection
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["ProcessCell"]
-
 
 _OF_KERNEL = (Signal, ActorEvent)  # not messages of the codec
 

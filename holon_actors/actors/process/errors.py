@@ -7,8 +7,6 @@ import signal
 from holon_actors.actors.errors import ActorError
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["ProcessDied", "ProcessStartError", "UnpicklableActor"]
-
 
 @wire_named("holon_actors.actors.process.errors.ProcessDied")
 class ProcessDied(ActorError, RuntimeError):

@@ -27,8 +27,6 @@ from holon_actors.actors.process.forkserver_process import connect, disconnect
 from holon_actors.actors.process.stack_dumps import StackDumps
 from holon_actors.interprocess.log_records import LogReceiver
 
-__all__ = ["ForkServer", "ProcessOwner"]
-
 _READ_RECORDS = 64
 # Descriptors in flight to the fork server: the kernel limits their number per user.
 _STARTING_MAX = 16

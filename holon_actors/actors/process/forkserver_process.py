@@ -25,16 +25,6 @@ from typing import Final
 
 from holon_actors.interprocess.processes import import_path
 
-__all__ = [
-    "CONNECT",
-    "ForkServerProcess",
-    "adopt",
-    "connect",
-    "disconnect",
-    "end_idle",
-    "inherited_state",
-]
-
 CONNECT: Final = struct.Struct("<i")  # the id of the process in which the system is
 
 # The fork server must find this package wherever the system has imported it from.

@@ -33,19 +33,6 @@ from holon_actors.interprocess.context_parts import code_dumps, code_pickler
 from holon_actors.interprocess.error_parts import error_text, pack_error, type_name, unpack_error
 from holon_actors.interprocess.module_places import PLACES, with_places
 
-__all__ = [
-    "SpawnSpec",
-    "packed_arguments",
-    "packed_error",
-    "packed_event",
-    "packed_spec",
-    "unpacked_arguments",
-    "unpacked_error",
-    "unpacked_event",
-    "unpacked_spec",
-]
-
-
 _TRACEBACK_CHARS = 16_000
 
 _REPR_CHARS = 1_000

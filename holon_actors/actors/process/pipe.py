@@ -17,8 +17,6 @@ from holon_transports import Buffer
 
 from holon_actors.interprocess.processes import FrameReader, framed
 
-__all__ = ["Pipe"]
-
 _READ_BYTES = 1 << 18
 # The send buffer to ask the kernel for, so that a large buffer takes few steps.
 _SOCKET_BYTES = 1 << 20

@@ -20,8 +20,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.process.rpc import RpcConnection
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["ProcessRef"]
-
 
 class ProcessRef(ActorRef[Any]):
     """A reference to an actor in another process, reached over a pipe.

@@ -16,8 +16,6 @@ from holon_actors.actors.process.pickling import unpacked_arguments
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["ProcessTable"]
-
 
 # What the actors in processes may call of their system.
 _CALLS: Final = frozenset(

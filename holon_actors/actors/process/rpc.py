@@ -43,8 +43,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
     from holon_actors.interprocess.log_records import LogSender
 
-__all__ = ["PendingReply", "ProcessAskerProxy", "RpcConnection"]
-
 
 # The limits are as large as memory allows, for one actor's traffic with a process of the same
 # machine.

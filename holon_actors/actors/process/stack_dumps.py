@@ -11,8 +11,6 @@ import asyncio
 import os
 from collections.abc import Callable
 
-__all__ = ["StackDumps"]
-
 _ANSWER_S = 1.0  # a suspended process does not answer
 _QUIET_S = 0.05  # an answer has no end mark; it ends with a pause of this length
 _READ_BYTES = 1 << 16

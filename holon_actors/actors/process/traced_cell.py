@@ -9,8 +9,6 @@ from __future__ import annotations
 from holon_actors.actors.kernel._traced import TracedCell
 from holon_actors.actors.process.cell import ProcessCell
 
-__all__ = ["TracedProcessCell"]
-
 
 class TracedProcessCell(TracedCell, ProcessCell):
     """The cell of a process actor whose messages may belong to a trace. It has no fields."""

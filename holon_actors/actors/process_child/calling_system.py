@@ -25,8 +25,6 @@ from holon_actors.actors.system import ActorSystem
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-__all__ = ["CallingSystem"]
-
 
 # The parts of `self.system` in the process of an actor. They belong to the system that has spawned
 # the actor, which makes the calls.

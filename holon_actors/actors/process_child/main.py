@@ -51,8 +51,6 @@ from holon_actors.interprocess.context_parts import set_variables
 from holon_actors.interprocess.log_records import LogSender
 from holon_actors.util.user_errors import safe_repr
 
-__all__ = ["run"]
-
 _REPR_CHARS = 1_000
 _BROKEN = 70  # exit status of a process that cannot go on; EX_SOFTWARE of sysexits.h
 

@@ -22,8 +22,6 @@ from holon_actors.actors.process import _protocol
 from holon_actors.actors.process.pipe import Pipe
 from holon_actors.actors.process.rpc import RpcConnection
 
-__all__ = ["ParentCalls", "Reply"]
-
 _REPLIES = (_protocol.ANSWER, _protocol.FAILURE)
 
 

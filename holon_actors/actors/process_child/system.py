@@ -44,16 +44,6 @@ from holon_actors.actors.process_child.parent_calls import ParentCalls
 from holon_actors.actors.system import ActorSystem
 from holon_actors.errors import ConfigError
 
-__all__ = [
-    "ChildCell",
-    "ChildPlatform",
-    "ChildSystem",
-    "ParentCell",
-    "ParentConnection",
-    "ParentRef",
-    "Upstream",
-]
-
 C = TypeVar("C")
 
 

@@ -13,8 +13,6 @@ from collections.abc import Callable
 from contextvars import Context
 from typing import Any
 
-__all__ = ["ReplyFuture", "deliver"]
-
 
 class ReplyFuture(asyncio.Future[Any]):
     """A future that one task awaits. `set_result_now` is `set_result` without a turn of the loop;

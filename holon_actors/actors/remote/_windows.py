@@ -19,9 +19,6 @@ from holon_transports.transport import Buffer
 from holon_actors.actors.remote.packets import Packet
 from holon_actors.actors.remote.settings import LinkSettings
 
-__all__ = ["Parcel", "ReceiveWindow", "SendWindow"]
-
-
 _SACK_BITS = 64
 # In-order packets after which an acknowledgement is sent at once.
 _ACK_EVERY = 8

@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation
     from holon_actors.actors.remote.node import Node
 
-__all__ = ["AddressChecks"]
 
 # Heartbeats between the checks of a link: doubled after each check, up to the maximum.
 _FIRST_BEATS = 2

@@ -12,8 +12,6 @@ from typing import Generic, TypeVar
 
 from holon_actors.actors.remote.errors import RemoteProtocolError
 
-__all__ = ["CompressionTable", "DecompressionTable"]
-
 T = TypeVar("T")
 
 

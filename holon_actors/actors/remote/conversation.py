@@ -44,8 +44,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.packets import Greeting
     from holon_actors.actors.remote.remote_ref import RemoteRef
 
-__all__ = ["Conversation", "Watches"]
-
 
 # With more own messages unacknowledged, replies count as users'. No protocol has that many in
 # flight: only a peer that keeps asking and does not acknowledge gets there.

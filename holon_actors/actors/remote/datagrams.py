@@ -27,7 +27,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation
     from holon_actors.actors.remote.packets import Packet
 
-__all__ = ["UNREAD_MAX", "DatagramRoute", "Datagrams"]
 
 _NAMES_BYTES = 8_192  # the limit for addresses elsewhere; they are kept in a table
 _LARGE = 1 << 17  # from this size on `tell` is used, as the codec does not copy the bytes

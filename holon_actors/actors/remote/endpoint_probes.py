@@ -20,8 +20,6 @@ from holon_actors.actors.remote.packets import Greeting, Packet
 if TYPE_CHECKING:
     from holon_actors.actors.remote.node import Node
 
-__all__ = ["EndpointProbes"]
-
 
 class _Probe(NamedTuple):
     channel: Channel

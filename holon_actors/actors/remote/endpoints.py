@@ -16,18 +16,6 @@ from holon_transports.socket_paths import absolute_endpoint
 
 from holon_actors.actors.errors import InvalidAddress
 
-__all__ = [
-    "CLIENT",
-    "absolute_url",
-    "checked_endpoint",
-    "endpoint_text",
-    "endpoint_url",
-    "findable_endpoint",
-    "named_peer",
-    "reachable",
-    "scheme_of",
-]
-
 CLIENT = "client"
 _SCHEMES = ("ipc", "inproc", "sim", "tcp", CLIENT)
 _EVERYWHERE = ("*", "0.0.0.0", "[::]")  # noqa: S104  # recognised, not bound to

@@ -9,26 +9,6 @@ from __future__ import annotations
 
 from typing import Final
 
-__all__ = [
-    "ANSWER",
-    "ASK",
-    "FAILURE",
-    "FLUSH",
-    "KILL",
-    "NAME",
-    "PART",
-    "PLACED",
-    "RUN",
-    "SEND",
-    "SPAWN",
-    "STOP",
-    "TELL",
-    "TERMINATED",
-    "TRACED",
-    "UNWATCH",
-    "WATCH",
-]
-
 TELL: Final = 0  # target, sender; the message
 ASK: Final = 1  # target, sender, ask, seconds left or None; the message
 # Target, sender, ask; the message. Answered when the mailbox has accepted it, with the number of

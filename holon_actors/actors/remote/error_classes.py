@@ -20,8 +20,6 @@ from holon_actors.typed_values.hints import hints_of, resolved_hints
 from holon_actors.util.lazy_names import load_own_classes
 from holon_actors.util.wire_names import former_names
 
-__all__ = ["STAND_IN", "allow_attribute_types", "find_class", "identity_of"]
-
 # Marks a class that was made for a stored exception.
 STAND_IN = "_holon_stand_in"
 

@@ -30,8 +30,6 @@ from holon_actors.util.tracebacks import application_frames
 from holon_actors.util.user_errors import traceback_entries
 from holon_actors.util.wire_names import former_names, other_spellings, stable_name
 
-__all__ = ["describe", "rebuild", "register_error", "remote_traceback"]
-
 E = TypeVar("E", bound=type[Exception])
 
 _TRACEBACK_CHARS = 16_000

@@ -31,8 +31,6 @@ from holon_actors.errors import builtin_base
 from holon_actors.interprocess import error_parts
 from holon_actors.util.secret_errors import without_secrets
 
-__all__ = ["RECORD", "Reader", "Record", "Writer", "record_of", "restored"]
-
 Record = dict[str, Any]
 
 _DETAILS_BYTES_MAX = 1024 * 1024  # for an exception and all that it contains

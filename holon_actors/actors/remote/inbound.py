@@ -32,7 +32,6 @@ from holon_actors.trace_context import TraceContext, current_trace
 if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation
 
-__all__ = ["Inbound"]
 
 # The errors that reading a malformed envelope raises.
 _MISSHAPEN = (TypeError, ValueError, IndexError, KeyError, OverflowError)

@@ -27,8 +27,6 @@ from holon_actors.actors.remote.send_pipeline import room_to_grant
 if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation
 
-__all__ = ["IncomingSends"]
-
 
 # Stands for a message in steps that send none.
 _NOTHING = object()

@@ -24,20 +24,6 @@ from holon_actors.actors.remote._windows import Parcel
 from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.settings import LinkSettings
 
-__all__ = [
-    "COMPLETE",
-    "MESSAGE_LIMITS",
-    "MORE_BYTES",
-    "MORE_VIEW",
-    "UNSPLIT_LIMITS",
-    "VALUE_LIMITS",
-    "Assembly",
-    "needs_parts",
-    "objection_unsplit",
-    "received_limits",
-    "split",
-]
-
 # What a part says of its last piece: its frame is complete, or continues in the next part. Such a
 # frame is joined to the type that its value needs, which saves a copy: `bytes`, or a writable view.
 COMPLETE: Final = 0

@@ -17,8 +17,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation
     from holon_actors.actors.remote.packets import Greeting, Packet
 
-__all__ = ["Link", "LinkTable"]
-
 
 class Link:
     """The link to the peer at `endpoint`."""

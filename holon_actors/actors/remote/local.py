@@ -13,8 +13,6 @@ from holon_actors.actors.kernel.watchers import Watcher
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["PathRef", "is_protected", "own_ref"]
-
 
 class PathRef(ActorRef[Any]):
     """A reference to whichever actor lives at a path when the reference is used. A watch is on the

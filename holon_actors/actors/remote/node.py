@@ -48,8 +48,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel._log import KernelLog
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["Node"]
-
 
 # The number of nodes whose lost links are remembered as reported.
 _DOWN_MAX = 4_096

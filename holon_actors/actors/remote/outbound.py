@@ -32,8 +32,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.remote_ref import RemoteRef
     from holon_actors.actors.remote.session import Session
 
-__all__ = ["CLOSED", "Outbound"]
-
 
 _TELL, _RUN = envelopes.TELL, envelopes.RUN
 # Messages, their sender, and their recipient.

@@ -23,8 +23,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation
     from holon_actors.actors.remote.node import Node
 
-__all__ = ["PacketReceiver"]
-
 
 class Admission:
     """The checks on an incoming HELLO."""

@@ -17,32 +17,6 @@ from holon_transports.transport import Buffer
 
 from holon_actors.actors.remote.errors import PacketError
 
-__all__ = [
-    "ACK",
-    "BAGGAGE",
-    "BYE",
-    "CAPABILITIES",
-    "DATA",
-    "DATAGRAM",
-    "GONE",
-    "GROUPS",
-    "HEAD_BYTES",
-    "HELLO",
-    "INVITES",
-    "PARTS",
-    "PLACEMENT",
-    "PROTOCOL",
-    "REFUSE",
-    "SEND_AHEAD",
-    "TRACES",
-    "WELCOME",
-    "Greeting",
-    "Packet",
-    "head",
-    "note",
-    "parse",
-]
-
 PROTOCOL: Final = 3
 
 # Capabilities, by which nodes of one protocol version tell each other what they know beyond it. A

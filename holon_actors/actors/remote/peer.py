@@ -6,8 +6,6 @@ from dataclasses import dataclass
 
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["Peer"]
-
 
 @wire_named("holon_actors.actors.remote.peer.Peer")
 @dataclass(frozen=True, slots=True)

@@ -23,16 +23,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
     from holon_actors.actors.remote.conversation import Conversation
 
-__all__ = [
-    "AskerProxy",
-    "OwnAskerProxy",
-    "Turns",
-    "WatcherProxy",
-    "is_own",
-    "is_undelivered",
-    "mark_undelivered",
-]
-
 
 _PROTOCOLS = ("holon.admin.", "holon.cluster.", "holon.mesh.", "holon.raft.", "holon.work.")
 

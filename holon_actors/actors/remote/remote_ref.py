@@ -23,8 +23,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation
     from holon_actors.actors.remote.node import Node
 
-__all__ = ["RemoteRef", "sends_copies"]
-
 
 class RemoteRef(ActorRef[Any]):
     """A reference to an actor of another node. It stays valid when the link is lost: the next

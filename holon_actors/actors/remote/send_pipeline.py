@@ -18,8 +18,6 @@ from __future__ import annotations
 
 from typing import Any
 
-__all__ = ["AHEAD_MAX", "NEVER_USED", "SendPipeline", "room_to_grant"]
-
 # The most messages to grant with one answer. More would save little, and the event loop does not
 # turn while a sender uses them.
 AHEAD_MAX = 256

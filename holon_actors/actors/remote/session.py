@@ -36,8 +36,6 @@ from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.packets import Greeting, Packet
 from holon_actors.actors.remote.settings import LinkSettings
 
-__all__ = ["Phase", "Session"]
-
 
 class Phase(enum.Enum):
     """The phases of a session."""

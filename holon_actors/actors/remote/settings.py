@@ -8,8 +8,6 @@ from dataclasses import dataclass
 from holon_actors.errors import ConfigError
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["HEARTBEAT_S", "LinkSettings", "checked_labels", "settled"]
-
 HEARTBEAT_S = 1.0
 
 

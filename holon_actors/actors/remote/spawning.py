@@ -23,17 +23,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.proxies import AskerProxy
     from holon_actors.actors.system import ActorSystem
 
-__all__ = [
-    "SpawnOrder",
-    "find_hosted",
-    "hosted_name",
-    "is_remotable",
-    "note_same_module",
-    "remotable",
-    "remotable_classes",
-    "spawn_for_peer",
-    "spawn_on",
-]
 
 A = TypeVar("A", bound=type[Actor])
 

@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation
     from holon_actors.actors.remote.remote_ref import RemoteRef
 
-__all__ = ["in_trace", "outside_traces", "tell_of", "with_trace"]
 
 _trace_here = current_trace.get
 

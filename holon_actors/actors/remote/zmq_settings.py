@@ -9,8 +9,6 @@ from holon_transports.zeromq import ZmqSettings
 from holon_actors.actors.remote.datagrams import UNREAD_MAX
 from holon_actors.actors.remote.settings import LinkSettings
 
-__all__ = ["zmq_settings"]
-
 # The longest time that one frame may take, in seconds: the largest frame at 75 Mbit/s.
 _FRAME_S = 30.0
 

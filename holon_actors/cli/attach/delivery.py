@@ -19,8 +19,6 @@ from holon_actors.cli.options.params import input_format_option, max_input_optio
 from holon_actors.cli.output.reporting import note
 from holon_actors.typed_values.json_values import exact_json
 
-__all__ = ["Message", "deliver", "message_options", "message_text", "read_message"]
-
 F = TypeVar("F", bound=Callable[..., Any])
 
 # Seconds for the way to the actor and back, in addition to the time that the actor has.

@@ -28,8 +28,6 @@ from holon_actors.cli.attach.targets import AttachTarget
 from holon_actors.cli.attach.views import as_data
 from holon_actors.errors import HolonError
 
-__all__ = ["Dump", "gather"]
-
 _FORMAT = 1
 _ACTORS_MAX = 10_000
 _DETAILS_MAX = 100

@@ -8,14 +8,6 @@ from __future__ import annotations
 from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
 
-__all__ = [
-    "Declined",
-    "NoSystem",
-    "NodeNotAnswering",
-    "NodeNotReached",
-    "SystemsAmbiguous",
-]
-
 
 @wire_named("holon_actors.cli.attach.errors.NoSystem")
 class NoSystem(HolonError, LookupError):

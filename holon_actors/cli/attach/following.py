@@ -17,8 +17,6 @@ from holon_actors.cli.attach.errors import NodeNotReached
 from holon_actors.cli.attach.targets import AttachTarget, find_target
 from holon_actors.errors import HolonError
 
-__all__ = ["FollowedSystem", "followed"]
-
 _PAUSE_S = 1.0
 _SMALL_REQUEST = ListActors("/system", "path", 0, 1, 1)
 

@@ -11,16 +11,6 @@ import click
 from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.options.params import DURATION, debug_option, json_option
 
-__all__ = [
-    "access_of",
-    "access_options",
-    "is_chosen",
-    "node_options",
-    "reach_options",
-    "sort_option",
-    "words_argument",
-]
-
 F = TypeVar("F", bound=Callable[..., Any])
 
 _TIMEOUT_S = 5.0

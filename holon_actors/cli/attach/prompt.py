@@ -22,8 +22,6 @@ from holon_actors.cli.input.prompt_lines import typed_lines
 from holon_actors.cli.output.reporting import report
 from holon_actors.cli.settings import Settings
 
-__all__ = ["LEAVE", "VERBS", "Prompt", "run_verb", "split_line"]
-
 # Verbs that are also commands of `holon`.
 VERBS = ("ls", "tree", "ps", "top", "tell", "ask", "stop", "trace", "dump")
 LEAVE = ("quit", "exit")

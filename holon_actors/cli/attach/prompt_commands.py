@@ -32,9 +32,6 @@ from holon_actors.cli.output.rows import rows_of
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import json_line
 
-__all__ = ["PROMPT_VERBS"]
-
-
 _TRANSIT_S = 2.0
 
 

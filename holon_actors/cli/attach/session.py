@@ -18,9 +18,6 @@ from holon_actors.cli.output.reporting import note, printable
 from holon_actors.cli.output.writing import json_line
 from holon_actors.cli.settings import Settings
 
-__all__ = ["confirmed", "run_attached", "yes_option"]
-
-
 F = TypeVar("F", bound=Callable[..., Any])
 
 T = TypeVar("T")

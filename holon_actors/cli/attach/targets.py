@@ -19,7 +19,6 @@ from holon_actors.cli.attach.errors import NoSystem, SystemsAmbiguous
 if TYPE_CHECKING:
     from holon_actors.actors.admin import LocalSystem
 
-__all__ = ["Access", "AttachTarget", "Words", "find_target", "no_more", "split_words"]
 
 _SOCKET = "unix://"
 _HOST_AND_PORT = re.compile(r"[^/\s]+:\d+")

@@ -17,8 +17,6 @@ from holon_actors.cli.attach.views import actors_text, detail_text, row_cells
 from holon_actors.cli.output.reporting import visible
 from holon_actors.errors import HolonError
 
-__all__ = ["TopApp"]
-
 Ask = Callable[[Any], Awaitable[Any]]
 
 _ROWS_MAX = 500

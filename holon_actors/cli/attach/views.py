@@ -16,20 +16,6 @@ from holon_actors.actors.admin import (
 )
 from holon_actors.cli.output.reporting import printable, visible
 
-__all__ = [
-    "actors_text",
-    "age_text",
-    "as_data",
-    "blocked_text",
-    "detail_text",
-    "event_text",
-    "record_text",
-    "row_cells",
-    "stack_text",
-    "table_cells",
-    "tree_text",
-]
-
 _MINUTE_S = 60
 _HOUR_S = 3_600
 _MS = 1e-3

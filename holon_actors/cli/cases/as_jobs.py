@@ -20,9 +20,6 @@ from holon_actors.flows import Flow
 from holon_actors.runtime import Engine
 from holon_actors.typed_values.to_json import plain
 
-__all__ = ["try_as_job"]
-
-
 _JOB = "test"
 
 

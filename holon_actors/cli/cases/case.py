@@ -19,16 +19,6 @@ from holon_actors.errors import ConfigError
 from holon_actors.typed_values.json_values import without_marks
 from holon_actors.typed_values.units import parse_duration
 
-__all__ = [
-    "AnyError",
-    "Case",
-    "ErrorPattern",
-    "judge_error",
-    "judge_result",
-    "parse_cases",
-    "select",
-]
-
 KEYS = frozenset({"name", "input", "expected", "error", "approx", "flow", "timeout", "events"})
 
 # The tolerance of `"approx": true`: six digits, as in most test frameworks.

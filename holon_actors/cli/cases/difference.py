@@ -12,8 +12,6 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Any
 
-__all__ = ["EXACT", "MISSING", "Difference", "Tolerance", "differences"]
-
 
 class _Missing:
     """Stands for a value that exists on one side only."""

@@ -16,8 +16,6 @@ from holon_actors.cli.output.reporting import printable
 from holon_actors.cli.output.writing import json_line
 from holon_actors.flows.json_input import UnknownKey
 
-__all__ = ["Outcome", "Status", "as_data", "as_junit", "as_lines", "counts"]
-
 Status = Literal["passed", "failed", "skipped"]
 
 VALUE_LIMIT = 300

@@ -21,8 +21,6 @@ from holon_actors.runtime import Engine
 from holon_actors.typed_values.json_values import without_marks
 from holon_actors.typed_values.to_json import plain
 
-__all__ = ["Suite", "run_suite"]
-
 # The reason why a case failed, and the differences; both are empty if it passed.
 Finding = tuple[str, list[Difference]]
 

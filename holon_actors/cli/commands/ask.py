@@ -11,8 +11,6 @@ from holon_actors.cli.formats import Format
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.writing import render, terminal_width
 
-__all__ = ["command"]
-
 
 @click.command(name="ask", cls=DetailedCommand, epilog="JSON of `ask`: the reply itself.")
 @words_argument("[ENDPOINT] PATH MESSAGE")

@@ -20,8 +20,6 @@ from holon_actors.cli.output.writing import json_line
 from holon_actors.cli.settings import Settings
 from holon_actors.errors import HolonError
 
-__all__ = ["command"]
-
 COMPLETION_S = 1.0
 COMPLETIONS_MAX = 1_000
 

@@ -17,8 +17,6 @@ from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import json_line
 
-__all__ = ["command"]
-
 _EPILOG = """
 JSON of `bench`: a list of measurements with `name`, `per_second`, `limit_name`, `limit_per_second`,
 `ratio`.

@@ -22,8 +22,6 @@ from holon_actors.mesh.messages import CallFlow
 from holon_actors.serving import StreamNeeded
 from holon_actors.typed_values.json_values import exact_json, is_exact, without_marks
 
-__all__ = ["command"]
-
 _EPILOG = """
 This command does not load your code, so the node matches each NAME=VALUE to a parameter, and an
 unknown name fails the call. A bare number, `true` or `false` is never a string. Write `year=2024`

@@ -19,8 +19,6 @@ from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import json_line
 from holon_actors.cli.servers.local_cluster import LocalCluster, Member
 
-__all__ = ["command"]
-
 F = TypeVar("F", bound=Callable[..., Any])
 
 _EPILOG = """

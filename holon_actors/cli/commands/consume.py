@@ -21,8 +21,6 @@ from holon_actors.flows.resources import Resource
 if TYPE_CHECKING:
     from holon_actors.integrations.consuming.settings import FormatName
 
-__all__ = ["command"]
-
 
 @click.command(
     name="consume",

@@ -21,8 +21,6 @@ from holon_actors.cli.servers.serving import Announcement, ServingOptions, serve
 from holon_actors.distributed import Consensus, Coordinator
 from holon_actors.mesh.balancing import StrategyName
 
-__all__ = ["command"]
-
 # Objects between two garbage collections. Those of a job outlive the usual 700, and would be
 # examined again and again. No code of the user's runs in this process.
 _YOUNG_OBJECTS = 50_000

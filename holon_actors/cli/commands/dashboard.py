@@ -20,7 +20,6 @@ from holon_actors.cli.servers.serving import Announcement, ServingOptions, serve
 if TYPE_CHECKING:
     from holon_actors.viz.dashboard import Dashboard
 
-__all__ = ["command"]
 
 PORT = 3400
 

@@ -29,8 +29,6 @@ from holon_actors.flows.shape import is_generator
 from holon_actors.runtime.workload import without_engine
 from holon_actors.viz import Recording
 
-__all__ = ["command"]
-
 _EPILOG = """
 --timeout limits the time that the flow runs without pausing. The exit codes are those of `holon
 run`. Without a terminal, the first command that fails ends the session with its code.

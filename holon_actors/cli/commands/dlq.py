@@ -24,7 +24,6 @@ from holon_actors.cli.output.writing import json_line, terminal_width
 if TYPE_CHECKING:
     from holon_actors.integrations.consuming.letters import DeadLetter, DeadLetters
 
-__all__ = ["command"]
 
 Letter = dict[str, Any]  # as in the JSON output
 

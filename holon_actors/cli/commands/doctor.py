@@ -13,8 +13,6 @@ from holon_actors.cli.options.params import debug_option, json_option
 from holon_actors.cli.output.reporting import printable
 from holon_actors.cli.output.writing import data_only_stdout, json_line
 
-__all__ = ["command"]
-
 MARKS = {"ok": "ok", "absent": "-", "broken": "BROKEN"}
 
 

@@ -20,8 +20,6 @@ from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.writing import check_writable, json_line, write_file
 
-__all__ = ["command"]
-
 
 @click.command(
     name="dump", cls=DetailedCommand, epilog="JSON of `dump`: `file`, `nodes`, `missing`."

@@ -20,7 +20,6 @@ from holon_actors.cli.servers.served_flows import loaded_entities
 if TYPE_CHECKING:
     from holon_actors.cli.stored_entities import StoredEntities
 
-__all__ = ["command"]
 
 # The words that follow each verb.
 VERBS = {

@@ -16,8 +16,6 @@ from holon_actors.cli.output.writing import json_line
 from holon_actors.cli.servers.served_flows import loaded_entities, loaded_schedules
 from holon_actors.flows.loading_errors import NoFlows
 
-__all__ = ["command"]
-
 _EPILOG = """
 JSON of `inspect`: `target`, and `flows` with `name`, `flow_name`, `description`, `tags`, `version`,
 `signature`, `is_async`, `pure`, `idempotent`, `isolation`, `max_concurrency`, `global_concurrency`,

@@ -59,7 +59,6 @@ if TYPE_CHECKING:
 
     _Action = Callable[[StoredJobs], Awaitable[None]]
 
-__all__ = ["command", "patience_of", "print_result"]
 
 BAR_S = 0.2
 # The words that follow each verb.

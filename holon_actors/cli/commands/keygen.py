@@ -13,8 +13,6 @@ from holon_actors.cli.options.params import debug_option, json_option
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.writing import json_line
 
-__all__ = ["command"]
-
 
 @click.command(
     name="keygen",

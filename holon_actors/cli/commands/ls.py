@@ -29,8 +29,6 @@ from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import json_line
 from holon_actors.errors import HolonError
 
-__all__ = ["command"]
-
 TOP = "/user"
 LIMIT = 10_000
 VERSION_S = 2.0  # the longest wait for a version: a frozen system must not hold up the list

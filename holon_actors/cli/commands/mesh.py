@@ -21,8 +21,6 @@ from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import json_line, terminal_width
 from holon_actors.errors import HolonError
 
-__all__ = ["command"]
-
 _EPILOG = """
 JSON of `mesh`: `node`, `instance`, `ready`, `flows`, and `services` with `name`, `versions`,
 `calls`, `failed`, `in_flight`, `p50`, `p99`, `endpoints`.

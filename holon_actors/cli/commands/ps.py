@@ -23,8 +23,6 @@ from holon_actors.cli.output.reporting import visible
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import json_line, terminal_width
 
-__all__ = ["command"]
-
 SORTS = ("path", "depth", "age", "busy", "processed", "restarts")
 
 _EPILOG = """

@@ -32,8 +32,6 @@ from holon_actors.distributed.consensus.wire.requests import (
     TakeSnapshot,
 )
 
-__all__ = ["command"]
-
 Words = tuple[str, ...]
 
 # For changes that wait until a member has caught up.

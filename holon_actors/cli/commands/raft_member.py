@@ -38,8 +38,6 @@ from holon_actors.distributed.consensus.core.reasons import (
 from holon_actors.distributed.consensus.errors import ChangeRefused
 from holon_actors.distributed.consensus.wire.requests import objection_to
 
-__all__ = ["MemberAddress", "run_at_leader", "run_on_member"]
-
 T = TypeVar("T")
 Words: TypeAlias = tuple[str, ...]
 

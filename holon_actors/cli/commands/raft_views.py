@@ -6,8 +6,6 @@ from typing import Any
 
 from holon_actors.cli.output.reporting import visible
 
-__all__ = ["log_rows", "member_rows", "status_text", "without_type"]
-
 _TEXT_MAX = 100
 
 

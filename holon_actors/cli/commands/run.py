@@ -46,8 +46,6 @@ from holon_actors.flows import Flow, as_caller
 from holon_actors.flows.shape import is_generator
 from holon_actors.runtime import Span
 
-__all__ = ["command"]
-
 _OF_THIS_PROCESS = frozenset(
     {"cpu", "isolation", "max_concurrency", "memory", "report", "retries", "trace", "trace_file"}
 )

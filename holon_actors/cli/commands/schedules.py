@@ -27,7 +27,6 @@ from holon_actors.flows.schema import ExternalInput
 if TYPE_CHECKING:
     from holon_actors.durable import Schedule
 
-__all__ = ["command"]
 
 # The words that follow each verb.
 _VERBS = {"list": ("[PREFIX]",), "put": ("NAME", "FLOW"), "delete": ("NAME",)}

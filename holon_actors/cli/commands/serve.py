@@ -49,7 +49,6 @@ if TYPE_CHECKING:
     from holon_actors.cli.servers.server_group import ServerGroup
     from holon_actors.durable import DurableEngine
 
-__all__ = ["command"]
 
 _EPILOG = """
 A flow is served under the name that you set with `name=`, or else under its name in the file.

@@ -12,8 +12,6 @@ from holon_actors.cli.attach.targets import no_more, split_words
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.writing import json_line
 
-__all__ = ["command"]
-
 TRANSIT_S = 2.0
 
 

@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from holon_actors.durable.admin import CopyReport
     from holon_actors.storage.copy_support import CopyableStore
 
-__all__ = ["command"]
 
 _HOW_TO_CONTINUE = (
     "The target is an incomplete copy, which Holon does not open: run this command again with"

@@ -47,7 +47,6 @@ from holon_actors.flows.schema import ExternalInput
 if TYPE_CHECKING:
     from holon_actors.durable.client import SubmitOptions
 
-__all__ = ["command"]
 
 _OF_COORDINATOR = ("each", "keep_going", "partition", "reduce", "wait_for_workers", *KEY_OPTIONS)
 

@@ -14,8 +14,6 @@ from holon_actors.cli.formats import Format
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.writing import json_line
 
-__all__ = ["command"]
-
 
 @click.command(name="tell", cls=DetailedCommand, epilog="JSON of `tell`: `told`, with the path.")
 @words_argument("[ENDPOINT] PATH MESSAGE")

@@ -33,8 +33,6 @@ from holon_actors.cli.output.progress import progress_bar
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.writing import check_writable, data_only_stdout, json_line, write_file
 
-__all__ = ["command"]
-
 _EPILOG = """
 In TOML, name the list `cases`. In CSV, each field is a column, empty cells are omitted, and `input`
 and `expected` are JSON or plain text.

@@ -19,8 +19,6 @@ from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import json_line
 from holon_actors.errors import MissingExtra
 
-__all__ = ["command"]
-
 SORTS = ("depth", "age", "busy", "processed", "restarts", "path")
 ROWS = 40
 

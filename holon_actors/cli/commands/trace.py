@@ -29,8 +29,6 @@ from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.writing import json_line
 from holon_actors.errors import HolonError
 
-__all__ = ["command"]
-
 READ_EVERY_S = 0.1
 END_S = 1.0
 TOP = "/user"

@@ -13,8 +13,6 @@ from holon_actors.cli.attach.views import as_data, tree_text
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.writing import json_line
 
-__all__ = ["command"]
-
 
 @click.command(name="tree", cls=DetailedCommand, epilog="JSON of `tree`: as for `holon ls`.")
 @words_argument("[ENDPOINT] [PATH]")

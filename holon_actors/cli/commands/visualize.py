@@ -15,8 +15,6 @@ from holon_actors.cli.options.params import flow_argument, input_option
 from holon_actors.cli.output.writing import check_writable, emit
 from holon_actors.viz.graph import Format, render, visualize
 
-__all__ = ["command"]
-
 Words = tuple[str, ...]
 
 _EPILOG = """

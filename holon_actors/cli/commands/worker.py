@@ -52,7 +52,6 @@ if TYPE_CHECKING:
     from holon_actors.cli.servers.durable_file import DurableFile
     from holon_actors.cli.servers.served_process import ServedProcess
 
-__all__ = ["command"]
 
 _OF_STORE = ("exclusive", "processes", "watchdog_timeout", "reload")
 

@@ -17,8 +17,6 @@ from holon_actors.cli.output.writing import check_writable, json_line, write_fil
 from holon_actors.typed_values.json_values import exact_json, exact_value, with_marks
 from holon_actors.viz import Recording
 
-__all__ = ["HELP", "LEAVE", "Answer", "Commands", "verb_of"]
-
 LEAVE = "quit"
 HELP = {
     "step": "run the current node and pause at the next one",

@@ -18,8 +18,6 @@ from holon_actors.flows import Flow, coerce_input
 from holon_actors.typed_values.units import parse_size
 from holon_actors.viz import Breakpoint, DebugState, RecordedRun, Recording
 
-__all__ = ["LiveRun"]
-
 _MAX_INPUT = parse_size("64MB")
 _END_S = 3.0  # for a cancelled flow to end
 _CONDITION = re.compile(r"(?:^|\s)(?:if|when)(?:\s+|$)")

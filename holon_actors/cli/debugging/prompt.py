@@ -25,8 +25,6 @@ from holon_actors.cli.output.writing import data_only_stdout, json_line
 from holon_actors.cli.settings import Settings
 from holon_actors.runtime.outcomes import error_of_run
 
-__all__ = ["DebugPrompt"]
-
 
 class DebugPrompt:
     """Runs lines as commands, and prints their answers on stdout."""

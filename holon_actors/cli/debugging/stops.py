@@ -10,9 +10,6 @@ from holon_actors.cli.output.reporting import shortened, visible
 from holon_actors.cli.output.writing import json_line
 from holon_actors.viz import DebugState, Playback, RecordedRun, Recording
 
-__all__ = ["RecordedFlow", "Stop", "run_line"]
-
-
 _WIDTH = 100
 
 

@@ -13,8 +13,6 @@ from collections.abc import Iterator
 
 from holon_actors.cli.errors import InputRejected
 
-__all__ = ["parse_csv"]
-
 _DELIMITERS = {",": "comma", ";": "semicolon", "\t": "tab", "|": "bar"}
 _SEP_LINE = re.compile(r'"?sep=(.)"?\s*\r?\n', re.IGNORECASE)  # written by and for Excel
 _NUMBER = re.compile(r"\s*[-+]?\d+([.,]\d+)?\s*", re.ASCII)

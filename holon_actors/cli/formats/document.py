@@ -13,8 +13,6 @@ from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.formats.encoding import decode_text, decompress
 from holon_actors.cli.formats.json_text import parse_json, parse_json_lines
 
-__all__ = ["FORMATS", "Document", "Format", "format_of", "parse_text", "text_of"]
-
 Format = Literal["json", "jsonl", "csv", "yaml", "toml"]
 FORMATS: tuple[Format, ...] = get_args(Format)
 

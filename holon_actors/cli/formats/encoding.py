@@ -11,8 +11,6 @@ import zlib
 
 from holon_actors.cli.errors import InputRejected
 
-__all__ = ["decode_text", "decompress", "too_large"]
-
 _GZIP = b"\x1f\x8b"
 _GZIP_FORMAT = 31  # of zlib's `wbits`: the largest window, with gzip's header
 _UTF_8_HINT = "save it as UTF-8"

@@ -16,9 +16,6 @@ from typing import Any, NoReturn
 from holon_actors.cli.errors import InputRejected
 from holon_actors.typed_values.json_values import mark_bytes, read_float
 
-__all__ = ["number_reader", "parse_json", "parse_json_lines", "parse_toml"]
-
-
 # What people and other programs write that is not JSON, and what to tell them.
 _HINTS = {
     ("//", "/*", "#"): "JSON has no comments",

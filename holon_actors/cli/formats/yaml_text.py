@@ -17,8 +17,6 @@ from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.formats.json_text import number_reader
 from holon_actors.errors import MissingExtra
 
-__all__ = ["parse_yaml"]
-
 _CONSTANTS = {
     **dict.fromkeys(("", "~", "null", "Null", "NULL"), None),
     **dict.fromkeys(("true", "True", "TRUE"), True),

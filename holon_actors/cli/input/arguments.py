@@ -27,8 +27,6 @@ from holon_actors.flows.inputs import parameters_of
 from holon_actors.flows.json_input import FittedInput, InputTypes
 from holon_actors.flows.secret_input import takes_secrets
 
-__all__ = ["FlowInput", "data_of", "inline_document"]
-
 _ABSENT = object()  # in place of a cell that is left out
 _INLINE = "inline input"
 _NUMBER_STARTS = frozenset("-0123456789")

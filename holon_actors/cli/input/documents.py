@@ -11,8 +11,6 @@ from pathlib import Path
 from holon_actors.cli.errors import InputMissing, InputRejected
 from holon_actors.cli.formats import Document, Format, format_of, parse_text, text_of, too_large
 
-__all__ = ["is_file", "looks_like_file", "read_bytes", "read_document", "read_file", "read_stdin"]
-
 _FORMAT_HINT = "; if the format is not JSON, specify it with --input-format"
 
 

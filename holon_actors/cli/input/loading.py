@@ -17,18 +17,6 @@ from holon_actors.flows.inputs import NO_INPUT, parameters_of
 from holon_actors.flows.loading import _load, load_function
 from holon_actors.flows.resources import Resource
 
-__all__ = [
-    "autouse_resources",
-    "input_when_none_given",
-    "load_all",
-    "load_for",
-    "load_one",
-    "load_public",
-    "modules_in",
-    "names_flow",
-    "public_values",
-]
-
 _NOT_IMPORTED = re.compile(r"__main__|tests|test_.*|conftest")
 
 

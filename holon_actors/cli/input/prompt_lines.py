@@ -6,8 +6,6 @@ from collections.abc import Callable, Iterator, Sequence
 
 import click
 
-__all__ = ["Complete", "typed_lines"]
-
 # Takes the line before the word that is being typed, and the word; returns words that begin so.
 Complete = Callable[[str, str], Sequence[str]]
 

@@ -22,9 +22,6 @@ from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.flows.json_input import FittedInput, UnknownKey
 from holon_actors.flows.named_texts import PADDING, read_named_texts
 
-__all__ = ["input_of", "read_values", "untyped_input_of"]
-
-
 _EXPECTED = "pass a JSON list, JSON Lines or CSV as --input"
 _ONE_ITEM = "the list is one item of JSON Lines; for its elements, pass --input-format json"
 

@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from holon_actors.cli.servers.serving import Server
     from holon_actors.integrations.consuming.letters import DeadLetters
 
-__all__ = ["BROKERS", "Broker", "Source", "consumer_options", "source_of", "source_options"]
 
 F = TypeVar("F", bound=Callable[..., Any])
 AddOption = Callable[[Any], Any]

@@ -17,18 +17,6 @@ from holon_actors.cli.options.params import DURATION
 if TYPE_CHECKING:
     from holon_actors.cli.attach.connection import Access
 
-__all__ = [
-    "JobTarget",
-    "addresses_of",
-    "check_each",
-    "each_options",
-    "elsewhere_options",
-    "job_options",
-    "naming_key_options",
-    "on_option",
-    "peer_arguments",
-    "peer_options",
-]
 
 F = TypeVar("F", bound=Callable[..., Any])
 

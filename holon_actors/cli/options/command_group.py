@@ -8,8 +8,6 @@ import click
 
 from holon_actors.cli.errors import CommandMissing
 
-__all__ = ["CommandGroup", "DetailedCommand"]
-
 
 class DetailedCommand(click.Command):
     """A command whose epilog has a heading, so that it does not read as more options."""

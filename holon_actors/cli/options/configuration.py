@@ -14,8 +14,6 @@ import click
 
 from holon_actors.cli.errors import InputRejected
 
-__all__ = ["SECRETS", "VARIABLES", "config_option", "option", "strongest"]
-
 F = TypeVar("F", bound=Callable[..., Any])
 
 # Chosen one by one. For a service called "holon-node" Kubernetes sets HOLON_NODE_PORT, and others

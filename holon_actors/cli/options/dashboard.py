@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from holon_actors.cli.options.durable import StoreSettings
     from holon_actors.storage.store import Store
 
-__all__ = ["DashboardOptions", "dashboard_of", "dashboard_options"]
 
 F = TypeVar("F", bound=Callable[..., Any])
 _HOST = "127.0.0.1"

@@ -12,19 +12,6 @@ from click.core import ParameterSource
 from holon_actors.cli.options.configuration import VARIABLES, option, strongest
 from holon_actors.cli.options.params import DURATION
 
-__all__ = [
-    "KEY_OPTIONS",
-    "NEEDS_STORE",
-    "NOT_WITH_STORE",
-    "StoreSettings",
-    "engine_options",
-    "hide_store",
-    "reject",
-    "settings_of",
-    "store_option",
-    "store_or_coordinator",
-]
-
 F = TypeVar("F", bound=Callable[..., Any])
 StoreSettings = dict[str, Any]  # keyword arguments of `DurableEngine`
 

@@ -16,7 +16,6 @@ if TYPE_CHECKING:
 
     from holon_actors.serving import IdempotencyStore
 
-__all__ = ["store_of", "store_option"]
 
 F = TypeVar("F", bound=Callable[..., Any])
 

@@ -19,7 +19,6 @@ if TYPE_CHECKING:
 else:  # older versions of click have no generic class
     TimeType = click.ParamType
 
-__all__ = ["DELAY", "FILTERS", "FILTER_FLAGS", "filter_of", "filter_options", "only_value"]
 
 F = TypeVar("F", bound=Callable[..., Any])
 

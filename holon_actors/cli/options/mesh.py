@@ -19,7 +19,6 @@ if TYPE_CHECKING:
 
     from holon_actors.mesh import Discovery
 
-__all__ = ["curve_of", "discovery_of", "heartbeat_option", "node_options"]
 
 F = TypeVar("F", bound=Callable[..., Any])
 

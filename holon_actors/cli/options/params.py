@@ -14,21 +14,6 @@ import click
 from holon_actors.cli.settings import Settings
 from holon_actors.errors import ConfigError
 
-__all__ = [
-    "DURATION",
-    "HOST_PORT",
-    "SIZE",
-    "debug_option",
-    "flow_argument",
-    "input_format_option",
-    "input_option",
-    "interval_option",
-    "json_option",
-    "max_input_option",
-    "plan_options",
-    "timeout_option",
-]
-
 if TYPE_CHECKING:
     IntType = click.ParamType[int]
     FloatType = click.ParamType[float]

@@ -15,7 +15,6 @@ from holon_actors.cli.options.params import DURATION
 if TYPE_CHECKING:
     from holon_actors.cli.options.dashboard import DashboardOptions
 
-__all__ = ["check_shared_store", "process_options", "run_reloading", "watchdog_s_of"]
 
 F = TypeVar("F", bound=Callable[..., Any])
 

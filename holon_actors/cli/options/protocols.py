@@ -17,7 +17,6 @@ if TYPE_CHECKING:
     from holon_actors.cli.servers.certificates import ServerCertificates
     from holon_actors.cli.servers.served_process import ServedProcess
 
-__all__ = ["ProtocolOptions", "protocol_options"]
 
 F = TypeVar("F", bound=Callable[..., Any])
 Address = tuple[str, int]

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-__all__ = ["tokens_of"]
-
 
 def tokens_of(text: str | None) -> list[str]:
     """Return the tokens, which commas or line breaks separate. Among several lines, one that starts

@@ -12,8 +12,6 @@ import click
 from holon_actors.cli.options.params import DURATION
 from holon_actors.flows import ISOLATIONS
 
-__all__ = ["label_option", "uvloop_option", "wait_for_workers_option", "worker_options"]
-
 F = TypeVar("F", bound=Callable[..., Any])
 
 

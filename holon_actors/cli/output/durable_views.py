@@ -15,7 +15,6 @@ from holon_actors.util.progress_values import shown_progress
 if TYPE_CHECKING:
     from holon_actors.durable.admin import CheckReport
 
-__all__ = ["check_text", "details_text", "jobs_text"]
 
 _STEPS_SHOWN = 200
 _CELL_SHOWN = 40  # characters

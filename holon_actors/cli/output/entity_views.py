@@ -21,17 +21,6 @@ from holon_actors.durable.admin import (
     TypeInfo,
 )
 
-__all__ = [
-    "check_text",
-    "details_data",
-    "details_text",
-    "dropped_data",
-    "dropped_text",
-    "event_line",
-    "list_text",
-    "types_text",
-]
-
 _MESSAGE_SHOWN = 200  # characters
 _PROBLEMS_SHOWN = 100
 

@@ -11,8 +11,6 @@ from holon_actors.flows import Flow, FlowGraph
 from holon_actors.flows.requirements import labels_of
 from holon_actors.flows.stages import is_durable, summary_of
 
-__all__ = ["GraphSummary", "Inspection", "inspect_flow"]
-
 
 @dataclass(frozen=True, kw_only=True)
 class GraphSummary:

@@ -10,17 +10,6 @@ from holon_actors.cli.output.reporting import printable, visible
 from holon_actors.cli.output.table import table_text
 from holon_actors.distributed import JobDetails, JobInfo, JobTrace, LogLine
 
-__all__ = [
-    "details_text",
-    "field_lines",
-    "job_rows",
-    "log_lines",
-    "log_text",
-    "time_text",
-    "took_s",
-    "trace_text",
-]
-
 _LOG_SHOWN = 10  # lines, with the details of a job
 _YEAR_10000 = 253_402_300_800
 

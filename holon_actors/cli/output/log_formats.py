@@ -7,8 +7,6 @@ import time
 
 from holon_actors.cli.output.writing import json_line
 
-__all__ = ["JsonLines", "TextLines", "log_line"]
-
 
 class TextLines(logging.Formatter):
     """Indents all lines of a record but the first, so that no text in it looks like a record."""

@@ -16,8 +16,6 @@ from holon_actors.cli.output.reporting import note
 from holon_actors.cli.settings import Settings
 from holon_actors.interprocess.log_setup import enable_own_loggers
 
-__all__ = ["only_errors", "readable_logs"]
-
 LIBRARY = "holon_actors"
 
 

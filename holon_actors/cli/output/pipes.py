@@ -15,8 +15,6 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from typing import TextIO
 
-__all__ = ["kept_stdout", "until_stdout_closes", "write_stdout"]
-
 
 @contextmanager
 def kept_stdout() -> Iterator[TextIO]:

@@ -22,8 +22,6 @@ from holon_actors.errors import HolonError
 from holon_actors.util.failed_task import failed_task_of
 from holon_actors.util.secret_errors import without_secrets
 
-__all__ = ["note", "printable", "report", "shortened", "visible"]
-
 MESSAGE_LIMIT = 2_000
 
 

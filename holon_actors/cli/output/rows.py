@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, TypeAlias
 
-__all__ = ["Row", "is_table", "rows_of"]
-
 Row: TypeAlias = Mapping[str, Any]
 
 

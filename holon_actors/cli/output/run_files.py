@@ -15,8 +15,6 @@ from holon_actors.cli.execution import FinishedRun
 from holon_actors.cli.output.writing import check_writable, write_file
 from holon_actors.runtime import Engine
 
-__all__ = ["RunFiles", "run_files_options"]
-
 F = TypeVar("F", bound=Callable[..., Any])
 FORMATS = (".html", ".json", ".txt")
 

@@ -25,8 +25,6 @@ from holon_actors.distributed.consensus.wire.requests import Describe
 from holon_actors.viz.drawing import Drawing
 from holon_actors.viz.system_drawing import draw_actors, draw_node, draw_raft
 
-__all__ = ["actors", "mesh", "raft"]
-
 _ACTORS_MAX = 1_000
 _PARENTS_MAX = 100  # each takes a request
 

@@ -10,8 +10,6 @@ from holon_actors.cli.output.reporting import visible
 from holon_actors.cli.output.rows import Row
 from holon_actors.cli.output.writing import json_line
 
-__all__ = ["table_text"]
-
 # The width of tables in files and pipes, where nothing is cut off.
 UNBOUNDED_WIDTH = 10_000
 

@@ -24,17 +24,6 @@ from holon_actors.cli.output.rows import is_table, rows_of
 from holon_actors.typed_values.json_values import escape_bytes, with_marks
 from holon_actors.typed_values.to_json import plain
 
-__all__ = [
-    "Format",
-    "check_writable",
-    "data_only_stdout",
-    "emit",
-    "json_line",
-    "render",
-    "terminal_width",
-    "write_file",
-]
-
 Format = Literal["auto", "json", "table"]
 
 STDOUT_FD = 1

@@ -14,8 +14,6 @@ from holon_actors import mesh
 from holon_actors.actors import ActorSystem, ClusterUnreachable, NodeUnreachable
 from holon_actors.actors.remote.endpoints import endpoint_url
 
-__all__ = ["ActorHost", "in_cluster"]
-
 _JOIN_BEATS = 3  # the timeout of a join
 
 _logger = logging.getLogger("holon_actors")

@@ -17,8 +17,6 @@ from typing import Any, Generic, TypeVar
 from holon_actors.cli.servers.logs import notice
 from holon_actors.errors import MissingExtra
 
-__all__ = ["ServerCertificates", "client_context", "renewed_client_context", "server_context"]
-
 T = TypeVar("T")
 
 _NO_PASSWORD = ""  # else OpenSSL would ask at the terminal

@@ -23,8 +23,6 @@ from holon_actors.flows.resources import Resource
 from holon_actors.flows.stages import is_durable
 from holon_actors.typed_values.setting_checks import require
 
-__all__ = ["DurableFile", "load_durable"]
-
 
 @dataclass(frozen=True)
 class DurableFile:

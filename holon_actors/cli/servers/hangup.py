@@ -11,8 +11,6 @@ from types import FrameType
 
 from holon_actors.cli.servers.logs import notice
 
-__all__ = ["hold_hangups", "surviving_hangups"]
-
 _NOTICE = "SIGHUP: continuing with the same code and options; only `--processes` reloads"
 
 

@@ -20,19 +20,6 @@ from enum import Enum, auto
 
 from holon_actors.util.watchdog_pipe import report_to_watchdog, set_watchdog_pipe, watchdog_pipe
 
-__all__ = [
-    "ALL_STACKS",
-    "CHECK_S",
-    "CLOSE_S",
-    "LOOP_STACK",
-    "VARIABLE",
-    "Verdict",
-    "Watchdog",
-    "connect_to_watchdog",
-    "heartbeats",
-]
-
-
 CHECK_S = 0.5  # between two checks, and between two heartbeats
 CLOSE_S = 40.0  # beyond the drain, for resources to close
 # A longer gap between two checks counts as this much: the supervisor was suspended, and probably

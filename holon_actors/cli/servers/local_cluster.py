@@ -28,8 +28,6 @@ from holon_actors.cli.errors import ClusterNotFound, ClusterNotStarted
 from holon_actors.cli.options.configuration import VARIABLES
 from holon_actors.cli.options.dashboard import DashboardOptions
 
-__all__ = ["LocalCluster", "Member"]
-
 _POLL_S = 0.05
 _STDERR = 2
 _KILLED_S = 10.0

@@ -32,7 +32,6 @@ from holon_actors.util.tracebacks import application_frames
 if TYPE_CHECKING:
     from holon_actors.cli.servers.serving import ServingOptions
 
-__all__ = ["LOG_OPTIONS", "notice", "server_logging"]
 
 LEVELS = ("debug", "info", "warning", "error")
 

@@ -29,8 +29,6 @@ from holon_actors.storage.addresses import store_at
 from holon_actors.viz.dashboard import Dashboard
 from holon_actors.viz.dashboard.routes import OwnSystem, RequestRefused, Source
 
-__all__ = ["answer_of", "own_dashboard", "sources_of"]
-
 _LOOK_S = 0.5
 _TIMEOUT_S = 5.0
 _WORKERS_MAX = 128

@@ -41,9 +41,6 @@ from holon_actors.storage.addresses import store_at
 from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.backoff import backoff_s
 
-__all__ = ["GroupSettings", "ProcessGroup"]
-
-
 Address = tuple[str, int]
 
 _BACKLOG = 2048

@@ -15,8 +15,6 @@ import msgpack
 
 from holon_actors.serving import Record
 
-__all__ = ["VARIABLE", "LinkedStore", "ProcessLink"]
-
 # In the environment of a process: the descriptors of its link and of the socket over which it gets
 # HTTP connections, and the HTTP and gRPC ports.
 VARIABLE = "HOLON_SERVED_PROCESS"

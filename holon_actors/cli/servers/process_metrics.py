@@ -10,8 +10,6 @@ from typing import Any
 from holon_actors.telemetry.application_metrics import ApplicationTotals
 from holon_actors.telemetry.metric_values import Distribution, Metric, Readings
 
-__all__ = ["ProcessMetrics", "packed"]
-
 PROCESSES = Metric("holon_serve_processes", "gauge", "Processes that take calls.")
 RESTARTS = Metric(
     "holon_serve_process_restarts_total", "counter", "Processes that died and were replaced."

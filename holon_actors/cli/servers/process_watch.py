@@ -14,8 +14,6 @@ from holon_actors.actors.process.stack_dumps import StackDumps
 from holon_actors.cli.servers import heartbeat
 from holon_actors.cli.servers.heartbeat import CHECK_S, Verdict, Watchdog
 
-__all__ = ["ProcessWatch", "send_signal"]
-
 _PIPE_BYTES = 1 << 20  # more than a pipe holds, so that no line is read in parts
 _STACKS_MAX = 10  # different ones, of other threads
 

@@ -23,8 +23,6 @@ from holon_actors.cli.servers.logs import notice
 from holon_actors.cli.servers.process_watch import ProcessWatch, send_signal
 from holon_actors.serving.shield import whole
 
-__all__ = ["folders_of", "is_load_check", "serve_again"]
-
 LOOK_S = 0.3
 BRIEF_DRAIN_S = 3.0
 _BLOCKED_S = 2.0  # beyond the drain timeout, after which a blocked server is killed

@@ -32,20 +32,6 @@ from holon_actors.flows.stages import attempt_of
 if TYPE_CHECKING:
     from holon_actors.durable import Entity, Schedule
 
-__all__ = [
-    "bound_flows",
-    "flow_to_call",
-    "flows_and_actors",
-    "flows_and_authenticator",
-    "flows_of_packages",
-    "flows_of_worker",
-    "flows_or_none",
-    "flows_to_serve",
-    "loaded_entities",
-    "loaded_schedules",
-    "warn_of_skipped_modules",
-    "warn_without_store",
-]
 
 _DEFINES_FLOW = re.compile(rb"^(@|\w.*= *)(\w+\.)*flow\b", re.MULTILINE)
 

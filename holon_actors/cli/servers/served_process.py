@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from holon_actors.telemetry.metric_values import Readings
     from holon_actors.viz.dashboard.routes import Source
 
-__all__ = ["ServedProcess", "SupervisedGroup"]
 
 _STORE_POLL_S = 0.2
 

@@ -15,8 +15,6 @@ from holon_actors.serving.lifecycle import DRAIN_S, FlowServing, Lifecycle
 from holon_actors.serving.metrics import readings_of
 from holon_actors.telemetry.metric_values import Readings
 
-__all__ = ["ProtocolServer", "ServerGroup"]
-
 
 class ProtocolServer(AbstractAsyncContextManager[Any], Protocol):
     """A server of one protocol."""

@@ -46,17 +46,6 @@ if TYPE_CHECKING:
     from holon_actors.viz.tracing.environment import Sampler
     from holon_actors.viz.tracing.otlp import OtlpExporter
 
-__all__ = [
-    "Announcement",
-    "ExitLimit",
-    "Server",
-    "ServingOptions",
-    "announce",
-    "exported_traces",
-    "serve",
-    "serving_options",
-]
-
 
 _SILENT_S = 1.0  # before the threads are named
 _GRACE_MIN_S = 5.0  # also if the drain has used up its timeout

@@ -10,8 +10,6 @@ from pathlib import Path
 
 from holon_actors.actors.admin.runtime_folder import runtime_folder
 
-__all__ = ["socket_endpoint"]
-
 _SUFFIX = ".entities"
 _DIRECTORY_MAX = 75  # bytes, which leaves room for the name in the path of a socket
 

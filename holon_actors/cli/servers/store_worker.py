@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from holon_actors.cli.servers.served_process import ServedProcess
     from holon_actors.telemetry.metric_values import Readings
 
-__all__ = ["StoreWorker", "SupervisedWorker"]
 
 _CHECK_S = 0.1
 _LAST_JOBS_S = 5.0  # after which the last jobs of a process leave their further steps to the next

@@ -30,8 +30,6 @@ from holon_actors.distributed.packed import Packed
 from holon_actors.flows.resources import Resource
 from holon_actors.interprocess.processes import flush_output
 
-__all__ = ["CommandWorker", "Handover", "Launch"]
-
 _VARIABLE = "HOLON_WORKER_HANDOVER"  # a file descriptor
 _SLOW_DRAIN_S = 30.0
 _READ_S = 1.0  # a client that waits for a kept result asks for it within this time

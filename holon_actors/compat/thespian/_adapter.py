@@ -39,8 +39,6 @@ from holon_actors.compat.thespian.messages import (
     WakeupMessage,
 )
 
-__all__ = ["Adapter", "adapted"]
-
 
 class Adapter(actors.Actor):
     """Runs the Thespian actor `kind`. Implements `Context` for it.

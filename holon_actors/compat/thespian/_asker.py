@@ -8,8 +8,6 @@ from typing import Any
 from holon_actors.actors import Actor, ActorRef, DeferredReply
 from holon_actors.compat.thespian.messages import PoisonMessage, is_internal
 
-__all__ = ["Asker", "External", "Forwarder"]
-
 
 class Asker(Actor):
     """Stands for the caller of `ref.ask`. The first message to this actor is the answer."""

@@ -29,8 +29,6 @@ from holon_actors.compat.thespian.errors import (
     UnsupportedByHolon,
 )
 
-__all__ = ["BASES", "Endpoint", "Running"]
-
 # The system bases of Thespian, and whether each actor has a process of its own.
 BASES = {
     "simpleSystemBase": False,

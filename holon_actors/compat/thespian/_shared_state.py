@@ -22,8 +22,6 @@ from holon_actors.compat.thespian.messages import (
 if TYPE_CHECKING:
     from holon_actors.compat.thespian._adapter import Adapter
 
-__all__ = ["SharedState"]
-
 
 class SharedState:
     """Capabilities, global names and the handler of dead letters."""

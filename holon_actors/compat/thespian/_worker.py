@@ -21,9 +21,6 @@ from holon_actors.compat.thespian.system import ActorSystem
 from holon_actors.interprocess.context_parts import code_dumps
 from holon_actors.typed_values.hints import signature_of
 
-__all__ = ["Parcel", "Worker", "actor_class", "attempt", "build", "packed", "unpacked"]
-
-
 _logger = logging.getLogger("holon_actors.compat.thespian")
 
 

@@ -15,8 +15,6 @@ from holon_actors.compat.thespian.errors import (
     UnsupportedByHolon,
 )
 
-__all__ = ["Actor", "ActorTypeDispatcher", "Context", "refuse_sources", "requireCapability"]
-
 C = TypeVar("C", bound=type)
 
 

@@ -8,8 +8,6 @@ from typing import Any
 
 from holon_actors.actors import ActorRef, Address
 
-__all__ = ["ActorAddress", "address_of"]
-
 
 class _AnyReference(type):
     """Lets `isinstance(ref, ActorAddress)` be true for every reference of Holon."""

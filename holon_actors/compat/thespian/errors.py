@@ -7,18 +7,6 @@ from typing import Any
 from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
 
-__all__ = [
-    "ActorSystemException",
-    "ActorSystemFailure",
-    "ActorSystemRequestTimeout",
-    "ActorSystemStartupFailure",
-    "InvalidActorAddress",
-    "InvalidActorSourceHash",
-    "InvalidActorSpecification",
-    "NoCompatibleSystemForActor",
-    "UnsupportedByHolon",
-]
-
 
 @wire_named("holon_actors.compat.thespian.errors.ActorSystemException")
 class ActorSystemException(HolonError):

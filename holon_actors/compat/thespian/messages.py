@@ -5,27 +5,6 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import Any, ClassVar
 
-__all__ = [
-    "ActorExitRequest",
-    "ActorSystemConventionUpdate",
-    "ActorSystemMessage",
-    "ChildActorExited",
-    "DeadEnvelope",
-    "LoadedSource",
-    "PoisonMessage",
-    "ThespianGeneration",
-    "ThespianWatch",
-    "Thespian_ActorStatus",
-    "Thespian_StatusReq",
-    "Thespian_SystemStatus",
-    "UnloadedSource",
-    "ValidateSource",
-    "ValidatedSource",
-    "WakeupMessage",
-    "WatchMessage",
-    "is_internal",
-]
-
 # The version of Thespian's interface that this package follows, for capability checks.
 ThespianGeneration = (3, 10)
 

@@ -17,8 +17,6 @@ if TYPE_CHECKING:
     from holon_actors import blocking
     from holon_actors.compat.thespian._running import Running
 
-__all__ = ["ActorSystem", "ExternalContext"]
-
 
 class ActorSystem:
     """The actor system of the program. All objects created without `transientUnique` are one

@@ -18,8 +18,6 @@ from holon_actors.distributed.backends.cluster_worker import ClusterWorker, Resi
 from holon_actors.distributed.backends.submitter import Submitter
 from holon_actors.distributed.peer_link import Linked, NotLinked
 
-__all__ = ["BackendActor"]
-
 POLL_S = 0.5
 
 

@@ -34,8 +34,6 @@ from holon_actors.runtime import Engine
 from holon_actors.serving import Catalog, FlowServer
 from holon_actors.serving.lifecycle import flow_server
 
-__all__ = ["WATCH_S", "Watch", "run_batch", "run_here"]
-
 # Called in the task's thread while a batch runs. Returns False to cancel the batch.
 Watch = Callable[[Status], bool]
 

@@ -9,8 +9,6 @@ from math import ceil
 
 from holon_actors.distributed.backends.cluster import Capacity, Labels
 
-__all__ = ["missing_slots", "shares_of", "slots_by_labels", "slots_with", "worker_of_key"]
-
 _BACKLOG_S = 5.0  # in which the backlog should be done; Dask's default too
 _SHARES_MAX = 16  # for each set of labels
 _REQUEST_MAX = 256  # slots at a time, as each is a task at the cluster

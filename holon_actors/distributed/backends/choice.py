@@ -8,8 +8,6 @@ from holon_actors.distributed.backends.cluster import Cluster
 from holon_actors.distributed.errors import NoWorkers
 from holon_actors.errors import ConfigError, MissingExtra
 
-__all__ = ["cluster_at", "connect"]
-
 
 def cluster_at(url: str) -> Cluster:
     """Return the cluster at an address such as `dask://HOST:8786` or `ray://auto`.

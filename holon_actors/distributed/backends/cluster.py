@@ -14,20 +14,6 @@ from holon_actors.distributed.packed import Packed
 from holon_actors.distributed.reports import LogLine
 from holon_actors.distributed.worker.batch_runner import BatchAnswer
 
-__all__ = [
-    "Capacity",
-    "Cluster",
-    "Labels",
-    "NotStarted",
-    "Outcome",
-    "Status",
-    "Task",
-    "WorkerDied",
-    "in_thread",
-    "reply_of",
-]
-
-
 T = TypeVar("T")
 
 REPLY_S = 30

@@ -32,8 +32,6 @@ from holon_actors.distributed.messages import (
 from holon_actors.distributed.reports import LogLine
 from holon_actors.distributed.scheduling.worker import ANY_FLOW
 
-__all__ = ["ClusterWorker", "Resize"]
-
 
 @dataclass(frozen=True, slots=True)
 class Resize:

@@ -34,8 +34,6 @@ from holon_actors.distributed.backends.dask_moves import (
 from holon_actors.distributed.packed import Packed
 from holon_actors.util.asyncio_private import quiet_shield
 
-__all__ = ["DaskCluster"]
-
 CONNECT_S = 10.0
 _WORKER_WAIT_S = 2.0  # of `scatter`, for a worker to exist
 _LOST = "the connection to the scheduler was lost"

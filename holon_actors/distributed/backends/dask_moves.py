@@ -11,8 +11,6 @@ from dataclasses import dataclass
 
 from holon_actors.distributed.backends.cluster import Capacity, Labels, Task
 
-__all__ = ["GiveUp", "Move", "TaskState", "WorkerLoad", "next_step"]
-
 
 @dataclass(slots=True)
 class WorkerLoad:

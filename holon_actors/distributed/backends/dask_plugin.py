@@ -13,8 +13,6 @@ from typing import Any
 import dask
 from distributed import SchedulerPlugin
 
-__all__ = ["BACKLOG", "Claims"]
-
 BACKLOG = "holon-backlog"  # the name of placeholder tasks, and of a resource that no worker has
 
 

@@ -15,8 +15,6 @@ from holon_actors.distributed.backends.cluster import Outcome, Status
 from holon_actors.distributed.messages import RunBatch
 from holon_actors.distributed.packed import Packed
 
-__all__ = ["run_claimed"]
-
 
 def run_claimed(
     client: str, key: str, batch: RunBatch, values: list[Packed | None], *shared: Packed

@@ -27,8 +27,6 @@ from holon_actors.runtime import UnpicklableFlow
 from holon_actors.serving.catalog import allow_hinted_classes
 from holon_actors.util.forks import this_process
 
-__all__ = ["FlowCode", "LoadedFlow", "load_flow", "sources_in"]
-
 
 @dataclass(frozen=True, slots=True)
 class FlowCode:

@@ -24,8 +24,6 @@ from holon_actors.distributed.backends.own_modules import RECEIVED, Source, stam
 from holon_actors.flows.from_file.naming import places_of
 from holon_actors.interprocess.module_places import PLACES, Place
 
-__all__ = ["InstalledModules"]
-
 _LINKS_MAX = 10_000  # in one directory
 
 

@@ -20,8 +20,6 @@ from holon_actors.flows.from_file.naming import places_of
 from holon_actors.flows.from_file.neighbours import with_neighbours
 from holon_actors.interprocess.module_places import PLACES
 
-__all__ = ["RECEIVED", "Source", "sources_of", "stamp_of"]
-
 _NEVER_SENT = frozenset({"holon_actors", "holon_transports", "dask", "distributed", "ray"})
 _MAIN = ("__main__", "__mp_main__")
 _INSTALLED = frozenset({"site-packages", "dist-packages"})

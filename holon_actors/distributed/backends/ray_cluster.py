@@ -35,9 +35,6 @@ from holon_actors.distributed.backends.ray_private import client_address
 from holon_actors.distributed.packed import Packed
 from holon_actors.util.asyncio_private import quiet_shield
 
-__all__ = ["RayCluster"]
-
-
 T = TypeVar("T")
 
 _NO_LABELS = ("CPU", "memory", "object_store_memory")

@@ -9,8 +9,6 @@ from __future__ import annotations
 from ray.experimental import internal_kv
 from ray.util.client import ray as ray_client
 
-__all__ = ["client_address", "kv_delete", "kv_get", "kv_list", "kv_put"]
-
 # The key-value store of the cluster's head node. Each takes a `namespace` by keyword.
 kv_put = internal_kv._internal_kv_put
 kv_get = internal_kv._internal_kv_get

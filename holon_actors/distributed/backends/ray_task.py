@@ -15,8 +15,6 @@ from holon_actors.distributed.backends.ray_private import kv_delete, kv_get, kv_
 from holon_actors.distributed.messages import RunBatch
 from holon_actors.distributed.packed import Packed
 
-__all__ = ["IN_FLIGHT", "KeyedWorker", "drop_status", "placeholder", "read_statuses", "run_task"]
-
 # Ray Client cannot stream from a task, so a status goes through the head's key-value store.
 _NAMESPACE = b"holon"
 _BLOCK_S = 1.0

@@ -16,8 +16,6 @@ from holon_actors.distributed.backends.cluster import Outcome, Status
 from holon_actors.distributed.messages import BatchCrashed, BatchDone, RunBatch
 from holon_actors.distributed.packed import Packed
 
-__all__ = ["SpareProcesses", "serve"]
-
 _Watch = Callable[[Status], bool]
 
 _IDLE_S = 60.0  # then a process exits

@@ -23,9 +23,6 @@ from holon_actors.distributed.messages import PROTOCOL, BatchDone, RunBatch
 from holon_actors.distributed.packed import Packed, size_of
 from holon_actors.serving import FlowNotServed
 
-__all__ = ["Submitter"]
-
-
 SHARED_MIN = 2**20  # bytes: smaller values are sent with each batch, as that saves a round trip
 
 _NOTHING = Packed(b"")

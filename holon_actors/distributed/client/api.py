@@ -43,9 +43,6 @@ from holon_actors.serving.errors import KeyReused
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_one_of
 
-__all__ = ["JobApi", "LogReader"]
-
-
 FOLLOW_S = 0.2  # between two requests for new lines of a log
 LISTED_MAX = 100_000  # jobs that a client fetches to filter them itself
 

@@ -16,8 +16,6 @@ from holon_actors.serving.lifecycle import Startable, SystemUser
 if TYPE_CHECKING:
     from holon_transports.security import Curve
 
-__all__ = ["CoordinatorClient"]
-
 
 class CoordinatorClient(SystemUser, Startable, JobApi):
     """Runs flows on the workers of a cluster, with the same methods as `Coordinator`.

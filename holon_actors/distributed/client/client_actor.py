@@ -40,8 +40,6 @@ from holon_actors.jobs import JobError, JobTimeout
 from holon_actors.serving import OutcomeUnknown
 from holon_actors.util.random_source import RandomSource
 
-__all__ = ["FIND_S", "ClientActor", "Contact", "LocalReplaced"]
-
 COORDINATOR = "coordinator"
 ANSWER_S = 10.0
 FIND_S = 30.0

@@ -18,16 +18,6 @@ from holon_actors.distributed.packed import Packed, pack, pack_parts, size_of
 from holon_actors.distributed.slices import sliced
 from holon_actors.distributed.table_slices import library_of
 
-__all__ = [
-    "BYTES_AHEAD",
-    "PIECE_BYTES_MAX",
-    "Feeder",
-    "packed_items",
-    "packed_others",
-    "slice_size",
-]
-
-
 PIECE_BYTES_MAX = 4 * 2**20
 _PIECES = 256  # of a sequence, if it is long enough
 _SAMPLE = 16

@@ -23,8 +23,6 @@ from holon_actors.flows.shape import entry_of
 from holon_actors.typed_values.adapters import runs_own_code
 from holon_actors.typed_values.setting_checks import check_encodable, check_seconds, require
 
-__all__ = ["InputCheck", "check_opening", "check_reduce", "check_wait"]
-
 _ID_MAX = 255  # all clients see it in the list of jobs
 _SAMPLE = 16  # elements of a partition: the workers check all
 

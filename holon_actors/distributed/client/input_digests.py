@@ -27,9 +27,6 @@ from holon_actors.distributed.messages import OpenJob
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.serving.errors import KeyReused
 
-__all__ = ["check_not_reused", "digests_of", "inputs_differ"]
-
-
 _GIVEN = "given"  # the input as the caller has passed it
 _STRUCTURE = "structure"  # its types and keys
 _VALIDATED = "validated"  # the arguments that the flow gets; only a client with the flow knows them

@@ -16,8 +16,6 @@ from holon_actors.distributed.slices import sliced
 from holon_actors.jobs import JobCancelled
 from holon_actors.util.failed_task import FailedTask, set_failed_task
 
-__all__ = ["AtWorker", "OpenedJob"]
-
 
 @dataclass(frozen=True, slots=True)
 class AtWorker:

@@ -22,8 +22,6 @@ from holon_actors.distributed.table_slices import library_of
 from holon_actors.errors import ConfigError
 from holon_actors.flows.inputs import NO_INPUT, Args
 
-__all__ = ["send_job"]
-
 
 async def send_job(
     contact: Contact, job: OpenedJob, data: Any, partition: str | None, check: InputCheck | None

@@ -10,8 +10,6 @@ from typing import Any
 
 from holon_actors.jobs import JobError
 
-__all__ = ["Reduce", "applied", "known_by_name", "name_of"]
-
 Reduce = Callable[..., Any]
 
 _OF_A_LIST: tuple[Reduce, ...] = (

@@ -15,8 +15,6 @@ from holon_actors.distributed.packed import unpack
 from holon_actors.distributed.slices import joining
 from holon_actors.jobs import JobError
 
-__all__ = ["result_of"]
-
 
 async def result_of(
     contact: Contact, job: OpenedJob, changed: Callable[[], None] | None = None

@@ -9,9 +9,6 @@ from collections import deque
 from collections.abc import AsyncIterable, Iterable
 from typing import Any, Protocol
 
-__all__ = ["Source", "snapshot", "source_of"]
-
-
 _IMMUTABLE = frozenset({int, float, str, bytes, bool, type(None)})
 
 _READ_S = 0.01  # then what was read is sent, and results are taken

@@ -23,8 +23,6 @@ from holon_actors.errors import ConfigError
 from holon_actors.storage import Disk, OsDisk
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["ForcedGroup", "force_new_group"]
-
 
 @wire_named("holon_actors.distributed.consensus.survivor.ForcedGroup")
 @dataclass(frozen=True, kw_only=True)

@@ -10,19 +10,6 @@ from typing import Self, TypeAlias
 
 from holon_actors.util.wire_names import wire_named
 
-__all__ = [
-    "Applied",
-    "EventsLost",
-    "Feed",
-    "GroupEvent",
-    "LeaderChanged",
-    "MemberFailed",
-    "MembersChanged",
-    "MessageRefused",
-    "SnapshotFailed",
-    "Watch",
-]
-
 
 @wire_named("holon_actors.distributed.consensus.events.LeaderChanged")
 @dataclass(frozen=True, slots=True)

@@ -10,8 +10,6 @@ an older release has to read it any more.
 
 from __future__ import annotations
 
-__all__ = ["number_of", "requirement_of"]
-
 _RULE_FROM = 1_000
 _BEFORE_RULE = "0.1.0"  # the last release that reads only formats below `_RULE_FROM`
 

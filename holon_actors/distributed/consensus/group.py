@@ -42,7 +42,6 @@ from holon_actors.telemetry.metric_values import Readings
 if TYPE_CHECKING:
     from holon_transports.security import Curve
 
-__all__ = ["RaftGroup"]
 
 _MOMENT_S = 0.001
 _CHANGE_S = 30.0

@@ -20,7 +20,6 @@ from holon_actors.telemetry.metric_values import Readings
 if TYPE_CHECKING:
     from holon_transports.security import Curve
 
-__all__ = ["RaftHost"]
 
 # A lost peer is detected within two heartbeats, which is short compared to an election.
 _HEARTBEAT_S = 0.5

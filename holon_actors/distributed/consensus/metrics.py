@@ -10,7 +10,6 @@ from holon_actors.telemetry.metric_values import Metric, Readings
 if TYPE_CHECKING:
     from holon_actors.distributed.consensus.storage import LogStore
 
-__all__ = ["METRICS", "read_log", "read_member"]
 
 LEADS = Metric("holon_raft_leads", "gauge", "1 if this member is the leader.", ("group",))
 TERM = Metric("holon_raft_term", "gauge", "Current term. Each election increments it.", ("group",))

@@ -13,8 +13,6 @@ from typing import Any
 
 from holon_actors.errors import ConfigError
 
-__all__ = ["StateMachine", "check_machine"]
-
 
 class StateMachine:
     """Base class of replicated state machines.

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from holon_actors.actors.kernel.message import message
 
-__all__ = ["MemberStatus", "RaftStatus"]
-
 
 @message(name="holon.raft.MemberStatus")
 class MemberStatus:

@@ -39,8 +39,6 @@ from holon_actors.telemetry.metric_values import Readings
 if TYPE_CHECKING:
     from holon_transports.security import Curve
 
-__all__ = ["Coordinator"]
-
 
 class Coordinator(SystemUser, Lifecycle, JobApi):
     """Runs flows on workers for the duration of an `async with Coordinator(...)` block.

@@ -40,8 +40,6 @@ from holon_actors.distributed.reports import (
     NotLeading,
 )
 
-__all__ = ["ACTOR_NAME", "CoordinatorActor", "Drain", "Lead"]
-
 ACTOR_NAME = "coordinator"
 WORKER = "worker"
 TICK_S = 0.2

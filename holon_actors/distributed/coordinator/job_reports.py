@@ -25,9 +25,6 @@ from holon_actors.distributed.scheduling import Lost, Needs
 from holon_actors.jobs import JobInfo
 from holon_actors.serving import OutcomeUnknown
 
-__all__ = ["JobReports", "changed_code", "described", "error_of_lost", "other_code"]
-
-
 _RECENT_MAX = 100  # of the failed jobs that were not submitted, and as many of the others
 _SEARCHED_MAX = 5_000  # jobs at a time, which take about 2 ms
 

@@ -69,8 +69,6 @@ from holon_actors.jobs import JobError, JobNotFound, JobTimeout
 from holon_actors.serving import OutcomeUnknown, ServerDraining
 from holon_actors.util.retry_log import LOGGER, RetryLog, retry_text
 
-__all__ = ["JobRunner"]
-
 Ref = ActorRef[Any]
 REFUSED_S = 0.1  # before a worker that has refused a batch is sent another one
 KEEP_ABOVE = 256 * 2**10  # bytes of a result: larger ones stay at their worker

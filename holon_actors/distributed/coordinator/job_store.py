@@ -7,8 +7,6 @@ from typing import Any, Protocol
 
 from holon_actors.distributed.coordinator.job_table import Change, JobTable
 
-__all__ = ["JobStore", "MemoryJobStore"]
-
 
 class JobStore(Protocol):
     """Keeps the job table. A change counts once it is committed."""

@@ -12,9 +12,6 @@ from holon_actors.distributed.coordinator.stored_jobs import StoredJobs
 from holon_actors.distributed.scheduling import Lease, SchedulingSettings
 from holon_actors.distributed.scheduling.flow_work import FlowWork
 
-__all__ = ["Deadlocks", "JobWatch", "Retention", "deadlock_text"]
-
-
 _STILL_S = 10.0  # for which nothing may have changed
 
 _SPARE = 64

@@ -12,8 +12,6 @@ from holon_actors.distributed.kept import DropKept, KeptSent, ReadKept, SendKept
 from holon_actors.distributed.packed import Packed
 from holon_actors.distributed.reports import NotLeading
 
-__all__ = ["KeptReads"]
-
 Answer = Callable[[Packed | NotLeading | None], None]
 
 

@@ -5,8 +5,6 @@ from __future__ import annotations
 from holon_actors.distributed.coordinator.job_runner import JobRunner
 from holon_actors.telemetry.metric_values import Metric, Readings
 
-__all__ = ["METRICS", "read_coordinator"]
-
 LEADS = Metric("holon_coordinator_leads", "gauge", "1 if this coordinator is the leader.")
 WORKERS = Metric("holon_workers", "gauge", "Reachable workers.")
 SLOTS = Metric("holon_worker_slots", "gauge", "Batches that all workers can run concurrently.")

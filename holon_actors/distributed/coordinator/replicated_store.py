@@ -35,9 +35,6 @@ from holon_actors.mesh.discovery.node_facts import with_peer
 from holon_actors.storage import Disk
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["Consensus", "JobMachine", "ReplicatedStore"]
-
-
 _NAME, _VERSION = "holon.jobs", 2_000  # see `format_numbers.py` for the next one
 _GROUP_BYTES = 1 << 20
 _ITEM_BYTES = 2_000  # what takes as long as a message itself

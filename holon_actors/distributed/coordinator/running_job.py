@@ -22,9 +22,6 @@ from holon_actors.distributed.packed import size_of
 from holon_actors.distributed.reports import JobTrace, LogLine, WorkerShare
 from holon_actors.distributed.scheduling import JobPlan, JobTasks, Lease, Needs, Spans
 
-__all__ = ["JobLog", "JobTimes", "RunningJob", "lines_from"]
-
-
 _start = attrgetter("start")
 
 _LINES_MAX = 1_000

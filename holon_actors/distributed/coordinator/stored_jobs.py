@@ -22,8 +22,6 @@ from holon_actors.distributed.plain_message import plain_message
 from holon_actors.distributed.reports import JobTrace, LogLine, WorkerShare
 from holon_actors.distributed.scheduling import Span, Spans
 
-__all__ = ["StoredJob", "StoredJobs", "StoredResults"]
-
 T = TypeVar("T")
 _RECENT = 250  # finished jobs that stay objects, as they may be read soon
 _ENCODED_MAX = 2**14  # bytes of results; there are few jobs with more

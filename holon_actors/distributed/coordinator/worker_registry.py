@@ -14,8 +14,6 @@ from holon_actors.distributed.reports import WorkerFlow, WorkerInfo
 from holon_actors.distributed.scheduling import FlowKey, Lease, Needs, Offer, Scheduler
 from holon_actors.distributed.scheduling.worker import WorkerLoad
 
-__all__ = ["WorkerRegistry"]
-
 Ref = ActorRef[Any]
 _PATIENCE_S = 30.0  # without any worker, or while the job's workers may be restarting
 _RESTART_S = 300.0  # the latter for a submitted job, for which nobody has to wait

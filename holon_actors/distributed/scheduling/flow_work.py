@@ -12,8 +12,6 @@ from holon_actors.mesh.balancing.hash_ring import HashRing
 from holon_actors.mesh.balancing.member import Member
 from holon_actors.mesh.balancing.pool import Pool
 
-__all__ = ["FlowWork"]
-
 _MEMBER_SETTINGS = BalancerSettings()
 _PACE_WEIGHT = 0.3  # of the last batch
 

@@ -31,9 +31,6 @@ from holon_actors.mesh.balancing.member import Member
 from holon_actors.mesh.balancing.pool import STRATEGIES, StrategyName, check_strategy
 from holon_actors.util.random_source import UniformSource
 
-__all__ = ["Lost", "Scheduler"]
-
-
 _KEYS_MAX = 100_000  # whose worker is remembered; the others have that of the hash ring
 _UNUSED_S = 60.0  # then what is known of a flow without jobs is forgotten
 

@@ -7,8 +7,6 @@ from dataclasses import dataclass
 from holon_actors.errors import ConfigError
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["SchedulingSettings"]
-
 _KEEP = ("keep", "keep_max", "keep_bytes_max")
 
 

@@ -5,8 +5,6 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator
 
-__all__ = ["ENDLESS", "Span", "Spans"]
-
 Span = tuple[int, int]  # from the first number up to, but not including, the second
 
 ENDLESS = 2**63

@@ -15,18 +15,6 @@ if TYPE_CHECKING:
     from holon_actors.distributed.scheduling.flow_work import FlowWork
     from holon_actors.distributed.scheduling.job_tasks import JobTasks
 
-__all__ = [
-    "ANY_FLOW",
-    "QUICK_S",
-    "SLOT",
-    "FlowKey",
-    "Lease",
-    "Needs",
-    "Offer",
-    "WorkerLoad",
-    "weight_of",
-]
-
 
 SLOT = 64  # the weight of a batch that fills a slot
 QUICK_S = 0.2  # of batches: with longer ones, what waits at a worker could run elsewhere

@@ -33,8 +33,6 @@ from holon_actors.serving.catalog import ServedFlow
 from holon_actors.trace_context import TraceContext
 from holon_actors.util.secret_errors import without_secrets
 
-__all__ = ["BatchAnswer", "BatchRunner"]
-
 # Limits of an execution. Several tasks may have reached them together, and one of them alone not.
 _OF_EXECUTIONS = (MemoryLimitExceeded, CpuTimeExceeded)
 _SLOW_S = 0.25  # then the rest of a batch goes back to the coordinator

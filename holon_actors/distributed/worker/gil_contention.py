@@ -10,8 +10,6 @@ from collections import Counter, defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-__all__ = ["GilContention", "Sample"]
-
 _WINDOW_S = 1.5  # shorter: a burst of work is reported
 _SAMPLES_MIN = 5
 _GIL_TAKEN_MIN = 0.75  # of the samples

@@ -18,8 +18,6 @@ from holon_actors.runtime import Engine, Execution
 from holon_actors.runtime.threads import WorkerThread
 from holon_actors.util.cgroups import available_cores
 
-__all__ = ["GilWatch"]
-
 _SAMPLE_S = 0.1
 _IDLE_S = 0.5  # between two checks while fewer than two threads are busy
 

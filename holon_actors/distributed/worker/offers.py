@@ -17,8 +17,6 @@ from holon_actors.flows.requirements import labels_of
 from holon_actors.serving import FlowServer
 from holon_actors.serving.catalog import Catalog, ServedFlow
 
-__all__ = ["Offers", "code_of"]
-
 _AHEAD_MAX = 64
 _COMPOSITIONS_MAX = 256  # that stay built, with the state of their caches and limits
 

@@ -17,8 +17,6 @@ from threading import Lock, RLock
 from holon_actors.distributed.reports import LogLine
 from holon_actors.interprocess.task_output import PrintCapture, current_output
 
-__all__ = ["LogCapture", "TaskLog"]
-
 _LINES = 500  # that wait to be taken; the last ones are kept
 _TEXT = 4_000  # characters of a line
 _OWN = "holon_actors"

@@ -43,8 +43,6 @@ from holon_actors.util.loop_clock import precise_clock
 if TYPE_CHECKING:
     from holon_transports.security import Curve
 
-__all__ = ["TaskLimitServer", "Worker"]
-
 
 _QUEUED_PER_SLOT = 80  # a coordinator sends up to 64 short batches ahead for each slot
 

@@ -32,9 +32,6 @@ from holon_actors.errors import HolonError
 from holon_actors.serving import FlowNotServed, FlowServer
 from holon_actors.serving.last_notice import ListPeers
 
-__all__ = ["ACTOR_NAME", "Admission", "FlowsChanged", "Leave", "WorkerActor"]
-
-
 _NO_RESPONSE = "no response yet"
 
 ACTOR_NAME = "worker"

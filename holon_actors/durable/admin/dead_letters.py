@@ -31,15 +31,6 @@ from holon_actors.durable.rows import (
 )
 from holon_actors.storage.store import Range, Row, Write
 
-__all__ = [
-    "DeadLetterInfo",
-    "count_dead_letters",
-    "delete_dead_letters",
-    "find_dead_letter",
-    "list_dead_letters",
-    "replay_dead_letters",
-]
-
 _PAGE = 100  # dead letters
 _ID = re.compile(r"(?:[0-9a-f]{2}){1,64}")
 

@@ -40,25 +40,6 @@ from holon_actors.durable.rows import (
 )
 from holon_actors.storage.store import Range, Row, Snapshot
 
-__all__ = [
-    "EntityDetails",
-    "EntityInfo",
-    "Event",
-    "Failure",
-    "HostSummary",
-    "ReminderInfo",
-    "StateProblem",
-    "StateReport",
-    "TypeInfo",
-    "WaitingMessage",
-    "check_states",
-    "describe_entity",
-    "entity_types",
-    "list_entities",
-    "read_history",
-]
-
-
 Kind = Literal["message", "reminder"]
 
 INBOXES = Name("", "").inbox[:1]

@@ -34,8 +34,6 @@ if TYPE_CHECKING:
 
     from holon_actors.durable.schedules import Schedule
 
-__all__ = ["CheckReport", "JobProblem", "check_histories", "check_jobs", "registry_of"]
-
 
 _UNFINISHED = tuple(status for status in STATUSES if status not in FINISHED)
 _PAGE = 1_000  # jobs

@@ -17,17 +17,6 @@ from holon_actors.errors import ConfigError
 from holon_actors.jobs import STATUSES
 from holon_actors.storage.store import Range
 
-__all__ = [
-    "Found",
-    "Resumed",
-    "Search",
-    "check_resumable",
-    "find_jobs",
-    "resume_selected",
-    "selected_by",
-]
-
-
 LISTED_MAX = 2_000  # rows of lists that a search by id reads
 TESTED_MAX = 400  # jobs that it tests for one page, if the lists are longer
 _SHORT = 64  # bytes at the start of an id that its part of a key always has

@@ -35,29 +35,6 @@ from holon_actors.runtime.call_log import input_text
 from holon_actors.storage.store import Range, Row
 from holon_actors.util.progress_values import shown_progress
 
-__all__ = [
-    "COUNT_MAX",
-    "FILTERS",
-    "Window",
-    "details",
-    "engines",
-    "flows",
-    "job_values",
-    "json_text",
-    "output",
-    "plain_input",
-    "plain_progress",
-    "plain_value",
-    "read_timeline",
-    "schedules",
-    "step_details",
-    "summaries",
-    "summary",
-    "summary_of",
-    "value_reprs",
-]
-
-
 # The statuses that each filter lets pass.
 FILTERS = {"failed": ("failed",), "unfinished": ("running", "waiting", "interrupted")}
 _SCAN = 1_000  # records in one read

@@ -29,8 +29,6 @@ from holon_actors.errors import HolonError, Rejected
 from holon_actors.storage.store import ABSENT, Write
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["Dropped", "MessageNotFound", "drop_messages"]
-
 _ID = re.compile(r"(?:[0-9a-f]{2}){1,256}")
 _CONFLICTS_S = 20.0  # must be less than the time limit of a store connection
 _BACKOFF_S = 0.01

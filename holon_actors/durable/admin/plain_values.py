@@ -18,18 +18,6 @@ from holon_actors.flows.secret_input import takes_secrets
 from holon_actors.storage.store import ABSENT, Write
 from holon_actors.util.secret_types import MASK
 
-__all__ = [
-    "Plain",
-    "plain_message",
-    "plain_of",
-    "plain_result",
-    "read_secret_flows",
-    "record_secret_flows",
-    "shown_input",
-    "shown_result",
-]
-
-
 _PREFIX = b"vs"  # see `keys`
 
 

@@ -21,8 +21,6 @@ from holon_actors.storage.copy_support import INCOMPLETE, CopyableStore, CopyQue
 from holon_actors.storage.store import ABSENT, Range, Row, Snapshot, StoreFailure, Write
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["CopyFailed", "CopyReport", "StoreCopy"]
-
 T = TypeVar("T")
 OnProgress = Callable[[Literal["copying", "verifying"], int, int], None]  # rows done, and all
 

@@ -18,9 +18,6 @@ from holon_actors.durable.rows import Head, JobRows, keys, life_cycle
 from holon_actors.flows import Flow
 from holon_actors.storage.store import Range, Row, Snapshot, Write
 
-__all__ = ["Capacity", "Claimer", "OwnedJob"]
-
-
 _SUSPENDED = keys.under(keys.SUSPENDED)
 
 _STOPPING_MAX = 1_000  # jobs whose cleanup runs or waits for a slot

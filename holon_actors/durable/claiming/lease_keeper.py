@@ -28,8 +28,6 @@ from holon_actors.durable.rows import Lease
 from holon_actors.interprocess.processes import import_path
 from holon_actors.util.watchdog_pipe import report_to_watchdog, watchdog_pipe
 
-__all__ = ["LeaseKeeper"]
-
 _CHECK_S = 2.5  # between two checks that the process runs
 _RETRY_S = 60.0  # after it has failed
 _EXIT_S = 5.0  # for which the exit of a killed process is awaited

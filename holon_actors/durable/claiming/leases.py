@@ -34,8 +34,6 @@ from holon_actors.storage.addresses import address_of
 from holon_actors.storage.shared_table import is_shared
 from holon_actors.storage.store import ABSENT, Range, Row, Write
 
-__all__ = ["Leases", "is_gone", "this_process"]
-
 _RENEWALS = 4  # in the time of a lease
 _CHECKS_AFTER_EXPIRY = 2  # one at each renewal, as a takeover may still be in flight at the first
 _RECONNECT_S = 1.0  # in which an engine renews its lease after an outage

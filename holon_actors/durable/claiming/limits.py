@@ -23,8 +23,6 @@ from holon_actors.durable.connection import BackgroundTasks, StoreConnection
 from holon_actors.durable.replay import Limit, Permit
 from holon_actors.durable.rows import Head
 
-__all__ = ["PATIENCE_S", "Limits", "Reservation", "Reservations"]
-
 PATIENCE_S = 1.0  # for which a job waits for a limit in memory
 _RECENT_MAX = 256
 

@@ -35,9 +35,6 @@ from holon_actors.durable.rows import Turn, keys, staged_rows
 from holon_actors.storage.store import Range, Row
 from holon_actors.util.loop_clock import is_simulated
 
-__all__ = ["IDLE_POLL_S", "NextJobs", "Poller", "QueueRead"]
-
-
 _CLAIMS = 256  # in one poll
 _ROWS_MAX = 2_048  # of one queue in a poll
 _LANE_ROWS_MIN = 16  # so that a full engine sees the keys whose turn it is

@@ -7,21 +7,6 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from itertools import groupby
 from typing import NamedTuple, TypeVar
 
-__all__ = [
-    "QUICK_TURN",
-    "SMALL_FLEET",
-    "ClaimRate",
-    "Load",
-    "Plan",
-    "Rotation",
-    "Source",
-    "next_quick_turn",
-    "next_spread",
-    "own_share_first",
-    "plan_claims",
-    "slots_due",
-]
-
 # The slots that the jobs of an engine use or wait for, by their priority and their queue.
 Load = Mapping[tuple[int, Hashable], int]
 

@@ -31,18 +31,6 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows.durations import parse_rate
 from holon_actors.storage.store import Range, Row, Write
 
-__all__ = [
-    "Chosen",
-    "FlowRanges",
-    "HeldJobs",
-    "KeyedJobs",
-    "Lanes",
-    "ReadyJob",
-    "ReadyJobs",
-    "StartOrder",
-]
-
-
 _REMEMBERED_MAX = 100_000  # queues
 _EARLIER = 16  # jobs in one read
 _LOADING_WAITS_S = (0.001,) * 20 + (0.01,) * 20  # for the jobs that were claimed before another

@@ -32,8 +32,6 @@ from holon_actors.durable.replay import Limit
 from holon_actors.durable.rows import Lease, keys, pack, unpack
 from holon_actors.storage.store import ABSENT, Row, Write
 
-__all__ = ["GlobalRate", "GlobalSlots", "Grant", "HeldSlots", "SharedLimit", "Spawn", "bucket_key"]
-
 Spawn = Callable[[Coroutine[Any, Any, None]], object]
 
 _STARVED_S = 1.0  # without a grant, after which an engine goes before the others of its priority

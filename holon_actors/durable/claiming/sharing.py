@@ -9,16 +9,6 @@ from typing import NamedTuple
 
 from holon_actors.flows.durations import Rate
 
-__all__ = [
-    "DEMAND_S",
-    "Bucket",
-    "Demand",
-    "is_first",
-    "is_outdated",
-    "may_leave_to_others",
-    "share_of",
-]
-
 DEMAND_S = 2.0  # after which a demand expires, as that of a dead engine
 
 _FEW_HOSTS = 3  # all of which keep waiting for a limit

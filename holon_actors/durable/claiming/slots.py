@@ -12,16 +12,6 @@ from typing import Generic, NamedTuple, TypeVar
 
 from holon_actors.durable.replay import Limit
 
-__all__ = [
-    "CRASHES_TO_ISOLATE",
-    "POISON_BLAMES",
-    "CrashedCode",
-    "CrashedSteps",
-    "Release",
-    "Slots",
-    "Waiters",
-]
-
 T = TypeVar("T")
 
 Release = Callable[[], None]

@@ -27,8 +27,6 @@ from holon_actors.storage.store import Range, Row, Write
 from holon_actors.telemetry.tracer import Tracer
 from holon_actors.trace_context import TraceContext
 
-__all__ = ["JobSpans", "StoppingJobs", "Takeover", "Timers", "UnknownChildren"]
-
 _IDLE_WITH_JOBS_S = 600.0  # as a job can be lost without a write
 
 _PAGE = 256  # rows in one poll

@@ -18,8 +18,6 @@ from holon_actors.durable.rows import Head, JobRows, Record, child_nonce, expiry
 from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import Range, Row, Snapshot, Write
 
-__all__ = ["Deletion"]
-
 _WRITE_ROWS = 100  # of one write, apart from index rows and the large results of records
 _COMMIT_ROWS = 1_000  # of the writes that are queued together
 _LARGE_ROWS = 32  # that one read has, if their values may be large

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 if TYPE_CHECKING:
     from holon_actors.storage.store import Store
 
-__all__ = ["Driver", "open_driver", "set_open_driver"]
 
 T = TypeVar("T")
 

@@ -22,8 +22,6 @@ from holon_actors.durable.rows import Head, JobInput, Record, keys, only_with_fo
 from holon_actors.errors import ConfigError
 from holon_actors.typed_values.setting_checks import require
 
-__all__ = ["fork_job"]
-
 _NAMES_SHOWN = 50
 
 

@@ -20,8 +20,6 @@ from holon_actors.durable.codec import error_text, values
 from holon_actors.durable.rows import Head, JobInput, Outcome, Record, keys
 from holon_actors.errors import ConfigError
 
-__all__ = ["History", "history_text", "parse_history"]
-
 _FORMAT_NAME = "holon.history"
 _FORMAT = 1
 _DECODED_MAX = 100_000  # bytes of a value that is described

@@ -58,9 +58,6 @@ from holon_actors.storage.store import BlockingConnection, Store
 from holon_actors.typed_values.setting_checks import check_integer, require
 from holon_actors.util.loop_states import LoopStates
 
-__all__ = ["DurableJob", "JobClient"]
-
-
 _CLOCK_VALID_S = 60.0
 
 T = TypeVar("T")

@@ -17,9 +17,6 @@ from holon_actors.durable.rows import Head, JobRows, keys, unpack
 from holon_actors.jobs import STATUSES
 from holon_actors.storage.store import Range, Row
 
-__all__ = ["JobFilter", "JobLists", "Unreadable", "measure_queue", "position_of"]
-
-
 _OLDEST = 200  # jobs that are read
 
 _PAGE = 1_000  # jobs

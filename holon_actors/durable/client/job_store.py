@@ -58,9 +58,6 @@ from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.runtime.execution import without_slot
 from holon_actors.storage.store import ABSENT, Row, Store, Write
 
-__all__ = ["JobStore", "suspended_flows"]
-
-
 T = TypeVar("T")
 
 _NO_OPTIONS = SubmitOptions()

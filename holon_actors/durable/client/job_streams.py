@@ -27,8 +27,6 @@ from holon_actors.jobs import JobNotFound, JobStatus
 from holon_actors.storage.store import Row
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["JobStreams", "Output", "StreamPosition", "StreamUpdate", "progress_of"]
-
 Load = Callable[[bytes], Any]
 
 

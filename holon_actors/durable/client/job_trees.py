@@ -24,18 +24,6 @@ from holon_actors.durable.rows import (
 )
 from holon_actors.jobs import FINISHED
 
-__all__ = [
-    "cancel_job",
-    "children_of",
-    "find_job",
-    "plan_resume",
-    "read_peers",
-    "renew_places",
-    "resume_tree",
-    "terminate_tree",
-    "write_resumes",
-]
-
 _AT_ONCE = 256  # descendants that are terminated
 # In the `shared_places` of a job that was resumed without an ancestor, and of its descendants.
 _DETACHED = ""

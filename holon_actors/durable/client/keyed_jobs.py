@@ -14,8 +14,6 @@ from holon_actors.durable.rows import Head, JobRows, QueueState, keys, life_cycl
 from holon_actors.storage.store import ABSENT, Range, Row, Write
 from holon_actors.util.backoff import backoff_s
 
-__all__ = ["KeyedSubmits", "last_in_queue", "time_in", "why_held"]
-
 _POSTPONED_MAX = 10  # times the delay, from the first submit
 _RANKS_MAX = 10_000  # due times whose last rank is remembered
 

@@ -12,8 +12,6 @@ from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import Head, keys, schedule_of
 from holon_actors.storage.store import Write
 
-__all__ = ["ManySubmits", "distinct_jobs"]
-
 _COMMIT_JOBS = 1_000
 _COMMIT_JOBS_MIN = 250
 _COMMITS = 16  # over which the jobs are spread, within those limits

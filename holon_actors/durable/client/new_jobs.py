@@ -44,37 +44,6 @@ from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_one_of, require
 from holon_actors.util.user_errors import add_note
 
-__all__ = [
-    "ID_MAX",
-    "IfQueued",
-    "JobFilters",
-    "JobOptions",
-    "ManyInputs",
-    "ManyJobOptions",
-    "NewJob",
-    "SubmitFilters",
-    "SubmitOptions",
-    "Tags",
-    "cancelled_child",
-    "check_can_be_job",
-    "check_flow_name",
-    "check_id",
-    "check_tags",
-    "child_job",
-    "filter_of",
-    "flow_and_name",
-    "is_origin_tag",
-    "job_for",
-    "jobs_for",
-    "many_inputs",
-    "name_of",
-    "new_job",
-    "reject_connection",
-    "timestamp_of",
-    "with_origin_tags",
-]
-
-
 IfQueued = Literal["append", "skip", "replace"]
 Tags = str | Iterable[str]
 

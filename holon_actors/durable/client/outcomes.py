@@ -17,9 +17,6 @@ from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED, JobNotFound
 from holon_actors.storage.store import Row
 
-__all__ = ["Outcomes", "not_found", "with_paused_children"]
-
-
 _PAGE = 100
 
 _FIRST_POLL_S = 0.02

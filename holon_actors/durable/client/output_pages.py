@@ -14,9 +14,6 @@ from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import ABSENT, Range, Row
 
-__all__ = ["CHUNKS_MIN", "OutputPages", "OutputPolls", "Page", "Version", "version_range"]
-
-
 _FIRST_POLL_S = 0.05  # and after one that has found something
 _GAP_S = 0.02  # between two polls, whatever the notifications
 _JOBS_PER_S = 5_000  # that are checked; with more of them, each reader waits longer

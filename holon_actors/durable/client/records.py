@@ -6,8 +6,6 @@ from holon_actors.durable.connection import SharedReads, StoreConnection
 from holon_actors.durable.rows import Head, JobInput, OutputState, Peers, Record, keys, output_rows
 from holon_actors.storage.store import Range
 
-__all__ = ["read_job", "read_records", "records_to_stop"]
-
 
 async def read_records(connection: StoreConnection, job_id: str) -> list[Record]:
     """Return the records of a job. They lack the results that are large."""

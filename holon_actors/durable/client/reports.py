@@ -17,19 +17,6 @@ from holon_actors.jobs import FINISHED, JobInfo
 from holon_actors.storage.store import Range, Row
 from holon_actors.util.wire_names import wire_named
 
-__all__ = [
-    "STEP_KINDS",
-    "DurableJobDetails",
-    "InvalidEvent",
-    "StepInfo",
-    "UnreadEvent",
-    "allow_imported",
-    "info_of",
-    "steps_of",
-    "unread_events_of",
-    "unread_events_range",
-]
-
 STEP_KINDS = ("step", "sleep", "event", "child")  # of the records that are listed as steps
 _UNREAD_EVENTS_SHOWN = 100
 

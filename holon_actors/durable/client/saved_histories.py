@@ -21,8 +21,6 @@ from holon_actors.errors import ConfigError
 from holon_actors.storage.store import Range, Row
 from holon_actors.typed_values.setting_checks import require
 
-__all__ = ["export_job", "history_path", "load_history", "read_history"]
-
 _PAGE_BYTES = 2_000_000  # a larger result has a page of its own
 _PAGE_ROWS = 256
 _UNKNOWN_SIZE = 500_000  # of a result that 0.2.0 has recorded

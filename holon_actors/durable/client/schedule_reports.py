@@ -17,8 +17,6 @@ from holon_actors.durable.rows import (
 from holon_actors.storage.store import Range, Snapshot
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["ScheduleInfo", "read_schedules"]
-
 _PAGE = 500  # rows of each kind
 _PREFIX_BYTES = 64  # of a long name that its key keeps
 

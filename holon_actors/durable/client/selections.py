@@ -22,8 +22,6 @@ from holon_actors.durable.rows import Head, JobRows, KeyQueue, keys, life_cycle,
 from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED, STATUSES
 
-__all__ = ["Selections"]
-
 Report = Callable[[str, ConfigError | None], None]  # the id of a job, and why it is skipped
 
 _BATCH = 250  # jobs that are changed together

@@ -41,8 +41,6 @@ from holon_actors.serving.errors import KeyReused
 from holon_actors.storage.shared_table import is_shared
 from holon_actors.storage.store import ABSENT, Range, Row, Write
 
-__all__ = ["StagedCalls"]
-
 _MARK_S = 3_600.0
 _PAGE = 500  # calls
 _BACKOFF_S = 0.02  # at most, while another process applies the same calls

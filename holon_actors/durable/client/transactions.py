@@ -16,8 +16,6 @@ from holon_actors.storage.notifications import can_notify
 from holon_actors.storage.shared_table import SharedTable, is_shared
 from holon_actors.storage.store import Store
 
-__all__ = ["AfterCommit", "BlockingCall", "Transactions", "staged_submit"]
-
 
 class AfterCommit(NamedTuple):
     """A `connection=` of the blocking API, for a transaction in another database than the store's.

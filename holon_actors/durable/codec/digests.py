@@ -45,9 +45,6 @@ from holon_actors.interprocess.error_parts import error_text
 from holon_actors.util.lazy_items import with_lists
 from holon_actors.util.wire_names import stable_name
 
-__all__ = ["globals_named", "input_digest", "names_in", "value_digest", "wire_digest"]
-
-
 _SIZE = 16
 
 _LAZY_IMPORT = getattr(types, "LazyImportType", None)  # of Python 3.15

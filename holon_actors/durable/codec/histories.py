@@ -20,8 +20,6 @@ from pathlib import PurePath
 from typing import Any, NamedTuple
 from uuid import UUID
 
-__all__ = ["ITEMS_MIN", "Histories", "ItemReader", "Piece"]
-
 ITEMS_MIN = 16  # a shorter list is reduced each time
 _SAMPLE_AT = 8  # a list is recognized by this item: the first ones may be new in each call
 _LISTS_MAX = 64

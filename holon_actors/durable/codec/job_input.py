@@ -20,8 +20,6 @@ from holon_actors.flows.inputs import Args, NoInput, without_flow
 from holon_actors.flows.plain_input import plain_input
 from holon_actors.flows.schema import ExternalInput
 
-__all__ = ["EncodedInput", "encode_input", "plain_form"]
-
 
 class EncodedInput(NamedTuple):
     """The input of a job, as it is stored."""

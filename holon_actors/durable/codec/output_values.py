@@ -6,8 +6,6 @@ from contextlib import suppress
 
 from holon_actors.durable.codec.values import ValueTooLarge, dump
 
-__all__ = ["OutputCodec"]
-
 OUTPUT_VALUES_MAX = 1_000_000  # of a job
 OUTPUT_BYTES_MAX = 256 << 20
 _VALUE_BYTES_MAX = 64 << 10

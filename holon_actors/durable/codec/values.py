@@ -46,34 +46,6 @@ from holon_actors.typed_values.to_json import dump_json, in_order, plain
 from holon_actors.util.hidden_fields import Audience
 from holon_actors.util.wire_names import wire_named
 
-__all__ = [
-    "VALUE_BYTES_MAX",
-    "ValueTooLarge",
-    "allow_flow",
-    "allow_type",
-    "classes_defined",
-    "dump",
-    "dump_error",
-    "dump_input",
-    "error_text",
-    "error_traceback",
-    "has_classes",
-    "is_validated",
-    "load",
-    "load_as",
-    "load_error",
-    "load_event",
-    "load_exact",
-    "load_for_caller",
-    "load_for_operator",
-    "load_input",
-    "load_message",
-    "load_plain",
-    "load_untyped",
-    "plain_of_dumped",
-]
-
-
 # The first byte of every stored value and exception.
 FORMAT = 1
 

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
 
-__all__ = ["current_engine", "shared_system"]
 
 # A `DurableEngine`, or None. Each reader declares the part of it that it uses.
 current_engine: ContextVar[Any] = ContextVar("holon_durable_engine", default=None)

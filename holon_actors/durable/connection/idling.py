@@ -15,17 +15,6 @@ from typing import NamedTuple, Protocol
 from holon_actors.durable.rows import Lease, keys
 from holon_actors.storage.store import Range, Row, Store, Write
 
-__all__ = [
-    "Cancellable",
-    "Idle",
-    "Renewal",
-    "is_renewal",
-    "park",
-    "renewed_lease",
-    "sleep",
-    "wake_times",
-]
-
 
 class Renewal(NamedTuple):
     """A lease that the simulation renews in place of its engine."""

@@ -18,15 +18,6 @@ from holon_actors.durable.rows import topics
 from holon_actors.storage.notifications import MISSED, can_notify
 from holon_actors.storage.store import Range, Snapshot
 
-__all__ = [
-    "BackgroundTasks",
-    "PeriodicTask",
-    "SharedReads",
-    "Sleeper",
-    "Subscription",
-]
-
-
 _BUSY_POLL_S = 0.01
 
 _log = logging.getLogger("holon_actors.durable")

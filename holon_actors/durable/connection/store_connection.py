@@ -31,9 +31,6 @@ from holon_actors.storage.store import (
 from holon_actors.util.backoff import backoff_s
 from holon_actors.util.loop_clock import is_simulated, precise_clock
 
-__all__ = ["POLL_S", "StoreClock", "StoreConnection", "connect"]
-
-
 _DRIFT = 1e-3  # by which two clocks may differ, in seconds per second
 _SLEW = 0.1  # the same, while a time daemon corrects one of them
 _SLEW_MAX_S = 1.0

@@ -19,8 +19,6 @@ from holon_actors.durable.connection.idling import Cancellable, Idle, park
 from holon_actors.durable.connection.periodic_tasks import PeriodicTask, Subscription
 from holon_actors.durable.connection.store_connection import POLL_S, StoreConnection
 
-__all__ = ["DurableSupervisor"]
-
 
 class _Due:
     def __repr__(self) -> str:

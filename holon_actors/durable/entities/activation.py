@@ -37,8 +37,6 @@ from holon_actors.util.asyncio_private import quiet_shield
 if TYPE_CHECKING:
     from holon_actors.durable.entities.host import EntityHost
 
-__all__ = ["Activation", "CrashGuard", "EntityActor", "count_activation"]
-
 
 _ASKING_S = 2.0
 

@@ -25,8 +25,6 @@ from holon_actors.storage.store import Snapshot
 if TYPE_CHECKING:
     from holon_actors.durable.entities.activation import Activation
 
-__all__ = ["Asks", "Turn"]
-
 
 T = TypeVar("T")
 

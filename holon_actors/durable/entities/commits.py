@@ -17,8 +17,6 @@ from holon_actors.durable.entities.write_buffer import WriteBuffer
 from holon_actors.durable.rows import keys
 from holon_actors.storage.store import Row
 
-__all__ = ["Commits"]
-
 Callback = Callable[[bool], None]  # gets False if another activation owns the entity
 
 

@@ -19,8 +19,6 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.typed_values.setting_checks import require
 
-__all__ = ["Effects", "NewMessage", "NewReminder", "asking_entity", "current_turn"]
-
 
 class NewMessage(NamedTuple):
     """A message, and the version that the recipient's class has in this process."""

@@ -21,8 +21,6 @@ if TYPE_CHECKING:
     from holon_actors.durable.entities.router import Router
     from holon_actors.durable.host import JobRunner
 
-__all__ = ["Entities"]
-
 
 class Entities:
     """An engine's entity classes, its entity host once it runs, and a router per event loop."""

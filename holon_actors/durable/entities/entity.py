@@ -15,8 +15,6 @@ from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.typed_values.setting_checks import check_integer, require
 
-__all__ = ["Entity", "JobUpdate"]
-
 S = TypeVar("S")
 R = TypeVar("R")
 

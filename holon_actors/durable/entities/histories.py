@@ -9,9 +9,6 @@ from holon_actors.durable.connection import Idle, StoreConnection
 from holon_actors.durable.rows import Name, entity_layouts, keys, pack, unpack
 from holon_actors.storage.store import Range, Row, Write
 
-__all__ = ["delete_expired", "deletion_of_events", "read_events"]
-
-
 _EXPIRED = 500
 
 

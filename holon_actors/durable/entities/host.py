@@ -50,8 +50,6 @@ from holon_actors.runtime.workload import CommonResources
 from holon_actors.storage.store import ABSENT
 from holon_actors.util.asyncio_private import quiet_shield
 
-__all__ = ["EntityHost", "types_of"]
-
 _TICK_S = 0.21
 _HANDOVERS = 10  # in a tick, so at most 50 in any second
 _EXAMINED = 1_000  # activations in a tick

@@ -27,7 +27,6 @@ from holon_actors.storage.store import Row
 if TYPE_CHECKING:
     from holon_actors.durable.entities.activation import Activation
 
-__all__ = ["PAGE", "CheckInbox", "Inbox", "message_of"]
 
 PAGE = 64  # turns, after which the inbox is read again
 _FIRST_PAGE = 4  # messages, which show how large those of a backlog are

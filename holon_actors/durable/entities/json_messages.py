@@ -7,11 +7,6 @@ from typing import Any
 from holon_actors.actors import message
 from holon_actors.durable.codec import values
 
-__all__ = [
-    "JsonMessage",
-    "load_ask",
-]
-
 
 @message(name="holon.entities.Json")
 class JsonMessage:

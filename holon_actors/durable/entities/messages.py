@@ -11,17 +11,6 @@ from holon_transports.codec.registry import REGISTRY
 from holon_actors.actors import Request, message, register_message
 from holon_actors.durable.codec import dump_error
 
-__all__ = [
-    "MOVED",
-    "Activate",
-    "AskEntity",
-    "Escaped",
-    "Reply",
-    "failed",
-    "message_classes_digest",
-    "sendable",
-]
-
 _ANY_TEXT = "surrogatepass"
 
 

@@ -8,8 +8,6 @@ from typing import Any, NamedTuple
 
 from holon_actors.durable.rows import EntityHead, Lease, Name
 
-__all__ = ["HostInfo", "Hosts", "Wanted", "capability"]
-
 ENTITY_HOSTING = "entities"
 
 

@@ -32,7 +32,6 @@ from holon_actors.storage.store import Row, Write
 if TYPE_CHECKING:
     from holon_actors.durable.entities.host import EntityHost
 
-__all__ = ["EntityPoller"]
 
 _ROWS = 256  # of each kind in one poll
 _FEW_HOSTS = 3  # for which it is cheap that each looks at everything

@@ -39,16 +39,6 @@ from holon_actors.typed_values.setting_checks import check_integer
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
 
-__all__ = [
-    "ASK_TIMEOUT_S",
-    "CallOptions",
-    "EntityEngine",
-    "EntityRef",
-    "allow_reply",
-    "bound_ref",
-    "load_with_refs",
-    "refs_in",
-]
 
 R = TypeVar("R")
 

@@ -56,8 +56,6 @@ from holon_actors.trace_context import current_trace
 from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.backoff import backoff_s
 
-__all__ = ["Router", "client_system"]
-
 _REMEMBERED = 10_000  # routes
 _MARK_S = 60.0  # for which a row outlasts the timeout of its caller
 _NO_TIMEOUT_MARK_S = 7 * 86_400.0

@@ -13,17 +13,6 @@ from holon_actors.durable.codec import value_digest, values
 from holon_actors.durable.rows import Name, Stored
 from holon_actors.trace_context import current_trace
 
-__all__ = [
-    "OwnSends",
-    "RecentSends",
-    "SendMark",
-    "Sent",
-    "digest_of",
-    "marks_of_task",
-    "start_send_of_task",
-    "stored_message",
-]
-
 _REMEMBERED = 10_000
 _ENGINES_REMEMBERED = 8  # for one task
 _OWN_REMEMBERED = 32  # entities, for one task or entity

@@ -42,8 +42,6 @@ from holon_actors.util.hidden_fields import hidden_fields
 from holon_actors.util.lazy_items import is_lazy
 from holon_actors.util.secret_types import MASK
 
-__all__ = ["STATE_BYTES_MAX", "EntityType", "Loaded", "allow_classes_of", "plain_state"]
-
 STATE_BYTES_MAX = 1024 * 1024
 
 # Modules and addresses in the text of a hint, which change without the hint changing.

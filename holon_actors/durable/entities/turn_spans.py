@@ -11,8 +11,6 @@ from holon_actors.durable.rows import Name
 from holon_actors.telemetry.tracer import Tracer, current_tracer
 from holon_actors.trace_context import TraceContext, current_trace
 
-__all__ = ["TurnSpan"]
-
 Delivery = Literal["ask", "message", "reminder"]
 
 

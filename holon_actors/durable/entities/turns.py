@@ -49,8 +49,6 @@ from holon_actors.flows.function_calls import (
 )
 from holon_actors.runtime.workload import CommonResources
 
-__all__ = ["Handled", "Outcome", "Turns"]
-
 _SLOW_TURN_S = 30.0
 _STOPPED_S = 10.0
 _NOT_AWAITABLE = frozenset({int, str, bool, float, list, dict, tuple, type(None)})

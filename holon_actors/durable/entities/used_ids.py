@@ -10,8 +10,6 @@ from holon_actors.durable.rows import UsedId
 from holon_actors.serving.errors import KeyReused
 from holon_actors.storage.store import Row
 
-__all__ = ["UsedIds", "reused"]
-
 
 def reused(message_id: str, use: str = "another message") -> KeyReused:
     """Return the error for an id that belongs to another message."""

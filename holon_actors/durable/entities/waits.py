@@ -12,8 +12,6 @@ from holon_actors.durable.entities.messages import MOVED, Reply
 from holon_actors.durable.entities.placement import Hosts
 from holon_actors.durable.rows import Lease, Name, keys
 
-__all__ = ["ClosingWaits", "Deadlines", "RemoteCalls"]
-
 T = TypeVar("T")
 
 _PRECISION_S = 0.01

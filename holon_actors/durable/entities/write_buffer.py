@@ -22,8 +22,6 @@ from holon_actors.durable.rows import (
 from holon_actors.flows.retrying import Backoff
 from holon_actors.storage.store import ABSENT, Write
 
-__all__ = ["WriteBuffer"]
-
 # Between the five attempts of a stored message or a reminder: five minutes in all.
 RETRY_DELAYS_S = (5.0, 25.0, 90.0, 180.0)
 _INLINE_MAX = 1_024  # bytes; a larger state is not read by callers who look up the owner

@@ -23,8 +23,6 @@ from holon_actors.runtime import Engine
 from holon_actors.runtime.submission import submit_valid
 from holon_actors.storage.store import Row
 
-__all__ = ["check_job"]
-
 _ONE_READ = 1_000  # fewer records are one snapshot
 
 

@@ -17,8 +17,6 @@ from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.replay import Pause
 from holon_actors.durable.rows import Record
 
-__all__ = ["CrashGuard"]
-
 
 class CrashGuard:
     """Decides when the code of a job may run after crashes. `wake` is called once it may."""

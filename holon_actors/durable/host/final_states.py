@@ -17,8 +17,6 @@ from holon_actors.runtime.trace import Span
 if TYPE_CHECKING:
     from holon_actors.runtime.engine import Engine
 
-__all__ = ["count_job", "finish_job", "pause_job", "report_unread_events"]
-
 
 def count_job(
     engine: Engine,

@@ -14,8 +14,6 @@ from holon_actors.durable.rows import OutputBuffer, OutputState, Source
 from holon_actors.flows.job_output import Retries, current_retries, current_sink
 from holon_actors.flows.running import earlier_attempts
 
-__all__ = ["JobOutput", "StepOutput"]
-
 _WRITE_DELAY_S = 0.1  # in which values collect; with a commit and a reader's poll, below 0.5 s
 _STEP_KEY_CHARACTERS = 12
 _REPEATED_BYTES = 256 << 10

@@ -33,9 +33,6 @@ from holon_actors.durable.replay import Call, Finished, Pause, Permit, Program, 
 from holon_actors.durable.rows import JobInput, JobRows, Outcome, OutputState, Record
 from holon_actors.flows import Flow
 
-__all__ = ["JobRun"]
-
-
 LINGER_S = 50.0  # for which a waiting job stays in memory
 
 _EXIT_S = 1.0  # for the steps that a shutdown stops

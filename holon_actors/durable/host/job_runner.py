@@ -65,9 +65,6 @@ from holon_actors.runtime.flow_spans import tracer_of
 from holon_actors.storage.store import Range, Row, Write
 from holon_actors.util.asyncio_private import quiet_shield
 
-__all__ = ["JobRunner", "StagedWatcher", "delete_expired"]
-
-
 _EXPIRED = 200  # in one call
 _EVERY_S = 1.0
 _AGE_S = 5.0  # of what has expired, for each engine

@@ -17,9 +17,6 @@ from holon_actors.durable.replay import Call, Replay
 from holon_actors.durable.rows import Head, JobRows, Outcome, Record, keys, life_cycle
 from holon_actors.storage.store import Write
 
-__all__ = ["RECORDS_MAX", "Journal", "LargeResults", "record_of"]
-
-
 _PAGE_BYTES = 2_000_000  # a larger result has a page of its own
 _PAGE_ROWS = 256
 _UNKNOWN_SIZE = 500_000  # of a result that 0.2.0 has recorded

@@ -63,9 +63,6 @@ from holon_actors.serving.errors import OutcomeUnknown
 from holon_actors.storage.store import ABSENT, Row, Write
 from holon_actors.typed_values.setting_checks import check_encodable
 
-__all__ = ["Children", "Operations"]
-
-
 POISON_CRASHES = 5
 
 

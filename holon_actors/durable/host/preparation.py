@@ -13,8 +13,6 @@ from holon_actors.flows.requirements import labels_of
 from holon_actors.flows.stages import summary_of
 from holon_actors.runtime import Engine, WrongIsolation, preparation
 
-__all__ = ["prepare_steps"]
-
 AnyFlow = Flow[Any, Any]
 
 

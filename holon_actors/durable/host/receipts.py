@@ -28,8 +28,6 @@ from holon_actors.storage.shared_table import SharedTable, is_shared
 from holon_actors.storage.store import ABSENT, Row, Write
 from holon_actors.util.backoff import backoff_s
 
-__all__ = ["Committed", "Receipts", "RolledBack"]
-
 # From the receipt to the commit, after which the server ends the session: the lease, within these.
 _IDLE_MIN_S = 5.0
 _IDLE_MAX_S = 3_600.0

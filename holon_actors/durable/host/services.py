@@ -40,9 +40,6 @@ from holon_actors.runtime.scoped_calls import reported_to_sentry
 from holon_actors.serving.catalog import module_of
 from holon_actors.util.tracebacks import is_logged, short_text
 
-__all__ = ["JobServices", "Report", "Runner", "StepSlots", "TimeSlice"]
-
-
 SLICE_S = 0.05  # in one iteration of the event loop; a commit takes several
 _WOKEN = 64  # for one iteration
 

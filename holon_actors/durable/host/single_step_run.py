@@ -27,8 +27,6 @@ from holon_actors.flows.job_output import current_sink
 from holon_actors.runtime.errors import WrongIsolation
 from holon_actors.runtime.submission import submit_valid
 
-__all__ = ["SingleStepRun"]
-
 T = TypeVar("T")
 
 

@@ -41,9 +41,6 @@ from holon_actors.runtime.submission import submit_valid
 from holon_actors.runtime.worker_process import WorkerDied
 from holon_actors.serving.errors import OutcomeUnknown
 
-__all__ = ["RECORDS_TO_REPLAY", "LimitWait", "RunningJob", "StartedStep", "StepRun", "Timeouts"]
-
-
 _NO_WORK = ("timeout", "loop")
 
 _EXIT_CODES = (-SIGTERM, -SIGINT)

@@ -15,8 +15,6 @@ from holon_actors.durable.replay import Call
 from holon_actors.durable.rows import Event, Head, Outcome, Record, keys
 from holon_actors.storage.store import Range, Snapshot
 
-__all__ = ["WaitResult", "Waits"]
-
 _EVENTS = 16  # of each name in one read
 _MESSAGES = 256
 _NAMES_MAX = 16  # that are read one by one; for more, one range has all events of the job

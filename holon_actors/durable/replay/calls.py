@@ -18,20 +18,6 @@ if TYPE_CHECKING:
     from holon_actors.durable.replay.program import Program
     from holon_actors.durable.replay.tasks import JobTask
 
-__all__ = [
-    "LATE_ATTEMPT",
-    "Attempts",
-    "Barrier",
-    "Call",
-    "Key",
-    "Limit",
-    "Permit",
-    "Place",
-    "Step",
-    "Watch",
-    "current_place",
-    "run_at",
-]
 
 LATE_ATTEMPT = "/retry "  # in the scope of the records that a `retry` may delete
 

@@ -26,8 +26,6 @@ from holon_actors.util.asyncio_private import (
     task_group_in,
 )
 
-__all__ = ["Cancellations"]
-
 # Attributes of a `TaskGroup`: the lowest level of its tasks, and whether it has cancelled its body.
 _LEVEL = "_holon_level"
 _IS_DELIVERED = "_holon_is_delivered"

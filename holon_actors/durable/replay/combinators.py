@@ -24,8 +24,6 @@ from holon_actors.flows.stages import summary_of
 from holon_actors.flows.wiring import extend_path
 from holon_actors.serving.errors import OutcomeUnknown
 
-__all__ = ["combined", "keeping_events", "sleeping", "waiting_for_event"]
-
 AnyFlow = Flow[Any, Any]
 Calls = Sequence[AsyncCall]
 

@@ -24,15 +24,6 @@ from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.transactions import TransactionBody
 from holon_actors.flows.wiring import located
 
-__all__ = [
-    "compiled",
-    "mark_as_message",
-    "only_step_of",
-    "reject_key_limits",
-    "step_name",
-    "step_names_in",
-]
-
 _MESSAGE = "_is_message"
 _PACING = ("rate_limit", "throttle")
 _SINGLE_STEPS = (*_PACING, "memoize", "batch", "debounce")

@@ -10,8 +10,6 @@ from typing import NamedTuple
 from holon_actors.durable.replay.tasks import JobTask
 from holon_actors.durable.rows import Exhaustion, Record
 
-__all__ = ["Causes", "Failures"]
-
 _RECORD_KEY = "_holon_record"
 _HIDDEN_MAX = 100_000
 

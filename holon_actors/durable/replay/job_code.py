@@ -19,9 +19,6 @@ from holon_actors.durable.replay.job_loop import JobLoop, is_internal, note_entr
 from holon_actors.durable.replay.tasks import JobTask, tasks_behind
 from holon_actors.util.asyncio_private import error_of, gathered_by, task_group_in
 
-__all__ = ["JobCode", "LostEvents", "Unawaited"]
-
-
 _PROTECTED = ("step", "backoff", "loop")  # the kinds of calls that are cleanup in a handler
 
 _log = logging.getLogger("holon_actors.durable")

@@ -38,9 +38,6 @@ from holon_actors.util.asyncio_private import (
 )
 from holon_actors.util.interrupts import EXITS, is_from_user
 
-__all__ = ["JobLoop", "Unwind", "is_internal", "is_running_job_code"]
-
-
 _ANYIO = "anyio._backends._asyncio"
 
 _LIBRARIES = (

@@ -24,9 +24,6 @@ from holon_actors.durable.replay.calls import LATE_ATTEMPT, Call, current_place
 from holon_actors.durable.rows import Record
 from holon_actors.util.asyncio_private import callback_of, run_handle
 
-__all__ = ["Decision", "Pause", "Replay", "Start", "Timer"]
-
-
 _ROUNDING_S = 1e-4  # by which a stored time may lie before its deadline
 
 _Identity = tuple[str, str, str, bytes]  # kind, scope, name and digest

@@ -36,18 +36,6 @@ from holon_actors.runtime.outcomes import error_of_run
 from holon_actors.trace_context import TraceContext, current_trace
 from holon_actors.util.asyncio_private import running_loop
 
-__all__ = [
-    "BUSY",
-    "Finished",
-    "Program",
-    "ReadResult",
-    "enter_job",
-    "key_of",
-    "pause_for",
-    "single_step_of",
-]
-
-
 BUSY = "busy"  # `advance` has more to do
 _RESULTS_PER_TURN = 200  # so that a long replay does not block the event loop
 _BATCHES_PER_BREAK = 200

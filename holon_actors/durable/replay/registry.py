@@ -18,8 +18,6 @@ from holon_actors.serving.catalog import Catalog, Flows
 from holon_actors.util.asyncio_private import running_loop
 from holon_actors.util.loop_clock import is_simulated
 
-__all__ = ["Registry", "flows_named_in"]
-
 AnyFlow = Flow[Any, Any]
 
 

@@ -28,9 +28,6 @@ from holon_actors.flows.combinators.failure import RetryBody
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.retrying import AttemptNumbers, Backoff
 
-__all__ = ["retrying", "watch_cancellations"]
-
-
 ATTEMPTS_KEPT = 4
 
 Plan = Callable[[float], Backoff]  # called when the backoff starts, and so not again in a replay

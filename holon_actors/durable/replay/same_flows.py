@@ -24,8 +24,6 @@ from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.resources import Resource
 from holon_actors.serving.catalog import module_of
 
-__all__ = ["defines_another", "have_one_source", "implements", "is_same_flow"]
-
 _PLAIN = (str, bytes, int, bool, type(None))
 _GUARDS = (
     "retry",

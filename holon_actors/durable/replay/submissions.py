@@ -17,8 +17,6 @@ from holon_actors.flows import flow
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.function_calls import internal
 
-__all__ = ["Submission", "is_submission", "submit_as_step"]
-
 _NAME_START = "submit("
 
 

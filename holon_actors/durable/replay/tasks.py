@@ -22,17 +22,6 @@ from holon_actors.util.asyncio_private import gathered_by
 if TYPE_CHECKING:
     from holon_actors.durable.replay.calls import Barrier, Call
 
-__all__ = [
-    "JobTask",
-    "TaskObserver",
-    "current_job_task",
-    "handler_depth",
-    "is_supported",
-    "running_depth",
-    "suspended_frames",
-    "tasks_behind",
-]
-
 
 _OWN_CODE = dirname(holon_actors.__file__) + sep  # noqa: PTH120
 _CODES_MAX = 10_000

@@ -20,19 +20,6 @@ from holon_actors.jobs import FINISHED, JobCancelled, JobStatus, JobTimeout
 from holon_actors.storage.store import ABSENT, Row, Write
 from holon_actors.trace_context import TraceContext
 
-__all__ = [
-    "CLOCKS_DIFFER_S",
-    "INBOX_MARKERS",
-    "JobRows",
-    "JobSpan",
-    "child_nonce",
-    "event_write",
-    "expiry_of",
-    "marker_for",
-    "request_to",
-]
-
-
 CLOCKS_DIFFER_S = 1.0  # the store's time, as two engines estimate it
 INBOX_MARKERS = keys.TIMERS + keys.time(0)
 _EVENT_MARK_S = 3600.0  # for which a repeated write of an event without a key is recognized

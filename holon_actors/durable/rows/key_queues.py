@@ -25,8 +25,6 @@ from holon_actors.durable.rows.layouts import Head, Layout, pack, unpack
 from holon_actors.flows.durations import Rate
 from holon_actors.storage.store import ABSENT, Range, Row, Write
 
-__all__ = ["DueJob", "KeyLimits", "KeyQueue", "QueueState", "Turn", "backlog_row", "notice_for"]
-
 # What the rows of a section start with. Those of the last one start with a priority.
 _CONTINUING = b"\x01"
 _SHARING = b"\x02"

@@ -20,17 +20,6 @@ from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Layout, pack, unpack
 from holon_actors.storage.store import Range, Row
 
-__all__ = [
-    "OutputBuffer",
-    "OutputState",
-    "Source",
-    "StoredOutput",
-    "chunks_after",
-    "outputs_in",
-    "progress_key",
-    "state_key",
-]
-
 BACKLOG_BYTES = 8 << 20  # beyond which steps wait for the store, if they can
 _WRITE_BYTES = 12 << 20  # more than that, so that such steps do not delay the writes of records
 _CHUNK_BYTES = 64 << 10  # a chunk ends with the value that reaches it

@@ -8,8 +8,6 @@ from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Head, Lease
 from holon_actors.storage.store import Row
 
-__all__ = ["Peers"]
-
 
 class Peers:
     """The engines whose leases have not expired, in the order in which they started."""

@@ -10,8 +10,6 @@ from holon_actors.durable.rows.job_rows import CLOCKS_DIFFER_S, JobRows
 from holon_actors.durable.rows.layouts import Head, Record
 from holon_actors.errors import ConfigError
 
-__all__ = ["Exhaustion", "Resumption", "needs_force", "only_with_force", "share_places"]
-
 _TIME_LIMITS = ("timeout", "stop")
 
 

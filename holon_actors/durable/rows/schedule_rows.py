@@ -19,9 +19,6 @@ from holon_actors.durable.rows.peers import Peers
 from holon_actors.durable.rows.schedule_times import SECOND, Times, job_id_of, time_of
 from holon_actors.storage.store import ABSENT, Row, Write
 
-__all__ = ["SCHEDULING", "ScheduleRow", "declared_by", "schedule_key"]
-
-
 # In `Lease.capabilities`: the cron expression, interval and time zone of each schedule, by name.
 SCHEDULING = "schedules"
 

@@ -11,9 +11,6 @@ from zoneinfo import ZoneInfo
 
 from cronsim import CronSim
 
-__all__ = ["SECOND", "Times", "job_id_of", "moment_of", "schedule_of", "time_of"]
-
-
 SECOND = 1_000_000
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z")

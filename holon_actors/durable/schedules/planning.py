@@ -7,8 +7,6 @@ from itertools import islice, takewhile
 
 from holon_actors.durable.rows import SECOND, Times, schedule_rows
 
-__all__ = ["BATCH", "Plan", "after_plan", "plan", "replacing"]
-
 BATCH = 100  # jobs in one write
 _COUNTED = 10_000  # missed times of a cron expression in one plan
 _ON_TIME = SECOND  # an engine that is only this late has missed nothing

@@ -20,8 +20,6 @@ from holon_actors.serving.catalog import Catalog
 from holon_actors.typed_values.setting_checks import check_one_of, invalid_setting, require
 from holon_actors.util.libraries import django_app, package_of_task
 
-__all__ = ["Catchup", "Schedule"]
-
 Catchup = Literal["latest", "all", "skip"]
 
 _NAME_MAX = ID_MAX - len("@2026-03-29T01:00:00.000001Z")

@@ -43,8 +43,6 @@ from holon_actors.flows import Flow, FlowInputError
 from holon_actors.storage.store import Row, Write
 from holon_actors.typed_values.setting_checks import check_integer, require
 
-__all__ = ["NamedFlow", "ScheduleClient", "declare", "job_at"]
-
 
 class _Definition(NamedTuple):
     schedule: schedule_rows.StoredSchedule

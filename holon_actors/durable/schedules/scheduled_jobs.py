@@ -15,14 +15,6 @@ from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.shape import entry_of
 from holon_actors.jobs import FINISHED
 
-__all__ = [
-    "BATCH_BYTES",
-    "default_input",
-    "holds_up_schedule",
-    "rows_of_jobs",
-    "warn_if_time_replaces_default",
-]
-
 BATCH_BYTES = 4 << 20  # of the inputs in one commit
 
 _log = logging.getLogger("holon_actors.durable")

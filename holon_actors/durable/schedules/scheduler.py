@@ -53,9 +53,6 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.storage.store import ABSENT, Range, Row, Write
 
-__all__ = ["Scheduler", "StoredScheduler"]
-
-
 _PAGE = 1_000  # due schedules of one flow in one round
 _WOKEN_MAX = 10_000  # names; other schedules find out at their next check
 _STALL = 5 * SECOND  # between two batches, beyond which the engine has not kept working

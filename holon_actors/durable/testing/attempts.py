@@ -29,9 +29,6 @@ from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.isolation import Placement
 from holon_actors.runtime.submission import submit_valid
 
-__all__ = ["Attempt", "WaitingThread", "current_attempt"]
-
-
 T = TypeVar("T")
 
 Phase = Literal["before", "running", "after", "ending"]

@@ -19,8 +19,6 @@ from holon_actors.runtime import Engine
 from holon_actors.serving.catalog import Flows
 from holon_actors.storage.store import Write
 
-__all__ = ["CaseEngine", "Crash"]
-
 
 @dataclass(frozen=True)
 class Crash:

@@ -13,8 +13,6 @@ from dataclasses import dataclass
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.storage.store import Store
 
-__all__ = ["VirtualClock", "VirtualConnection"]
-
 _ORDER_US = 200  # behind a millisecond, up to which a time counts as that millisecond
 
 

@@ -40,9 +40,6 @@ from holon_actors.flows.running import current_step
 from holon_actors.jobs import FINISHED, JobNotFound
 from holon_actors.storage.store import Store
 
-__all__ = ["DrivenJobs", "RunningDriver"]
-
-
 _REASONS_MAX = 5
 
 # The code of a paused job does not change during a test, and nothing scrapes the metrics.

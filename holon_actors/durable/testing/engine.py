@@ -31,8 +31,6 @@ from holon_actors.serving.catalog import Catalog, Flows
 from holon_actors.typed_values.setting_checks import require
 from holon_actors.util.libraries import django_app, package_of_task
 
-__all__ = ["DrivenEngine"]
-
 _FOREVER_S = 1e11  # no skip of the clock ends a lease or the retention of a job
 
 _ORDER_S = 4e-4  # behind a millisecond; more than that is the time that many submits have taken

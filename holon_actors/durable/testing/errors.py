@@ -3,8 +3,6 @@
 from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["InjectedError", "JobStuck"]
-
 
 @wire_named("holon.JobStuck")
 class JobStuck(HolonError, AssertionError):

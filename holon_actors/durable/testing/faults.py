@@ -14,9 +14,6 @@ from holon_actors.durable.testing.errors import InjectedError
 from holon_actors.durable.testing.store import wait_name
 from holon_actors.durable.testing.timeline import Timeline
 
-__all__ = ["FAULTS", "Faults", "Points", "Reached"]
-
-
 Fault = Literal["crash", "duplicate", "error", "cancel"]
 FAULTS: tuple[Fault, ...] = ("crash", "duplicate", "error", "cancel")
 

@@ -15,8 +15,6 @@ from holon_actors.runtime import Engine
 from holon_actors.runtime.execution import Execution
 from holon_actors.telemetry.tracer import error_line
 
-__all__ = ["Steps"]
-
 
 class Steps:
     """The attempts that have not ended, in the order of their start. With a `thread`, sync steps

@@ -19,8 +19,6 @@ from holon_actors.jobs import FINISHED
 from holon_actors.storage.memory_store import Table
 from holon_actors.storage.store import Range, Row, Snapshot, Write
 
-__all__ = ["ObservedStore", "wait_name"]
-
 _JOBS = keys.job("")[:-1]
 _LAST_TIME = 253_402_300_799.0  # of a `datetime`
 _WAITS = ("event", "sleep", "backoff")

@@ -12,8 +12,6 @@ from holon_actors.durable.testing.clock import VirtualClock
 from holon_actors.flows.clock import whole_milliseconds
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["Call", "Entry", "Timeline", "shown"]
-
 Kind = Literal["job", "step", "wait", "turn", "error", "fault"]
 
 _LINES_MAX = 100  # of the text; the middle of a longer one is left out

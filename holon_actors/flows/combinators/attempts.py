@@ -24,8 +24,6 @@ from holon_actors.flows.shape import is_generator
 from holon_actors.flows.stages import NO_SETTINGS, attempt_of
 from holon_actors.typed_values.setting_checks import check_integer
 
-__all__ = ["with_attempts"]
-
 
 class _Layer(Body):
     """A combinator that is part of the flow within it."""

@@ -19,8 +19,6 @@ from holon_actors.serving import Answer, Batch, Call, Code, FlowServer, Part
 from holon_actors.serving.call import answer_to_error
 from holon_actors.trace_context import TraceContext
 
-__all__ = ["Answers", "Batches", "Pairs"]
-
 SIZE_MAX = 32  # as many as a slow one may hold up
 QUICK_S = 0.002  # for a whole batch: others wait meanwhile
 CHEAP_S = 0.0001  # for one message

@@ -30,7 +30,6 @@ from holon_actors.util.wire_names import wire_named
 if TYPE_CHECKING:
     from holon_actors.serving.jobs import StoreSetting
 
-__all__ = ["Consumer", "ConsumerStuck"]
 
 CLOSE_S = 30.0
 SILENT_S = 15.0  # without a response, after which a consumer is not ready; three idle requests

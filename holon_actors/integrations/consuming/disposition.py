@@ -13,8 +13,6 @@ from holon_actors.util.random_source import UniformSource
 from holon_actors.util.secret_errors import without_secrets
 from holon_actors.util.tracebacks import traceback_text
 
-__all__ = ["Disposition", "disposition_of", "pause_s", "without_blame"]
-
 Verdict = Literal["done", "again", "dead"]
 FIRST_PAUSE_S = 0.2
 PAUSE_MAX_S = 30.0

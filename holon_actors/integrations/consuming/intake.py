@@ -15,8 +15,6 @@ from itertools import chain
 
 from holon_actors.integrations.consuming.source import Message
 
-__all__ = ["Intake"]
-
 
 class _Source:
     """The messages of one partition or stream.

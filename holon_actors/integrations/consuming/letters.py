@@ -11,16 +11,6 @@ from holon_actors.errors import HolonError
 from holon_actors.util.secret_types import MASK, masked_paths, with_masks
 from holon_actors.util.wire_names import wire_named
 
-__all__ = [
-    "ALL_SECRET",
-    "DeadLetter",
-    "DeadLetters",
-    "LetterNotFound",
-    "NotTheOldest",
-    "chosen",
-    "secrets_header",
-]
-
 ALL_SECRET = "[[]]"  # noqa: S105  # the path of the content itself
 _SECRETS_MAX = 1_000  # characters
 

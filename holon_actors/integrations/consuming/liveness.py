@@ -13,8 +13,6 @@ from collections.abc import Callable
 from holon_actors.integrations.consuming.session import Session
 from holon_actors.integrations.consuming.source import Source
 
-__all__ = ["Stall", "wait_until_stuck"]
-
 LOOK_S = 5.0  # between two looks at the progress
 PROBE_AFTER_S = 10.0  # without progress; shorter: more connections to a broker that is only slow
 PROBE_S = 10.0  # for the answer to a probe

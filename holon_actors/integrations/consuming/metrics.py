@@ -7,8 +7,6 @@ from collections.abc import Mapping
 from holon_actors.integrations.consuming.session import Session
 from holon_actors.telemetry.metric_values import Metric, Readings
 
-__all__ = ["METRICS", "read_consumer"]
-
 SOURCE = ("source",)
 MESSAGES = Metric(
     "holon_consumer_messages_total",

@@ -33,9 +33,6 @@ from holon_actors.integrations.consuming.source import BrokerRefused, Message, S
 from holon_actors.serving import Answer, Call, FlowServer, OutcomeUnknown
 from holon_actors.util.random_source import RandomSource, UniformSource
 
-__all__ = ["Session"]
-
-
 RETRY_S = 1.0  # before a broker that is unreachable is asked again
 LINGER_S = 0.005  # the longest that results wait for others, to be written with them
 

@@ -25,8 +25,6 @@ from holon_actors.typed_values.results import ResultEncoder
 from holon_actors.typed_values.setting_checks import check_integer, check_seconds
 from holon_actors.typed_values.units import parse_duration, to_seconds
 
-__all__ = ["CALL_HEADERS", "ConsumerSettings", "FormatName", "warn_of_own_letters"]
-
 WRITE_S = 5.0  # for the result of a flow that has used all of its time
 GRACE_MAX_S = 86_400.0
 OVERHEAD = 100  # bytes of a message, and of each header, at most

@@ -14,8 +14,6 @@ from holon_actors.util.wire_names import wire_named
 if TYPE_CHECKING:
     from holon_actors.integrations.consuming.session import Session
 
-__all__ = ["BrokerRefused", "Message", "Settled", "Source", "exact_key"]
-
 
 # Headers that are about the flow's run. The others are passed on with its result.
 _NOT_PASSED_ON = frozenset({"idempotency-key", "request-timeout", "holon-letter"})

@@ -11,8 +11,6 @@ from django.template.loader import render_to_string
 from holon_actors.errors import HolonError
 from holon_actors.integrations.django.models import Job
 
-__all__ = ["JobAdmin"]
-
 _DONE = {"cancel": "Cancellation requested", "resume": "Resumed"}
 
 

@@ -23,8 +23,6 @@ from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.serving.catalog import allow_hinted_classes
 from holon_actors.util.core_schemas import schemas_in
 
-__all__ = ["act", "read_page"]
-
 # The `pk` of a job is its id, with percent escapes for what a URL, form or column would not keep.
 _ESCAPED = re.compile(r"^\.|[%\x00-\x1f\ud800-\udfff]")
 _TESTED_MAX = 400  # jobs of a key that one page tests for a tag

@@ -15,8 +15,6 @@ from holon_actors.errors import HolonError
 from holon_actors.integrations.django.store_settings import project_store, with_options
 from holon_actors.storage.addresses import store_at
 
-__all__ = ["HolonConfig"]
-
 
 class HolonConfig(AppConfig):
     """The app with the label "holon"."""

@@ -20,8 +20,6 @@ from holon_actors.integrations.django.task_flows import BaseTaskBackend, base, m
 from holon_actors.jobs import FINISHED, JobNotFound
 from holon_actors.runtime import FlowExited
 
-__all__ = ["Backend", "check_options", "fakes_of", "flows_of_tasks"]
-
 
 class Backend(BaseTaskBackend):
     """A `BACKEND` for the setting `TASKS`. It stores each call of a `@task` as a job, which

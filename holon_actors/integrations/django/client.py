@@ -14,8 +14,6 @@ from holon_actors.flows import resource
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.integrations.django.store_settings import project_store
 
-__all__ = ["atomic", "jobs"]
-
 T = TypeVar("T")
 
 

@@ -2,8 +2,6 @@
 
 from django.db import models
 
-__all__ = ["Job"]
-
 
 class _NoRows(models.Manager):
     """Keeps tools that read every model, such as `dumpdata`, from querying the database."""

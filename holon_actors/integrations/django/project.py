@@ -21,8 +21,6 @@ from holon_actors.flows import Flow
 from holon_actors.flows.loading_errors import NoFlows
 from holon_actors.runtime.django_calls import default_concurrency
 
-__all__ = ["DEFAULT_QUEUE", "load_project"]
-
 DEFAULT_QUEUE = "default"
 
 

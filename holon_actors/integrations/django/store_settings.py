@@ -27,7 +27,6 @@ from holon_actors.util.wire_names import wire_named
 if TYPE_CHECKING:
     from holon_actors import blocking
 
-__all__ = ["ProjectStore", "jobs", "project_store", "with_options"]
 
 _LOGIN = {"NAME": "dbname", "USER": "user", "PASSWORD": "password", "HOST": "host", "PORT": "port"}
 _CHOICES = 'HOLON = {"DATABASE": alias} or {"STORE": address}'

@@ -24,7 +24,6 @@ if TYPE_CHECKING:
 
     from holon_actors.integrations.grpc.reflection import Method, Service
 
-__all__ = ["GrpcClient"]
 
 TIMEOUT_S = 30.0
 _ATTEMPTS = 8  # to learn the messages: during a deployment, servers of two versions answer

@@ -32,17 +32,6 @@ from holon_actors.serving import Catalog, ServedFlow
 from holon_actors.serving.parameters import parameters_as_list, parameters_from_list
 from holon_actors.serving.request_models import Models, models_in
 
-__all__ = [
-    "SCHEMA_KEY",
-    "ServiceFile",
-    "described_models",
-    "described_parameters",
-    "file_of",
-    "methods_of",
-    "schema_digest",
-    "split_name",
-]
-
 SCHEMA_KEY = "holon-schema"  # in the metadata: the `schema_digest` that a client has learned
 
 # Options of methods, with JSON for `GrpcClient`. Another format would need another number.

@@ -6,8 +6,6 @@ from holon_actors.errors import HolonError
 from holon_actors.serving import Code
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["GrpcCallError", "GrpcCallTimeout", "GrpcServerUnreachable"]
-
 
 @wire_named("holon_actors.integrations.grpc.errors.GrpcCallError")
 class GrpcCallError(HolonError):

@@ -12,8 +12,6 @@ from google.protobuf import descriptor_pb2
 
 from holon_actors.typed_values.result_schema import COMPUTED, READ_AS, RESERVED
 
-__all__ = ["FieldTypes", "json_name", "names_fit"]
-
 Field = descriptor_pb2.FieldDescriptorProto
 _SCALARS = {
     "integer": Field.TYPE_INT64,

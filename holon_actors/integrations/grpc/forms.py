@@ -26,9 +26,6 @@ from holon_actors.typed_values.requests import ObjectFields
 from holon_actors.typed_values.served_values import served_plain, with_bytes
 from holon_actors.typed_values.to_json import ResultNotJson, plain
 
-__all__ = ["Form", "is_repeated", "takes_any_value", "varint"]
-
-
 _EXACT = 2**53  # up to here a float can hold any integer
 
 _INT64 = range(-(2**63), 2**63)

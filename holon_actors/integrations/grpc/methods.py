@@ -45,9 +45,6 @@ from holon_actors.typed_values.responses import Response
 from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.headers import joined
 
-__all__ = ["Methods", "Serving"]
-
-
 _OPEN = f"/{health.SERVICE_NAME}/"  # probes have no tokens
 _ALTERNATIVE_NAMES = {
     "peer_dns": "DNS",

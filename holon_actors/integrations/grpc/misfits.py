@@ -5,8 +5,6 @@ from __future__ import annotations
 from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["Misfit"]
-
 
 @wire_named("holon_actors.integrations.grpc.misfits.Misfit")
 class Misfit(HolonError, TypeError, ValueError):

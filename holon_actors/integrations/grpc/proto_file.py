@@ -8,8 +8,6 @@ from holon_actors.errors import MissingExtra
 from holon_actors.serving import Catalog
 from holon_actors.serving.catalog import Flows
 
-__all__ = ["SERVICE", "proto_of"]
-
 SERVICE = "holon.Flows"
 
 

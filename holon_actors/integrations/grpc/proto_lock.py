@@ -17,8 +17,6 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError, model_valida
 from holon_actors.errors import ConfigError
 from holon_actors.integrations.grpc.proto_text import field_type
 
-__all__ = ["ProtoLock"]
-
 FORMAT = "holon.proto-lock/1"
 _MESSAGE = "message"  # in a type, in place of the name
 _OF_PROTOBUF = range(19_000, 20_000)  # numbers that no field may have

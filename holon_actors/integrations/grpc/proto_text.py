@@ -8,8 +8,6 @@ from typing import Any
 
 from google.protobuf import descriptor_pb2
 
-__all__ = ["field_type", "proto_text"]
-
 Field = descriptor_pb2.FieldDescriptorProto
 _SCALARS = {
     Field.TYPE_INT64: "int64",

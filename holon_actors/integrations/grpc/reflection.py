@@ -33,8 +33,6 @@ from holon_actors.serving.parameters import arguments_for, only_argument, unlist
 from holon_actors.serving.request_models import needs_unset
 from holon_actors.typed_values.requests import request_value, with_unset_where
 
-__all__ = ["Method", "Service"]
-
 _REFLECTION = "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo"
 _OPTIONS = [
     ("grpc.max_receive_message_length", -1),  # a result has the size that it has

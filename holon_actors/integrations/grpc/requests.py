@@ -12,8 +12,6 @@ from holon_actors.flows.schema import input_schema
 from holon_actors.flows.shape import entry_of
 from holon_actors.serving import ServedFlow
 
-__all__ = ["WHOLE", "RequestFields", "takes_whole_input"]
-
 WHOLE = "value"  # the field for an input that has no name
 
 

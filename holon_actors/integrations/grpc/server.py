@@ -42,7 +42,6 @@ if TYPE_CHECKING:
 
     from holon_actors.serving.jobs import StoreSetting
 
-__all__ = ["GrpcServer", "KeepAlive", "server_credentials"]
 
 STOP_S = 1.0  # for answers on their way, and for those who watch the health
 _READY_POLL_S = 0.1

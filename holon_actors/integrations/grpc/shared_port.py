@@ -17,8 +17,6 @@ import psutil
 from holon_actors.integrations.grpc.server import GrpcServer, KeepAlive
 from holon_actors.typed_values.units import parse_duration
 
-__all__ = ["CONNECTION_AGE_S", "SharedPortGrpcServer"]
-
 CONNECTION_AGE_S = 10.0  # the default; it also spreads clients over new processes
 _JITTER = 1.1  # gRPC adds up to a tenth to the age
 _RECONNECT_S = 2.0  # for a client to learn of the end of its connection

@@ -26,8 +26,6 @@ from holon_actors.integrations.grpc.misfits import Misfit
 from holon_actors.serving import Answer, AuthenticationFailed, Code
 from holon_actors.serving.entity_failures import entity_failure
 
-__all__ = ["error_of", "is_schema_changed", "schema_changed", "status_of"]
-
 _DOMAIN = "holon"
 _TEXT_MAX = 1000  # bytes; the headers of an answer have room for 8 kB, and some are sent thrice
 _CODES = {

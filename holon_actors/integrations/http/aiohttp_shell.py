@@ -13,8 +13,6 @@ from aiohttp import HttpVersion11, web
 from holon_actors.integrations.http.body_reading import Limits, pass_within
 from holon_actors.integrations.http.messages import ContentError, Request, Response, Streamed, Take
 
-__all__ = ["Shell"]
-
 Answer = Callable[[Request], Awaitable[Response]]
 
 _PLAIN_MAX = 1 << 17  # bytes; a larger body is not worth copying

@@ -58,9 +58,6 @@ from holon_actors.typed_values.responses import Response as FlowResponse
 from holon_actors.typed_values.units import parse_duration
 from holon_actors.util.asyncio_private import quiet_shield
 
-__all__ = ["FlowApp"]
-
-
 _KEY_MAX = 255
 _NOTHING: Mapping[str, Any] = {}
 _CLOSE = {"Connection": "close"}  # the rest of the body is not read

@@ -18,8 +18,6 @@ from holon_actors.integrations.http.messages import (
 )
 from holon_actors.util.headers import joined
 
-__all__ = ["asgi_app"]
-
 Answer = Callable[[Request], Awaitable[Response]]
 Receive = Callable[[], Awaitable[dict[str, Any]]]
 Send = Callable[[dict[str, Any]], Awaitable[None]]

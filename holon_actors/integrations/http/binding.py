@@ -29,8 +29,6 @@ from holon_actors.typed_values.hints import mentions
 from holon_actors.typed_values.json_values import without_marks
 from holon_actors.typed_values.results import core_schema_of
 
-__all__ = ["NO_BODY", "Binding"]
-
 NO_BODY: Any = object()
 _NONE = Parameters((), frozenset())
 # They hand keyword arguments to their first part, and to no other function.

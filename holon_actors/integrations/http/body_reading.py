@@ -12,8 +12,6 @@ from collections.abc import AsyncIterator
 
 from holon_actors.integrations.http.messages import BodyTooLarge, BodyTooSlow, ContentError, Take
 
-__all__ = ["Limits", "pass_within"]
-
 _GZIP_OR_ZLIB = 32 + zlib.MAX_WBITS
 _MEMBERS_MAX = 1_000  # each one costs a copy of the rest of its piece
 _PIECE_BYTES = 1 << 18

@@ -38,7 +38,6 @@ if TYPE_CHECKING:
 
     from holon_actors.integrations.http.operations import Operation
 
-__all__ = ["HttpClient"]
 
 T = TypeVar("T")
 

@@ -14,8 +14,6 @@ from email.utils import parsedate_to_datetime
 from holon_actors.integrations.http.messages import Request, Response
 from holon_actors.integrations.http.problems import problem
 
-__all__ = ["READS", "allows_range", "unmet_condition"]
-
 READS = ("GET", "HEAD")
 # A tag may contain commas. One without quotes is invalid, but flows send such tags.
 _TAG = re.compile(r'(?:W/)?"[^"]*"|[^,\s]+')

@@ -18,8 +18,6 @@ from holon_actors.typed_values.files import FileResponse
 from holon_actors.typed_values.responses import Response as FlowResponse
 from holon_actors.typed_values.responses import with_value
 
-__all__ = ["download", "from_stored", "to_stored"]
-
 _CHUNK = 1 << 18
 _RANGE = re.compile(r"bytes=(\d{0,19})-(\d{0,19})", re.ASCII)
 _STORED = "holon.file/1"  # the only key of a file under an idempotency key

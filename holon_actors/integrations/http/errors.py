@@ -9,8 +9,6 @@ from holon_actors.errors import HolonError
 from holon_actors.serving import Code
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["HttpCallError", "HttpCallTimeout", "HttpServerUnreachable"]
-
 
 @wire_named("holon_actors.integrations.http.errors.HttpCallError")
 class HttpCallError(HolonError):

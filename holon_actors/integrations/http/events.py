@@ -22,16 +22,6 @@ from holon_actors.serving.errors import StoreUnavailable, late_response
 from holon_actors.typed_values.responses import Response as FlowResponse
 from holon_actors.typed_values.results import ResultEncoder
 
-__all__ = [
-    "ALIVE_S",
-    "COMMENT",
-    "event_response",
-    "event_stream",
-    "one_line",
-    "reconnection",
-    "server_sent_event",
-]
-
 Frame = Callable[[str, bytes], bytes]
 ALIVE_S = 15.0  # between two signs of life: proxies end connections that are silent for a minute
 COMMENT = b":\n\n"  # readers of events ignore it

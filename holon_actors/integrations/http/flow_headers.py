@@ -9,8 +9,6 @@ from holon_actors.integrations.http.messages import Response
 from holon_actors.typed_values.responses import Cookie
 from holon_actors.typed_values.responses import Response as FlowResponse
 
-__all__ = ["add_headers", "has_body", "with_settings_of"]
-
 # The server's code finds these by one spelling.
 _SPELLINGS = {
     name.lower(): name

@@ -14,16 +14,6 @@ from holon_actors.integrations.http.content import text_value
 from holon_actors.integrations.http.messages import ContentError
 from holon_actors.typed_values.files import BINARY, UploadFile
 
-__all__ = [
-    "FormFields",
-    "MultipartForm",
-    "filename_in",
-    "looks_like_form",
-    "read_path",
-    "read_query",
-    "resolved",
-]
-
 _FIELDS_MAX = 1_000
 _HEAD_MAX = 16_384  # bytes in the headers of one part
 _KEEP_BYTES = "surrogateescape"  # what is no UTF-8, until the type of its parameter is known

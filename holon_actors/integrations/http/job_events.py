@@ -25,8 +25,6 @@ from holon_actors.serving.jobs import Jobs, StreamUpdate
 from holon_actors.serving.lifecycle import observing_signals
 from holon_actors.serving.server import DRAIN_RETRY_S, OpenStreams
 
-__all__ = ["JobEvents"]
-
 T = TypeVar("T")
 
 _ID = re.compile(r"[0-9]{1,18}")

@@ -24,8 +24,6 @@ from holon_actors.serving import Code
 from holon_actors.serving.jobs import Jobs, JobState
 from holon_actors.serving.large_results import is_large
 
-__all__ = ["JOBS", "accepted", "answer_about_job", "check_routes", "job_problem", "preferred_wait"]
-
 JOBS = "/jobs/"
 _WAIT = re.compile(r'(?:^|[,;])\s*wait\s*=\s*"?(\d{1,12}(?:\.\d+)?)"?\s*(?:$|[,;])', re.IGNORECASE)
 _STREAM = "/stream"

@@ -23,8 +23,6 @@ from holon_actors.typed_values.files import BINARY, FileResponse
 from holon_actors.typed_values.result_schema import SentSchema
 from holon_actors.typed_values.results import core_schema_of
 
-__all__ = ["openapi"]
-
 Schema = dict[str, Any]
 
 _FILE = {"type": "string", "format": "binary"}

@@ -27,8 +27,6 @@ from holon_actors.serving.parameters import (
 from holon_actors.serving.request_models import models_in, needs_unset
 from holon_actors.typed_values.requests import request_value, with_unset_where
 
-__all__ = ["PARAMETERS_KEY", "Operation", "Placed", "operation_at"]
-
 PARAMETERS_KEY = "x-holon-parameters-1"
 
 _FIELD = re.compile(r"\{(\w+)(?::path)?\}")

@@ -20,9 +20,6 @@ from holon_actors.integrations.http.routes import RouteTable
 from holon_actors.serving.jobs import Jobs
 from holon_actors.serving.lifecycle import DRAINING
 
-__all__ = ["OPEN_PAGES", "PAGES", "Pages"]
-
-
 _FILES = {
     "/docs/swagger-ui-bundle.js": "text/javascript; charset=utf-8",
     "/docs/swagger-ui.css": "text/css; charset=utf-8",

@@ -34,8 +34,6 @@ from holon_actors.serving import Answer, AuthenticationFailed, Code
 from holon_actors.serving.entity_failures import entity_failure
 from holon_actors.serving.errors import ServingError, StoreUnavailable
 
-__all__ = ["CODES", "code_of", "new_instance", "problem", "problem_of"]
-
 KIND = "application/problem+json"
 # A status for each code of an answer.
 CODES = {

@@ -24,8 +24,6 @@ from holon_actors.typed_values.hints import mentions
 from holon_actors.typed_values.results import ResultEncoder
 from holon_actors.typed_values.units import parse_duration, parse_size
 
-__all__ = ["Endpoint", "RouteTable"]
-
 Fields = Mapping[str, str]
 _NO_FIELDS: Fields = {}
 

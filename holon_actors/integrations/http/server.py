@@ -57,8 +57,6 @@ if TYPE_CHECKING:
     from holon_actors.integrations.http.aiohttp_shell import Shell
     from holon_actors.serving.jobs import StoreSetting
 
-__all__ = ["HttpServer"]
-
 
 AnswerRequest = Callable[[Request], Awaitable[Response]]
 TRACE_ID = "X-Trace-Id"

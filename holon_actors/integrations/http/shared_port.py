@@ -12,7 +12,6 @@ from holon_actors.integrations.http.server import HttpServer
 if TYPE_CHECKING:
     from aiohttp import web
 
-__all__ = ["SharedPortHttpServer"]
 
 # A client that uses its connection within this time is asked to reconnect in a response. If it sent
 # a request just as an idle connection is closed, that would be lost.

@@ -14,21 +14,6 @@ from typing import Any
 from holon_actors.errors import ConfigError
 from holon_actors.integrations.consuming.ending import end_tasks
 
-__all__ = [
-    "INVALID_RECORD",
-    "Clients",
-    "checked_settings",
-    "correct_aiokafka",
-    "explained",
-    "listener_of",
-    "made",
-    "record_max",
-    "start_client",
-    "stop_client",
-    "unreachable_errors",
-]
-
-
 INVALID_RECORD = 87  # Kafka's error code for a record that a topic does not accept
 
 CANCEL_S = 3.0  # a start goes on for so long after its cancellation

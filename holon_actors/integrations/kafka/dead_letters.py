@@ -26,8 +26,6 @@ from holon_actors.integrations.kafka.letters import (
 from holon_actors.integrations.kafka.refusals import permissions_named
 from holon_actors.integrations.kafka.topics import Topics, no_topic
 
-__all__ = ["KafkaDeadLetters"]
-
 POLL_MS = 200
 _MARK = "holon-letter"  # of a record that was given back: which letter it was
 

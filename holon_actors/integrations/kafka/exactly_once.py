@@ -17,8 +17,6 @@ from holon_actors.integrations.kafka.clients import Clients
 from holon_actors.integrations.kafka.partition import Partition
 from holon_actors.integrations.kafka.results import Results
 
-__all__ = ["ExactWriter"]
-
 RETRY_S = 1.0
 
 _logger = logging.getLogger("holon_actors")

@@ -9,18 +9,6 @@ from holon_actors.integrations.consuming.letters import ALL_SECRET
 from holon_actors.integrations.consuming.source import Settled
 from holon_actors.util.headers import joined
 
-__all__ = [
-    "KEYLESS",
-    "LETTER_HEADERS",
-    "SECRETS",
-    "least_letter_size",
-    "letter_headers",
-    "letter_value",
-    "original_key",
-    "retry_topic",
-    "texts_of",
-]
-
 KEYLESS = "holon-keyless"  # the record had no key, and its dead letter needed one
 SECRETS = "holon-secrets"  # see `DeadLetter.secrets`
 # What letters have in addition to the headers of their record.

@@ -11,8 +11,6 @@ from holon_actors.integrations.kafka.letters import texts_of
 from holon_actors.integrations.kafka.progress import PartitionProgress
 from holon_actors.integrations.kafka.transactions import PartitionTransactions
 
-__all__ = ["Partition"]
-
 
 @dataclass(slots=True, eq=False)
 class Partition:

@@ -20,9 +20,6 @@ from itertools import accumulate, pairwise
 
 from holon_actors.integrations.consuming.source import Message
 
-__all__ = ["Finished", "PartitionProgress"]
-
-
 _PREFIX = "done1:"
 _TEXT_MAX = 2_000  # characters; the attempts take the other half of what a broker accepts
 

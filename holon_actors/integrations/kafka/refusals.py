@@ -7,8 +7,6 @@ from contextlib import contextmanager
 
 from holon_actors.integrations.kafka.clients import INVALID_RECORD
 
-__all__ = ["missing_permission", "permissions_named", "record_fault"]
-
 _TOO_LARGE = "it exceeds max.message.bytes of the topic, or max_request_size of the client"
 _INVALID = "the record is invalid; a compacted topic requires a key"
 _RECORD_FAULTS = {  # by Kafka's error codes

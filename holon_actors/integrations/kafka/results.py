@@ -20,8 +20,6 @@ from holon_actors.integrations.kafka.refusals import record_fault
 from holon_actors.integrations.kafka.topics import Topics
 from holon_actors.integrations.kafka.transactions import Sent, send
 
-__all__ = ["Results", "Writer"]
-
 SEND_S = 10.0  # without a response, until that is reported; the producer itself never gives up
 HOLD_S = 10.0  # between attempts to write what a topic has rejected
 _SHORT_REASON = 200  # characters

@@ -22,7 +22,6 @@ from holon_actors.serving import IdempotencyStore
 if TYPE_CHECKING:
     from holon_actors.serving.jobs import StoreSetting
 
-__all__ = ["KafkaRunner"]
 
 Guarantee = Literal["at-least-once", "exactly-once"]
 

@@ -29,9 +29,6 @@ from holon_actors.integrations.kafka.topics import Topics, consumer_defaults, no
 from holon_actors.integrations.kafka.transactions import PartitionTransactions
 from holon_actors.util.asyncio_private import quiet_shield
 
-__all__ = ["KafkaSource"]
-
-
 POLL_MS = 200
 FULL_POLL_S = 0.5  # between polls while some partitions are full, which are paused then
 COMMIT_S = 1.0

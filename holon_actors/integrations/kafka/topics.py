@@ -11,9 +11,6 @@ from typing import Any
 from holon_actors.errors import ConfigError
 from holon_actors.integrations.kafka.letters import retry_topic
 
-__all__ = ["Topics", "check_member_settings", "consumer_defaults", "no_topic", "revoke_s"]
-
-
 COMMIT_MS = 7_000  # of a rebalance, for the last commit and the request to rejoin
 JOIN_MAX_MS = 300_000  # of the default for a request; a longer wait to join is repeated
 _HEARTBEAT_MS, _REQUEST_MS, _POLL_INTERVAL_MS = 3_000, 40_000, 300_000  # defaults of aiokafka

@@ -16,8 +16,6 @@ from holon_actors.integrations.kafka.clients import made, start_client, stop_cli
 from holon_actors.integrations.kafka.progress import Finished
 from holon_actors.integrations.kafka.refusals import record_fault
 
-__all__ = ["PartitionTransactions", "Sent", "send"]
-
 LIMIT_S = 30.0  # an idempotent producer never gives up by itself
 
 

@@ -10,8 +10,6 @@ from holon_actors.flows.durations import Duration
 from holon_actors.integrations.closing import ClosedByBlock
 from holon_actors.integrations.redis.store import RedisStore
 
-__all__ = ["RedisCache"]
-
 
 class RedisCache(ClosedByBlock):
     """Caches the results of pure flows for `ttl` seconds: `cached =

@@ -36,9 +36,6 @@ from holon_actors.integrations.redis.sentinel import PrimaryWatcher
 from holon_actors.integrations.redis.urls import RedisUrl
 from holon_actors.util.loop_states import LoopStates
 
-__all__ = ["ClusterClient", "make_client"]
-
-
 RESPONSES_PER_TIMEOUT = 32
 
 ANSWER_S = 10.0  # also of reads that wait for entries, which are asked to wait for less

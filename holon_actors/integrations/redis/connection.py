@@ -15,16 +15,6 @@ if TYPE_CHECKING:
     from redis.asyncio import Redis
     from redis.asyncio.client import PubSub
 
-__all__ = [
-    "connect",
-    "disconnect",
-    "error_kinds",
-    "is_outage",
-    "refusal",
-    "socket_timeout_s",
-    "subscription",
-]
-
 
 def connect(url: str, what: str) -> Redis:
     """Return a client for a URL. It connects when it is used. Raises `ConfigError` for another kind

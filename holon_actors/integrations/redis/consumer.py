@@ -24,8 +24,6 @@ from holon_actors.typed_values.units import to_seconds
 if TYPE_CHECKING:
     from holon_actors.serving.jobs import StoreSetting
 
-__all__ = ["RedisStreamConsumer"]
-
 
 class RedisStreamConsumer(Consumer):
     """Runs a flow on each entry of a stream, as one consumer of a group.

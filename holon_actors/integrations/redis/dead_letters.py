@@ -11,9 +11,6 @@ from holon_actors.integrations.consuming.source import Settled
 from holon_actors.integrations.redis.connection import connect, disconnect
 from holon_actors.integrations.redis.stream import Fields, retry_stream
 
-__all__ = ["RedisDeadLetters", "letter_fields", "original_fields"]
-
-
 LETTER_FIELDS = frozenset(
     {
         b"error",

@@ -13,7 +13,6 @@ from holon_actors.telemetry.store_losses import count_loss
 if TYPE_CHECKING:
     from redis.asyncio import Redis
 
-__all__ = ["KEYS", "LIMITS", "LOCKS", "EvictionCheck", "eviction_check"]
 
 CHECK_S = 60.0  # the policy can change, and so can the server
 

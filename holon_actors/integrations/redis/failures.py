@@ -8,8 +8,6 @@ from typing import Any
 
 from redis import exceptions
 
-__all__ = ["OUTAGES", "classified", "name_command", "note_denied", "refusal", "response_of"]
-
 _RESPONSE = "_holon_response"  # in an error whose message names the command: the original message
 
 

@@ -21,8 +21,6 @@ from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.forks import this_process
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["LockLost", "RedisLock"]
-
 LOOK_S = 0.05
 _TRUSTED = 0.98  # the part of the ttl that an owner relies on, as clocks drift and timers are late
 _EXPIRED = "expired while it was held"

@@ -16,8 +16,6 @@ from holon_actors.integrations.consuming.source import BrokerRefused
 from holon_actors.integrations.redis.refusals import Naming, is_temporary
 from holon_actors.integrations.redis.scripts import SERVER_INFO
 
-__all__ = ["LossCheck", "warn_of_eviction"]
-
 CHECK_S = 0.1  # between two checks, unless trimming is near; shorter: fewer entries a second
 REFUSED_S = 60.0  # before a check that Redis has refused is tried again
 

@@ -28,7 +28,6 @@ from holon_actors.typed_values.served_values import served_json
 if TYPE_CHECKING:
     from redis.asyncio.client import PubSub
 
-__all__ = ["ChannelMessage", "RedisPubSub"]
 
 RETRY_S = 0.5
 READ_S = 0.5  # QUIET_S is a multiple of it

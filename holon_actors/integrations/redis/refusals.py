@@ -7,8 +7,6 @@ from types import TracebackType
 from holon_actors.integrations.consuming.source import BrokerRefused
 from holon_actors.integrations.redis.connection import is_outage
 
-__all__ = ["Naming", "is_group_missing", "is_not_permitted", "is_temporary", "refusal"]
-
 _MISSING = ("NOGROUP", "no such key", "key no longer exists")
 
 

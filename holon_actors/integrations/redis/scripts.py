@@ -9,20 +9,6 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from redis.asyncio import Redis
 
-__all__ = [
-    "BEGIN_KEY",
-    "FINISH_KEY",
-    "FORGET_KEY",
-    "LEAVE",
-    "LOCK",
-    "RENEW",
-    "RENEW_KEY",
-    "SERVER_INFO",
-    "TAKE",
-    "UNLOCK",
-    "free",
-]
-
 
 # Take a lock for ARGV[2], and return a number that is larger than that of any owner before.
 # Owner ARGV[1] may have it already, if the response to its last request was lost.

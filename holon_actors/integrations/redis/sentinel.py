@@ -20,8 +20,6 @@ from redis.asyncio import Redis
 from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.telemetry.store_losses import count_loss
 
-__all__ = ["PrimaryWatcher"]
-
 POLL_S = 1.0  # events are quicker, but can be missed or denied
 RETRY_S = 0.25
 PAUSE_MAX_S = 3.0  # a promotion takes about a second

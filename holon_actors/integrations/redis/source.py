@@ -35,8 +35,6 @@ from holon_actors.integrations.redis.stream import Entry, GroupReader, Key, Pend
 if TYPE_CHECKING:
     from redis.asyncio import Redis
 
-__all__ = ["Membership", "RedisSource", "StreamSettings"]
-
 
 SUSPECT_DELIVERIES = 2  # with so many, the next attempt runs alone: see `Message.may_have_killed`
 FINISHED_S = 300.0

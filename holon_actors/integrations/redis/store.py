@@ -32,8 +32,6 @@ from holon_actors.serving import Record
 from holon_actors.telemetry.store_losses import count_loss
 from holon_actors.util.forks import this_process
 
-__all__ = ["RedisStore"]
-
 HOLD_S = 10.0  # of a result that somebody computes; it is renewed while that goes on
 LOOK_S = 0.05  # between two looks at a result that somebody else computes
 LOST_S = 24 * 3600.0  # how long the outcome of a lost call is remembered as unknown

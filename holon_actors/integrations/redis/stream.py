@@ -20,7 +20,6 @@ from holon_actors.integrations.redis.scripts import LEAVE
 if TYPE_CHECKING:
     from redis.asyncio import Redis
 
-__all__ = ["Entry", "Fields", "GroupReader", "Key", "Pending", "retry_stream"]
 
 _RELEASED_MS = 10**9  # the idle time of entries that were released
 _HELD_MAX = 10_000

@@ -12,8 +12,6 @@ from urllib.parse import parse_qsl, urlsplit
 
 from redis.asyncio.connection import parse_url
 
-__all__ = ["RedisUrl", "parse"]
-
 _DEFAULT_PORTS = {"": 6379, "cluster": 6379, "sentinel": 26379}
 _FLAGS = (
     "ssl",

@@ -30,9 +30,6 @@ from holon_actors.mesh.balancing.pool import (
 from holon_actors.mesh.balancing.settings import BalancerSettings
 from holon_actors.util.random_source import UniformSource
 
-__all__ = ["Balancer", "EndpointView", "Pick"]
-
-
 _REDRAWS_MAX = 4
 _PINNED_MAX = 10_000  # idempotency keys whose endpoint is remembered
 _WEIGHT = 0.1  # of the last call in the usual latency

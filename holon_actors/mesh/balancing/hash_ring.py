@@ -16,8 +16,6 @@ from math import log
 
 from holon_actors.mesh.balancing.member import Member
 
-__all__ = ["HashRing", "fraction_of"]
-
 _POINTS = 160  # of an endpoint with weight 1: the fullest gets some 8 % more than the average
 _POINTS_MAX = 16 * _POINTS
 _DIGEST = 64

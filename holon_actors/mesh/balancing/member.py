@@ -13,8 +13,6 @@ from holon_actors.util.random_source import UniformSource
 if TYPE_CHECKING:
     from holon_actors.mesh.balancing.pool import Pool
 
-__all__ = ["UNKNOWN", "Breaker", "BreakerState", "Member", "PeakLatency"]
-
 
 UNKNOWN: Final = -inf  # the rank of an endpoint that has not answered yet
 LEAST_S = 1e-9  # has a logarithm

@@ -12,9 +12,6 @@ from holon_actors.errors import ConfigError
 from holon_actors.mesh.balancing.member import UNKNOWN, Member
 from holon_actors.util.random_source import UniformSource
 
-__all__ = ["STRATEGIES", "Pool", "StrategyName", "check_strategy", "draw_by_share"]
-
-
 _DRAWS_MAX = 20
 
 StrategyName = Literal["round-robin", "random", "least-loaded", "peak-ewma", "consistent-hash"]

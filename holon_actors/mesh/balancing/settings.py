@@ -7,8 +7,6 @@ from dataclasses import dataclass
 from holon_actors.typed_values.setting_checks import check_fraction, require
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["BalancerSettings"]
-
 
 @wire_named("holon_actors.mesh.balancing.settings.BalancerSettings")
 @dataclass(frozen=True, kw_only=True)

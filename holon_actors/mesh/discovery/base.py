@@ -9,8 +9,6 @@ from typing import Any, Protocol
 from holon_actors.errors import ConfigError
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["Change", "Discovery", "NodeAddress", "check_discovery"]
-
 
 @wire_named("holon_actors.mesh.discovery.base.NodeAddress")
 @dataclass(frozen=True, slots=True)

@@ -16,8 +16,6 @@ from holon_actors.mesh.discovery.host_port import tcp_url
 from holon_actors.mesh.discovery.node_facts import facts_of, node_of, tcp_parts
 from holon_actors.runtime.rate_limit import RateLimit, TokenBucket
 
-__all__ = ["ConsulDiscovery"]
-
 TTL_S = 15.0
 KEPT_PER_TTL = 3
 FORGOTTEN_AFTER = "10m"  # Consul keeps the entry of a dead node so long, without showing it

@@ -13,8 +13,6 @@ from holon_actors.mesh.discovery.dns_view import DnsSettings, DnsView
 from holon_actors.mesh.discovery.following import NodeSets, follow
 from holon_actors.mesh.discovery.node_facts import with_peer
 
-__all__ = ["DnsDiscovery"]
-
 
 class DnsDiscovery:
     """Finds the nodes in the SRV records of a name:

@@ -19,8 +19,6 @@ from holon_actors.mesh.discovery.base import NodeAddress
 from holon_actors.mesh.discovery.dns_view import DnsAnswer, proportional
 from holon_actors.mesh.discovery.host_port import split_host_port, tcp_url
 
-__all__ = ["DNS_ERRORS", "DnsClient"]
-
 DNS_ERRORS: tuple[type[Exception], ...] = (dns.exception.DNSException, OSError)
 DNS_PORT = 53
 ABSENT_S = 5.0  # how long it holds that there are no records

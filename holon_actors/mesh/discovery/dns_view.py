@@ -20,8 +20,6 @@ from holon_actors.mesh.discovery.base import NodeAddress
 from holon_actors.util.random_source import UniformSource
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["DnsAnswer", "DnsSettings", "DnsView", "proportional"]
-
 JITTER = 0.1  # the share by which a pause is longer at most, so that routers do not ask together
 WEIGHT_MIN = 0.01  # for records of weight 0: a very small part of the calls, see RFC 2782
 

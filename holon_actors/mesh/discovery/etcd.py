@@ -22,7 +22,6 @@ from holon_actors.mesh.discovery.node_facts import facts_of, node_of
 if TYPE_CHECKING:
     from holon_actors.mesh.discovery.etcd_client import EtcdSession
 
-__all__ = ["EtcdDiscovery"]
 
 TTL_S = 10
 KEPT_PER_TTL = 3

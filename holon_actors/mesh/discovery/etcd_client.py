@@ -20,8 +20,6 @@ from holon_actors.mesh.discovery.http_client import (
     check_status,
 )
 
-__all__ = ["EtcdClient", "EtcdSession"]
-
 # A member that is cut off from the majority then rejects requests, and ends its watches.
 _NEEDS_LEADER = {"Grpc-Metadata-Hasleader": "true"}
 PROBE_S = 5.0  # after this long without an event, the member of a watch has to respond

@@ -13,8 +13,6 @@ from holon_actors.mesh.discovery.base import Change, NodeAddress
 from holon_actors.mesh.discovery.told_nodes import ToldNodes
 from holon_actors.util.backoff import jittered_backoff_s
 
-__all__ = ["Announcement", "NodeSets", "SourceFailed", "follow"]
-
 RETRY_S = 0.5
 RETRY_MAX_S = 15.0
 ANNOUNCE_S = 2.0  # how long the start of a node may wait for a source

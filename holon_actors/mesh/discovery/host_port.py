@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from ipaddress import ip_address
 
-__all__ = ["split_host_port", "tcp_url"]
-
 
 def tcp_url(host: str, port: int) -> str:
     """Return the endpoint of a port at a host."""

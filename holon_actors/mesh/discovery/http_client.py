@@ -12,8 +12,6 @@ import aiohttp
 from holon_actors.errors import ConfigError
 from holon_actors.mesh.discovery.following import SourceFailed
 
-__all__ = ["ANSWER_S", "HTTP_ERRORS", "HttpClient", "HttpSession", "check_status"]
-
 CONNECT_S = 3.0
 ANSWER_S = 5.0
 

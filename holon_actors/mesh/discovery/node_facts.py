@@ -11,8 +11,6 @@ from holon_actors.actors.remote.endpoints import findable_endpoint, named_peer
 from holon_actors.errors import ConfigError
 from holon_actors.mesh.discovery.base import NodeAddress
 
-__all__ = ["facts_of", "node_of", "tcp_parts", "with_peer"]
-
 
 def facts_of(node: NodeAddress, service: str, instance: str) -> dict[str, str]:
     """Return what a registry keeps beside the address of a node."""

@@ -11,8 +11,6 @@ from holon_actors.errors import ConfigError
 from holon_actors.mesh.discovery.base import Change, NodeAddress
 from holon_actors.mesh.discovery.told_nodes import ToldNodes
 
-__all__ = ["PeerDiscovery"]
-
 
 class PeerDiscovery:
     """Finds the members of the cluster that an actor system has joined with

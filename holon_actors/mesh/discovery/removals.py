@@ -8,8 +8,6 @@ from __future__ import annotations
 
 from collections import deque
 
-__all__ = ["WINDOW_S", "RemovalLimit"]
-
 WINDOW_S = 10.0  # longer: outages of a registry do less harm; nodes that are gone stay known longer
 
 

@@ -9,8 +9,6 @@ from holon_actors.actors.remote.endpoints import checked_endpoint
 from holon_actors.errors import ConfigError
 from holon_actors.mesh.discovery.base import Change, NodeAddress
 
-__all__ = ["StaticDiscovery"]
-
 
 class StaticDiscovery:
     """A fixed list of nodes: `StaticDiscovery(["tcp://10.0.0.5:3000"])`.

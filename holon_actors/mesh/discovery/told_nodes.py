@@ -6,8 +6,6 @@ from collections.abc import Iterable
 
 from holon_actors.mesh.discovery.base import Change, NodeAddress
 
-__all__ = ["ToldNodes"]
-
 
 class ToldNodes:
     """The nodes that one watcher was told of last."""

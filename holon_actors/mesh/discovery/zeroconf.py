@@ -16,7 +16,6 @@ from holon_actors.mesh.discovery.following import NodeSets, follow
 if TYPE_CHECKING:
     from holon_actors.mesh.discovery.zeroconf_client import Announced
 
-__all__ = ["ZeroconfDiscovery"]
 
 LOOPBACK = ("127.0.0.1",)
 FIRST_S = 2.0  # how long the first nodes may take; answers may be held back for a second

@@ -16,8 +16,6 @@ from holon_actors.mesh.discovery.base import NodeAddress
 from holon_actors.mesh.discovery.host_port import tcp_url
 from holon_actors.mesh.discovery.node_facts import facts_of, node_of, tcp_parts
 
-__all__ = ["ZEROCONF_ERRORS", "Announced", "Browsing", "browse"]
-
 # A RuntimeError says that an interface with an IPv6 address is not there.
 ZEROCONF_ERRORS: tuple[type[Exception], ...] = (OSError, Error, RuntimeError)
 RESOLVE_MS = 1500  # what comes later is a change

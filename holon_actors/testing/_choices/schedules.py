@@ -12,8 +12,6 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterator, Sequence
 
-__all__ = ["Schedules"]
-
 
 class Schedules:
     """A queue of schedules to run. Call `next` for a schedule, and `ran` with the result of its

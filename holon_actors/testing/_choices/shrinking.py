@@ -13,8 +13,6 @@ from typing import Any
 
 from holon_actors.testing._choices.tape import Draw, Tape
 
-__all__ = ["Attempt", "shrink"]
-
 # The faults come first, as they explain most, and the order of callbacks last, as it has by far the
 # most draws.
 _STREAMS = ("plan", "net", "disk", "clock", "work", "sched")

@@ -8,8 +8,6 @@ from collections.abc import Sequence
 
 from holon_actors.testing._choices.tape import STREAMS, Draw, RecordedStream, SeededStream, Tape
 
-__all__ = ["LenientChoices", "ScheduledChoices"]
-
 
 class PrefixStream:
     """A stream of given values, followed by zeros. A value that is too large is replaced by 0."""

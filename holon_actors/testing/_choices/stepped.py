@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from holon_actors.testing._choices.tape import STREAMS, Draw, RecordedStream, SeededStream, Tape
 
-__all__ = ["SteppedChoices"]
-
 _OF_FAULTS = ("plan", "clock", "net", "disk")
 
 

@@ -7,8 +7,6 @@ from typing import Any
 
 from holon_actors.testing._choices.tape import Stream
 
-__all__ = ["StreamRandom"]
-
 _PARTS = 1 << 53
 
 

@@ -22,8 +22,6 @@ from holon_actors.testing._loop.life import NODE, Life
 if TYPE_CHECKING:
     from holon_actors.testing._loop.loop import SimLoop
 
-__all__ = ["RootClock", "SimDeadlines"]
-
 
 class RootClock:
     """A clock whose timers belong to no node, and fire even if the node that set them is paused or

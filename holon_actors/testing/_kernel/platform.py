@@ -39,7 +39,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
     from holon_actors.testing._loop.loop import SimLoop
 
-__all__ = ["SimPlatform"]
 
 _THREADS = (
     'spawn the actor with dispatcher="loop" in simulations, and let its handlers await '

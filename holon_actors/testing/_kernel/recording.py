@@ -9,8 +9,6 @@ from __future__ import annotations
 from collections import deque
 from typing import Any, TypeAlias
 
-__all__ = ["EVENTS_KEPT", "Note", "RunRecorder"]
-
 # (virtual nanoseconds, kind, who, whom, what). `who` and `whom` are references, texts or None.
 Note: TypeAlias = tuple[int, str, Any, Any, Any]
 

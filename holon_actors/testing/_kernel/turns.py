@@ -25,7 +25,6 @@ from holon_actors.testing._loop.life import NODE
 if TYPE_CHECKING:
     from holon_actors.testing._loop.loop import SimLoop
 
-__all__ = ["SimDispatcher", "SimHandlerTasks"]
 
 T = TypeVar("T")
 

@@ -21,8 +21,6 @@ from holon_actors.actors.kernel.mailbox import Envelope
 from holon_actors.testing._loop.life import NODE, Life
 from holon_actors.testing.errors import AskCycle
 
-__all__ = ["Waits"]
-
 
 class Wait(NamedTuple):
     """A pending ask."""

@@ -29,7 +29,6 @@ from holon_actors.util.user_errors import add_note
 if TYPE_CHECKING:
     from holon_actors.testing._loop.loop import SimLoop
 
-__all__ = ["finish", "is_dead"]
 
 _LAST_CANCELS = 3
 

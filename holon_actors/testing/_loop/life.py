@@ -12,8 +12,6 @@ import asyncio
 from contextvars import Context, ContextVar
 from dataclasses import dataclass, field
 
-__all__ = ["CRASHED", "NODE", "PAUSED", "UP", "Clock", "Life"]
-
 UP = "up"
 PAUSED = "paused"
 CRASHED = "crashed"

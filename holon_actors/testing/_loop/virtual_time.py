@@ -18,8 +18,6 @@ from typing import Any, TypeVarTuple
 from holon_actors.testing._loop.fences import FencedLoop
 from holon_actors.testing._loop.life import NODE, Life
 
-__all__ = ["VirtualTimeLoop"]
-
 Ts = TypeVarTuple("Ts")
 
 _NS = 1_000_000_000

@@ -31,8 +31,6 @@ from holon_actors.testing._nemesis.acts import (
 from holon_actors.testing.faults import FaultPlan
 from holon_actors.testing.network import SimNetwork
 
-__all__ = ["FaultTarget", "Nemesis"]
-
 
 class FaultTarget(Protocol):
     """The nodes that a nemesis acts on. Methods that make no sense in the present state of a node

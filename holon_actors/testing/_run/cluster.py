@@ -21,8 +21,6 @@ from holon_actors.testing._loop.loop import SimLoop
 from holon_actors.testing._loop.timing import Timing
 from holon_actors.testing.errors import UnknownNode
 
-__all__ = ["SimNodes", "Start"]
-
 _NS = 1_000_000_000
 _BUSY = "busy"
 

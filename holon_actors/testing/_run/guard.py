@@ -29,8 +29,6 @@ from typing import Any, Self
 
 from holon_actors.testing.errors import RealWorldRefused
 
-__all__ = ["EPOCH_NS", "Guard"]
-
 # The value of time.time() at the start of a simulation: 2000-01-01 00:00 UTC.
 EPOCH_NS = 946_684_800_000_000_000
 

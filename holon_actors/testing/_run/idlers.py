@@ -17,8 +17,6 @@ from holon_actors.storage.memory_store import Table
 from holon_actors.storage.store import Range, Row, Write
 from holon_actors.testing._loop.life import NODE, UP, Life
 
-__all__ = ["Idlers"]
-
 _QUIET_S = 1.0  # in which each part of an engine sees what another one has made of a change
 _DRIFT_MAX = 0.1  # beyond which it matters how often an engine reads the store's clock
 

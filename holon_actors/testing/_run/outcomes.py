@@ -16,8 +16,6 @@ from typing import Any
 
 from holon_actors.testing.errors import RealWorldRefused
 
-__all__ = ["Outcomes"]
-
 _watching: list[Outcomes] = []
 
 

@@ -35,7 +35,6 @@ from holon_actors.testing.store import SimStore
 if TYPE_CHECKING:
     from holon_actors.testing._run.idlers import Idlers
 
-__all__ = ["Choices", "RunLimits", "SimulationRun"]
 
 T = TypeVar("T")
 

@@ -13,8 +13,6 @@ from typing import Any
 
 from holon_actors.actors.kernel.ref import ActorRef
 
-__all__ = ["describe", "describe_ref"]
-
 _ADDRESS = re.compile(r"0x[0-9a-fA-F]+")
 _TEXT_MAX = 60
 _ITEMS_MAX = 6

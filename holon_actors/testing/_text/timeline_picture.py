@@ -7,8 +7,6 @@ from html import escape
 
 from holon_actors.durable.testing import Entry
 
-__all__ = ["timeline_svg"]
-
 _ROW = 24  # pixels
 _TOP = 84
 _MARGIN = 20

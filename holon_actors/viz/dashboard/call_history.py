@@ -8,8 +8,6 @@ from typing import Any
 
 from holon_actors.runtime.call_log import INTERVAL_S, INTERVALS, CallCounts
 
-__all__ = ["EngineHistory", "alerts_of", "course_of", "figures_of", "merged"]
-
 _POINTS = 60  # of a chart, at most
 _POINTS_MIN = 15
 _RECENT = 30  # intervals, for alerts

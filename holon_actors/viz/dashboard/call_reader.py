@@ -17,8 +17,6 @@ from holon_actors.viz.dashboard.call_history import EngineHistory
 from holon_actors.viz.dashboard.parts import KINDS
 from holon_actors.viz.dashboard.routes import Source
 
-__all__ = ["CallReader", "SeenEngine"]
-
 _ENGINE = KINDS["flows"][0]
 _ENGINES_MAX = 50  # of a process
 _FIND_EVERY_S = 5.0

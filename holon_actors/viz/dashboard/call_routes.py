@@ -13,8 +13,6 @@ from holon_actors.viz.dashboard.call_history import alerts_of, course_of, figure
 from holon_actors.viz.dashboard.call_reader import CallReader, SeenEngine
 from holon_actors.viz.dashboard.routes import Api, Request, Route, Shown
 
-__all__ = ["CallRoutes", "api"]
-
 _WINDOWS = ("60", "300", "600")  # seconds
 _FLOWS_MAX = 100
 _ALERTS_MAX = 20

@@ -12,8 +12,6 @@ from holon_actors.actors.admin import AskActor, FindActors
 from holon_actors.errors import HolonError
 from holon_actors.viz.dashboard.routes import Api, Request, RequestRefused, Route, Shown, Source
 
-__all__ = ["Cluster", "api", "code_differences"]
-
 COORDINATOR = "holon_actors.distributed.coordinator.coordinator_actor.CoordinatorActor"
 PAGE_SIZE = 50
 _EARLIER_MOST = 1_000  # jobs that are searched, of a coordinator that cannot search

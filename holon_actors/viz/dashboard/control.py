@@ -15,8 +15,6 @@ from holon_actors.actors.admin import (
     StopTrace,
 )
 
-__all__ = ["request_of"]
-
 _TIMEOUT_S = 5.0
 _PAUSE_S = 60.0  # the page asks about the actor that it shows, which makes the pause go on
 

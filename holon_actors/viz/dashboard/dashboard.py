@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from holon_actors.storage.store import Store
     from holon_actors.viz.dashboard.server import PageServer
 
-__all__ = ["Dashboard"]
 
 HOST = "127.0.0.1"
 _LAST_S = 1.0  # for requests that are under way at the end

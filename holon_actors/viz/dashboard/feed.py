@@ -18,8 +18,6 @@ from holon_actors.actors.admin import (
     SystemLogPage,
 )
 
-__all__ = ["Cursor", "Feed", "Look"]
-
 PAUSE_S = 1.0
 PAUSE_MAX_S = 60.0
 # A walk over all actors takes at most this share of the system's time.

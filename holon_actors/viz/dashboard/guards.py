@@ -17,8 +17,6 @@ from ipaddress import ip_address
 
 from holon_actors.serving.bearer_tokens import BearerTokens
 
-__all__ = ["HEADERS", "is_of", "may_control", "names_loopback", "owner_of"]
-
 HEADERS = {
     "Cache-Control": "no-store",
     "Content-Security-Policy": (

@@ -21,8 +21,6 @@ from holon_actors.actors.admin import (
 from holon_actors.errors import HolonError
 from holon_actors.viz.dashboard.routes import Source
 
-__all__ = ["KINDS", "PartsReader"]
-
 # By part: the class of the actor, where the question to it is, and the question's arguments.
 KINDS: dict[str, tuple[str, str, tuple[Any, ...]]] = {
     "flows": (

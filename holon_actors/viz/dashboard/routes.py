@@ -16,18 +16,6 @@ from holon_actors.util.wire_names import wire_named
 if TYPE_CHECKING:
     from holon_actors.storage.store import Store
 
-__all__ = [
-    "MODULES",
-    "Api",
-    "OwnSystem",
-    "Request",
-    "RequestRefused",
-    "Route",
-    "Shown",
-    "Source",
-    "apis_of",
-]
-
 
 _TIMEOUT_S = 5.0
 

@@ -38,9 +38,6 @@ from holon_actors.viz.dashboard.routes import (
     apis_of,
 )
 
-__all__ = ["PageServer"]
-
-
 PAGE = Path(__file__).parent / "page"
 _STYLES = ("base", "layout", "actors", "panels", "views", "calls", "cluster", "store")
 _IMPORT = re.compile(r'^import (?:\* as )?(\w+|\{[^}]*\}) from "(.+)";$', re.MULTILINE)

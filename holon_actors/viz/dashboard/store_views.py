@@ -46,9 +46,6 @@ from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.storage.store import Store, StoreFailure
 from holon_actors.viz.dashboard.routes import Api, Request, Route, Shown
 
-__all__ = ["api", "check_store"]
-
-
 PAGE = 50
 
 _FILTERS = frozenset({"prefix", "status", "flow", "key", "tag"})

@@ -20,8 +20,6 @@ from typing import Any, Generic, TypeVar
 from holon_actors.flows import Flow
 from holon_actors.viz.debugger.node_run import NodeRun, as_one_input
 
-__all__ = ["Control", "Pause"]
-
 W = TypeVar("W")  # what a paused node waits for
 
 

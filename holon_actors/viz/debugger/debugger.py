@@ -20,8 +20,6 @@ from holon_actors.viz.debugger.node_run import Breakpoint, NodeRun, as_one_input
 from holon_actors.viz.debugger.pausing import PausingRunner, Release
 from holon_actors.viz.debugger.recording import Recording
 
-__all__ = ["DebugState", "Debugger"]
-
 
 @wire_named("holon_actors.viz.debugger.state.DebugState")
 @dataclass(frozen=True, kw_only=True)

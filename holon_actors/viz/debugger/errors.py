@@ -8,8 +8,6 @@ from difflib import get_close_matches
 from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["DebuggerError", "NoSuchNode", "NotPaused", "RecordingError", "StillRunning"]
-
 _SHOWN = 8
 
 

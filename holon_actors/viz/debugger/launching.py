@@ -19,8 +19,6 @@ from holon_actors.viz.debugger.loop_calls import attempt, current_loop_calls
 from holon_actors.viz.debugger.paused_time import PausedClock
 from holon_actors.viz.debugger.pausing import PausingRunner, _innermost
 
-__all__ = ["Launched", "place_of"]
-
 Ended = Callable[[bool, Any], None]  # (True, result) or (False, error), on the event loop
 
 

@@ -17,8 +17,6 @@ from typing import Any
 from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.interrupts import is_from_user
 
-__all__ = ["LoopCalls", "current_loop_calls", "run_in_thread"]
-
 Outcome = tuple[bool, Any]  # (True, result) or (False, error)
 
 

@@ -10,9 +10,6 @@ from holon_actors.flows import Flow
 from holon_actors.flows.inputs import NO_INPUT, Args, CallArguments
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["Breakpoint", "NodeRun", "Status", "as_one_input", "hit_by", "hit_by_error"]
-
-
 Status = Literal["waiting", "running", "succeeded", "failed", "cancelled"]
 
 

@@ -12,8 +12,6 @@ from contextlib import suppress
 
 from holon_actors.flows import FlowClock
 
-__all__ = ["PausedClock", "StoppedLimits"]
-
 
 class PausedClock:
     """The clock of a synchronous flow, which stands still during its pauses."""

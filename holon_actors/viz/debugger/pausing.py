@@ -22,8 +22,6 @@ from holon_actors.viz.debugger.loop_calls import current_loop_calls, run_in_thre
 from holon_actors.viz.debugger.node_run import Breakpoint, NodeRun, hit_by, hit_by_error
 from holon_actors.viz.debugger.paused_time import PausedClock, StoppedLimits
 
-__all__ = ["PausingRunner", "Release"]
-
 Release: TypeAlias = concurrent.futures.Future[None]  # done when the node may go on
 
 _innermost: ContextVar[NodeRun | None] = ContextVar("holon_debugged_node", default=None)

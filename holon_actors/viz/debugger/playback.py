@@ -5,8 +5,6 @@ from __future__ import annotations
 from holon_actors.viz.debugger.errors import DebuggerError
 from holon_actors.viz.debugger.recording import RecordedRun, Recording
 
-__all__ = ["Playback"]
-
 
 class Playback:
     """A position in a recording, from the first node that was entered to the last.

@@ -28,8 +28,6 @@ from holon_actors.util.wire_names import wire_named
 from holon_actors.viz.debugger.errors import RecordingError
 from holon_actors.viz.debugger.node_run import NodeRun, as_one_input
 
-__all__ = ["RecordedRun", "Recording"]
-
 _FORMAT = 1
 
 

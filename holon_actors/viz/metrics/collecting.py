@@ -19,8 +19,6 @@ from holon_actors.actors.metrics import read_system
 from holon_actors.telemetry.application_metrics import texts_of
 from holon_actors.telemetry.metric_values import Distribution, Readings
 
-__all__ = ["SystemRegistry", "registry_of"]
-
 
 class SystemRegistry(CollectorRegistry):
     """The metrics of an actor system, and those that the program has added."""

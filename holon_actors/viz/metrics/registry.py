@@ -15,8 +15,6 @@ if TYPE_CHECKING:
 
     from holon_actors.actors import ActorSystem
 
-__all__ = ["metrics_registry"]
-
 
 def metrics_registry(system: ActorSystem) -> CollectorRegistry:
     """Return the Prometheus registry of an actor system, with the metrics of everything that runs

@@ -14,7 +14,6 @@ if TYPE_CHECKING:
     from holon_actors.runtime import Span
     from holon_actors.viz.metrics.run_report import NodeReport, RunReport
 
-__all__ = ["page"]
 
 ROW = 22  # pixels
 PLOT = 600

@@ -21,8 +21,6 @@ from holon_actors.viz.metrics.report_page import page
 from holon_actors.viz.node_times import NodeTime, node_times
 from holon_actors.viz.tracing.trace_text import waterfall
 
-__all__ = ["NodeReport", "RunReport", "percentile"]
-
 PERCENTILES = (50, 90, 99)
 
 

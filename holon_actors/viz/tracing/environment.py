@@ -11,8 +11,6 @@ import os
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-__all__ = ["Collector", "Sampler", "collector_at", "configured_collector", "sampler", "timeout_s"]
-
 _LOCAL_URL = "http://localhost:4318"
 _TIMEOUT_S = 10.0
 _MILLISECONDS_MIN = 100  # the standard has milliseconds, but the SDK for Python reads seconds

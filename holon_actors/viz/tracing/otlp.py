@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 
     from holon_actors.telemetry.tracer import SpanRecord
 
-__all__ = ["OtlpExporter", "configured_exporter", "sender_class"]
 
 EVERY_S = 1.0
 BATCH = 512

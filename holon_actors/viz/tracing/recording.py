@@ -21,9 +21,6 @@ from holon_actors.viz.tracing import environment
 from holon_actors.viz.tracing.otlp import OtlpExporter, configured_exporter, sender_class
 from holon_actors.viz.tracing.trace_text import trace_text
 
-__all__ = ["SpanExporter", "TraceRecorder", "record"]
-
-
 KEPT = 100_000
 KEPT_IF_EXPORTED = 10_000
 

@@ -8,9 +8,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from holon_actors.runtime import Span
 from holon_actors.telemetry.tracer import SpanRecord
 
-__all__ = ["trace_text", "waterfall"]
-
-
 WIDTH = 32
 RAN, IDLE = "█", "·"
 

@@ -16,15 +16,6 @@ from holon_transports.transport import Buffer
 if TYPE_CHECKING:
     from holon_transports.codec.encoder import Encoder
 
-__all__ = [
-    "SpecialArray",
-    "is_simple",
-    "lift_array",
-    "lift_scalar",
-    "lower_array",
-    "lower_scalar",
-    "simple_dtype",
-]
 
 # Byte order, kind, width and time unit: numpy's text for dtypes without objects or fields.
 _DTYPE = re.compile(r"[<>|][biufcSUmM][1-9][0-9]{0,8}(\[[0-9]{0,9}[A-Za-z]{1,8}\])?", re.ASCII)

@@ -15,8 +15,6 @@ from typing import NamedTuple
 from holon_transports.errors import CodecError
 from holon_transports.transport import Buffer
 
-__all__ = ["check_stream"]
-
 # Arrow's canonical extension types, and those of pandas. Their parameters are JSON.
 _EXTENSIONS = frozenset(
     {

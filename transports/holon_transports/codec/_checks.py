@@ -14,8 +14,6 @@ from typing import Any
 
 from holon_transports.codec._hints import is_typed_dict, required_keys, resolved_hints, value_of
 
-__all__ = ["ANYTHING", "LEAVES", "Check", "check_of"]
-
 # Types that msgpack and Python share: their values are received as they were sent.
 LEAVES = frozenset({type(None), bool, int, float, str, bytes})
 

@@ -27,7 +27,6 @@ from holon_transports.errors import CodecError
 if TYPE_CHECKING:
     from holon_transports.codec.decoder import Decoder
 
-__all__ = ["Definition", "Maker", "definition_of", "maker_of"]
 
 # (decoder, packed fields, levels left) -> message
 Maker = Callable[["Decoder", Any, int], Any]

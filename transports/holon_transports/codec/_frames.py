@@ -16,8 +16,6 @@ from holon_transports.codec.limits import Limits
 from holon_transports.errors import CodecError
 from holon_transports.transport import Buffer
 
-__all__ = ["Unframer"]
-
 # Longest list that is allocated before its elements are known to exist: 8 KiB, at each of the 1,024
 # levels that msgpack follows.
 _UNCHECKED_MAX = 1024

@@ -17,15 +17,6 @@ from typing import Any
 from holon_actors.util.annotations import annotations_of
 from holon_transports.codec._models import is_model
 
-__all__ = [
-    "field_hints",
-    "is_typed_dict",
-    "reached_classes",
-    "required_keys",
-    "resolved_hints",
-    "value_of",
-]
-
 
 def resolved_hints(cls: type) -> tuple[dict[str, Any], bool]:
     """Return the hints of all annotated names of a class and its bases, and whether all could be

@@ -20,7 +20,6 @@ from holon_transports.errors import CodecError
 if TYPE_CHECKING:
     from holon_transports.codec.decoder import Decoder
 
-__all__ = ["LIFTERS", "Lifter"]
 
 # (decoder, the array with its mark, levels left) -> value
 Lifter = Callable[["Decoder", list[Any], int], Any]

@@ -26,7 +26,6 @@ from holon_transports.errors import CodecError
 if TYPE_CHECKING:
     from holon_transports.codec.encoder import Encoder
 
-__all__ = ["LOWERERS", "SIMPLE", "LazyItemsFound", "Lowerer", "lowerer_for"]
 
 Lowerer = Callable[["Encoder", Any, int], Any]
 

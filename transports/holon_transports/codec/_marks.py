@@ -15,8 +15,6 @@ from msgpack import ExtType
 
 from holon_transports.errors import CodecError
 
-__all__ = ["PACKED", "Code", "Mark", "mark_of"]
-
 
 class Code(IntEnum):
     """The kind of value that an array with a mark stands for. Part of the wire protocol."""

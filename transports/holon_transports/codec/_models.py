@@ -14,8 +14,6 @@ from typing import Any
 from holon_actors.util.secret_errors import without_secrets
 from holon_transports.errors import CodecError
 
-__all__ = ["EXTRA", "UNSET", "builder", "fields_of", "generic_origin", "is_model", "reader"]
-
 # Sent in addition to the fields; no field can have such a name.
 EXTRA = "+extra"
 UNSET = "+unset"

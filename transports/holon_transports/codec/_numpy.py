@@ -13,8 +13,6 @@ from holon_transports.codec._arrays import SpecialArray, is_simple, simple_dtype
 from holon_transports.codec.adapters import adapter
 from holon_transports.errors import CodecError
 
-__all__ = ["ADAPTERS", "object_array"]
-
 _OBJECTS = "object"
 _STRINGS = "string"
 

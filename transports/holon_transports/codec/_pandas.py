@@ -22,8 +22,6 @@ from holon_transports.codec._pandas_columns import (
 )
 from holon_transports.codec.adapters import adapter, imported
 
-__all__ = ["ADAPTERS", "check_columns"]
-
 _INDEXES = (
     pd.Index,
     pd.CategoricalIndex,

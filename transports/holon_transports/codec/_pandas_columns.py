@@ -21,17 +21,6 @@ from holon_transports.codec._numpy import object_array
 from holon_transports.codec._pyarrow import batch_of, stream_of
 from holon_transports.errors import CodecError
 
-__all__ = [
-    "converted",
-    "lift_frequency",
-    "lift_zone",
-    "lower_frequency",
-    "lower_zone",
-    "read_columns",
-    "write_columns",
-]
-
-
 _PYTZ = "pytz"  # the zones of pandas before version 3
 
 Converted = tuple[list[Any], Any]  # layout, and Arrow array

@@ -21,8 +21,6 @@ import pyarrow as pa
 from holon_transports.codec._numpy import object_array
 from holon_transports.errors import CodecError
 
-__all__ = ["from_arrow", "to_arrow"]
-
 _MISSING = (None, np.nan, pd.NA, pd.NaT)
 _MISSING_CODES = {type(value): code for code, value in enumerate(_MISSING)}
 _DEPTH_MAX = 16  # of lists in lists

@@ -11,8 +11,6 @@ from holon_transports.codec._arrow_stream import check_stream
 from holon_transports.codec.adapters import adapter
 from holon_transports.errors import CodecError
 
-__all__ = ["ADAPTERS"]
-
 # A slice of nested string views would be written with the strings of all rows. polars 1.0 lacks the
 # option, and writes no views.
 _WITHOUT_VIEWS = {"compat_level": pl.CompatLevel.oldest()} if hasattr(pl, "CompatLevel") else {}

@@ -10,8 +10,6 @@ from holon_transports.codec._arrow_stream import check_stream
 from holon_transports.codec.adapters import adapter
 from holon_transports.errors import CodecError
 
-__all__ = ["ADAPTERS", "batch_of", "stream_of"]
-
 _ALIGNMENT = 8  # bytes, as Arrow's format requires
 _WITH_OFFSETS = {pa.string_view().id: pa.large_string(), pa.binary_view().id: pa.large_binary()}
 

@@ -32,18 +32,6 @@ from holon_transports.codec._shapes import is_plain
 from holon_transports.codec.registry import REGISTRY
 from holon_transports.errors import CodecError, UnknownEnumMember
 
-__all__ = [
-    "KINDS",
-    "NOTES",
-    "Record",
-    "attributes_of",
-    "is_data",
-    "is_settable",
-    "record_of",
-    "slots_of",
-    "without_class",
-]
-
 # The last field of each stored value: None, or a dict with some of the keys below.
 NOTES = "+"
 _MISFITS = "m"  # the names of fields whose values did not fit their type hints

@@ -14,8 +14,6 @@ from itertools import takewhile
 from pathlib import PurePath
 from typing import TypeVar
 
-__all__ = ["closest", "in_same_file", "is_script_name", "same_named", "script_name"]
-
 C = TypeVar("C", bound=type)
 
 _MAIN = "__main__"

@@ -24,8 +24,6 @@ from holon_transports.codec._checks import ANYTHING, Check, check_of
 from holon_transports.codec._hints import resolved_hints
 from holon_transports.errors import CodecError
 
-__all__ = ["Field", "Role", "Shape", "can_travel", "is_plain", "shape_of"]
-
 # What a value is to a flow, if it is no message: see `_states`. A message class names the fields
 # that hold such values in `__flow_values__`. The classes of an "input" need not be allowed at its
 # sender, which may know the flow by its name only; a "result" may then have them too.

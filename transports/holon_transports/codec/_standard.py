@@ -19,8 +19,6 @@ from holon_transports.codec import _zones
 from holon_transports.codec.adapters import adapter
 from holon_transports.errors import CodecError
 
-__all__ = ["ADAPTERS"]
-
 # A `defaultdict` calls its factory, so a peer may choose only among these.
 _FACTORIES: dict[str, type] = {
     cls.__name__: cls

@@ -23,8 +23,6 @@ from holon_transports.codec.django_values import is_choices
 from holon_transports.codec.registry import REGISTRY, Registry
 from holon_transports.errors import CodecError
 
-__all__ = ["received_shape", "sent_shape"]
-
 # The attributes that are not fields, whether these are all, and the names of the declared ones that
 # are not set. Another form needs another name.
 _ATTRIBUTES = "+attributes/1"

@@ -15,8 +15,6 @@ from typing import Any
 
 from holon_transports.errors import CodecError
 
-__all__ = ["lift_zone", "lower_zone"]
-
 # Valid keys of the database. None leads out of its folder.
 _KEY = re.compile(r"[A-Za-z0-9_+\-]{1,64}(/[A-Za-z0-9_+\-]{1,64}){0,3}", re.ASCII)
 

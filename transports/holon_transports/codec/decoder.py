@@ -24,9 +24,6 @@ from holon_transports.codec.run import FIELDS_MAX
 from holon_transports.errors import CodecError
 from holon_transports.transport import Buffer
 
-__all__ = ["Decoder", "builder_of", "one_by_one"]
-
-
 # Makes the messages of a run from its fields. Returns None if a message needs a closer look.
 Builder = Callable[[list[Any]], list[Any] | None]
 

@@ -10,14 +10,6 @@ from typing import Any
 from holon_transports.codec._checks import LEAVES
 from holon_transports.errors import CodecError
 
-__all__ = [
-    "is_choices",
-    "is_django_string",
-    "plain_string",
-    "reject_model",
-    "without_django_values",
-]
-
 _FUNCTIONAL = "django.utils.functional"
 
 

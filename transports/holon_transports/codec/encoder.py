@@ -26,8 +26,6 @@ from holon_transports.codec.run import RunKind, kind_of, kind_of_values
 from holon_transports.errors import CodecError
 from holon_transports.transport import Buffer
 
-__all__ = ["Encoder"]
-
 Reference = tuple[type, Callable[[Any], str]]
 
 _PACKER_SIZE = 4096  # bytes; it grows. msgpack's default is large for one packer per session

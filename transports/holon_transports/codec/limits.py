@@ -6,8 +6,6 @@ from dataclasses import dataclass, fields
 
 from holon_actors.errors import ConfigError
 
-__all__ = ["Limits"]
-
 # msgpack itself packs 511 levels, but a level takes up to seven frames of Python's stack.
 _DEPTH_CEILING = 100
 _INT32 = 2**31 - 1

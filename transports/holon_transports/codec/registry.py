@@ -29,15 +29,6 @@ from holon_transports.codec._models import generic_origin
 from holon_transports.codec._scripts import closest, is_script_name, script_name
 from holon_transports.codec._shapes import Shape, can_travel, shape_of
 
-__all__ = [
-    "REGISTRY",
-    "Registry",
-    "allowed_classes",
-    "hinted_classes",
-    "register_message",
-    "wire_name",
-]
-
 C = TypeVar("C", bound=type)
 
 

@@ -16,8 +16,6 @@ from typing import Any, NamedTuple
 from holon_transports.codec._checks import LEAVES
 from holon_transports.codec._shapes import Shape
 
-__all__ = ["MessageRun", "RunKind", "kind_of", "kind_of_values"]
-
 # Fields of one run, at both ends. A higher value gives fewer items; but more messages are accepted
 # before their bytes are counted, and a hostile peer can cause more work with a single byte.
 FIELDS_MAX = 256

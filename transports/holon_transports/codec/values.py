@@ -11,8 +11,6 @@ from holon_transports.codec.limits import Limits
 from holon_transports.errors import CodecError
 from holon_transports.transport import Buffer
 
-__all__ = ["dumps", "dumps_result", "has_classes", "loads", "loads_result"]
-
 # Wide limits: stored values are mostly trusted, and no link is blocked while one is decoded.
 _STORED_LIMITS = Limits(frame_max=1024 * 1024 * 1024, int_max=1024 * 1024)
 

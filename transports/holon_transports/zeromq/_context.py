@@ -14,8 +14,6 @@ from holon_actors.util.throttle import Throttle
 from holon_transports.transport import Receiver
 from holon_transports.zeromq.settings import ZmqSettings
 
-__all__ = ["TransportContext"]
-
 # An upper bound of what encryption adds to a frame; libzmq counts it towards the limit.
 _ENCRYPTION_BYTES = 64
 

@@ -25,8 +25,6 @@ from holon_transports.zeromq._identity import new_identity
 from holon_transports.zeromq._liveness import is_measured, traffic_of
 from holon_transports.zeromq._monitor import Monitor, SocketEvent, refusal
 
-__all__ = ["DialKeys", "DialledChannel"]
-
 _GREETING_BYTES = 64  # of ZMTP; with keys, more follows only if the peer has the expected key
 
 

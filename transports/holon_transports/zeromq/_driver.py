@@ -27,18 +27,6 @@ import zmq
 
 from holon_transports.transport import Buffer, Frames
 
-__all__ = [
-    "NOW",
-    "NOW_AND_MORE",
-    "Driver",
-    "content",
-    "receive_rest",
-    "send_frames",
-    "send_of",
-    "skip_rest",
-]
-
-
 Send = Callable[..., Any]
 
 # Plain numbers: arithmetic on the enumerations takes longer than the calls on the socket.

@@ -8,8 +8,6 @@ from __future__ import annotations
 
 import secrets
 
-__all__ = ["is_identity", "new_identity"]
-
 _PREFIX = b"holon1"
 _RANDOM_BYTES = 16
 

@@ -49,9 +49,6 @@ from holon_transports.zeromq._liveness import (
 from holon_transports.zeromq._monitor import Monitor, SocketEvent, refusal
 from holon_transports.zeromq._zap import ZAP_DOMAIN
 
-__all__ = ["ConnectionCount", "Listener", "check_free"]
-
-
 _PROBE_S = 0.02
 _RELEASE_S = 1.0  # the longest wait for the port of a closed socket; usually it takes 0.1 ms
 

@@ -23,9 +23,6 @@ import zmq
 
 from holon_transports.endpoints import Endpoint, TcpEndpoint
 
-__all__ = ["Traffic", "address_of", "hang_up", "is_measured", "is_open", "traffic_of", "user_of"]
-
-
 # Of `struct tcp_info`: tcpi_state, tcpi_last_data_recv (ms), and tcpi_bytes_received.
 _TCP_INFO = struct.Struct("=B51xI72xQ")
 _ESTABLISHED = 1

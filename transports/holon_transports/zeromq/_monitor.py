@@ -11,8 +11,6 @@ import zmq
 from holon_transports.zeromq._context import TransportContext
 from holon_transports.zeromq._driver import Driver
 
-__all__ = ["Monitor", "SocketEvent", "refusal"]
-
 _WATCHED = (
     zmq.EVENT_ACCEPTED
     | zmq.EVENT_CONNECTED

@@ -9,8 +9,6 @@ from holon_transports.keys import KeyFolder
 from holon_transports.zeromq._context import TransportContext
 from holon_transports.zeromq._driver import Driver
 
-__all__ = ["ZAP_DOMAIN", "Gatekeeper"]
-
 ZAP_DOMAIN = b"holon"
 _ENDPOINT = "inproc://zeromq.zap.01"
 _VERSION = b"1.0"

@@ -6,8 +6,6 @@ from dataclasses import dataclass, fields
 
 from holon_actors.errors import ConfigError
 
-__all__ = ["ZmqSettings"]
-
 
 @dataclass(frozen=True, kw_only=True)
 class ZmqSettings:

@@ -31,8 +31,6 @@ from holon_transports.zeromq._listener import Listener
 from holon_transports.zeromq._zap import Gatekeeper
 from holon_transports.zeromq.settings import ZmqSettings
 
-__all__ = ["ZmqTransport"]
-
 _BLOCKED_S = 5.0  # housekeeping that is later than this shows that the event loop was blocked
 
 

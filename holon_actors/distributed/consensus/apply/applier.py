@@ -53,8 +53,6 @@ from holon_actors.distributed.consensus.core.reasons import BUSY
 from holon_actors.distributed.consensus.errors import NewerFormat, NotYet
 from holon_actors.distributed.consensus.state_machine import StateMachine
 
-__all__ = ["Applier", "UnreadableEntry", "origin_of"]
-
 
 class UnreadableEntry(ValueError):
     """A committed entry that this member cannot read, although the proposer could."""

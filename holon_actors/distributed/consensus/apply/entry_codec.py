@@ -25,21 +25,6 @@ from holon_transports.errors import CodecError
 
 from holon_actors.distributed.consensus.errors import ProposalTooLarge
 
-__all__ = [
-    "Command",
-    "CommandKind",
-    "CommandPacker",
-    "EntryHeader",
-    "EntryReader",
-    "Reading",
-    "clock_entry",
-    "close_entry",
-    "command_entry",
-    "open_entry",
-    "read_body",
-    "read_entry",
-]
-
 # The size of a body is limited before it gets into the log, by the size of proposals.
 _LIMITS = Limits(frame_max=1 << 30, int_max=1 << 20)
 _LARGEST = 2**63 - 1

@@ -9,8 +9,6 @@ from holon_actors.distributed.consensus.core.configuration import Configuration
 from holon_actors.distributed.consensus.core.entries import Entry, EntryKind
 from holon_actors.distributed.consensus.wire.requests import LogLine
 
-__all__ = ["log_line"]
-
 _TEXT_CHARS = 500
 _READ_BYTES_MAX = 16 << 10  # decoding larger entries would block the member
 

@@ -9,8 +9,6 @@ lease may last longer, but never shorter.
 
 from __future__ import annotations
 
-__all__ = ["GroupClock"]
-
 
 class GroupClock:
     """Seconds since the group was founded. `local` is always the time on this member's clock."""

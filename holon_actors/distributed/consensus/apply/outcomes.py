@@ -14,20 +14,6 @@ from holon_transports.errors import CodecError
 
 from holon_actors.actors.kernel.message import message
 
-__all__ = [
-    "EXPIRED",
-    "NOT_YET",
-    "STALE",
-    "UNREADABLE",
-    "Failure",
-    "Outcome",
-    "PackedResult",
-    "Refusal",
-    "failure_of",
-    "outcome_of",
-    "value_of",
-]
-
 EXPIRED: Final = "session-expired"  # the group has forgotten the client
 NOT_YET: Final = "not-yet"  # the state has no answer to this read yet
 STALE: Final = "stale"  # the client no longer waits for this command

@@ -15,8 +15,6 @@ from typing import Any
 
 from holon_actors.distributed.consensus.apply.outcomes import Outcome
 
-__all__ = ["RESULTS_MAX", "ClientSession", "Sessions"]
-
 # The most results kept for one client. With as many unconfirmed results, the client has to wait.
 RESULTS_MAX = 65_536
 

@@ -27,19 +27,6 @@ from holon_transports.errors import CodecError
 from holon_actors.distributed.consensus.errors import NewerFormat
 from holon_actors.errors import MissingExtra
 
-__all__ = [
-    "BLOCK_BYTES",
-    "PART_BYTES_MAX",
-    "SNAPSHOT_FORMAT",
-    "PartReader",
-    "Unpacking",
-    "UnreadableSnapshot",
-    "Work",
-    "check_readable",
-    "checked_head",
-    "packed",
-]
-
 T = TypeVar("T")
 ReadAt: TypeAlias = Callable[[int, int], bytes]
 # A plain function on data that does not change. Most of it runs without the interpreter's lock.

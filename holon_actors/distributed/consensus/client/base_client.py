@@ -59,7 +59,6 @@ from holon_actors.errors import ConfigError
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["BaseClient"]
 
 # After these refusals another member may succeed, or the same member a little later.
 _AGAIN = frozenset({NOT_LEADER, NO_LEADER, NOT_READY, TRANSFERRING, LOST_LEADERSHIP, BUSY})

@@ -16,7 +16,6 @@ from holon_actors.errors import ConfigError
 if TYPE_CHECKING:
     from holon_transports.security import Curve
 
-__all__ = ["RaftClient"]
 
 _HEARTBEAT_S = 0.5
 

@@ -11,8 +11,6 @@ from typing import Generic, TypeVar
 
 from holon_actors.errors import ConfigError
 
-__all__ = ["Deadlines", "checked_timeout"]
-
 C = TypeVar("C", bound=Hashable)
 
 # A timer may fire one tick of the clock early, so calls that are due within a tick count as due.

@@ -48,16 +48,6 @@ from holon_actors.util.asyncio_private import quiet_shield
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = [
-    "HEADER_BYTES",
-    "Batch",
-    "ClientCall",
-    "CommandPipeline",
-    "Pipeline",
-    "ReadPipeline",
-    "WaitPipeline",
-]
-
 
 # The most that the entry's header adds to a command of the largest size. The list of numbers left
 # out is short, or its numbers are small.

@@ -41,16 +41,6 @@ from holon_actors.storage.errors import FULL
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = [
-    "NoAnswer",
-    "RequestSender",
-    "StoppedMembers",
-    "member_address",
-    "member_name",
-    "member_path",
-    "member_url",
-]
-
 
 # Every member would refuse for these reasons. Trying the next, which may be dead, only delays the
 # client's other calls.

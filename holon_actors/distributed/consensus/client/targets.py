@@ -11,8 +11,6 @@ from typing import Any
 from holon_actors.actors.remote.endpoints import absolute_url
 from holon_actors.errors import ConfigError
 
-__all__ = ["Targets", "checked_members"]
-
 
 def checked_members(members: Any) -> dict[str, str]:
     """Return the argument `members=`, with the addresses as processes in other folders know them.

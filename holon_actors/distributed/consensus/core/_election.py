@@ -23,8 +23,6 @@ from holon_actors.distributed.consensus.core.messages import TimeoutNow, VoteRep
 from holon_actors.distributed.consensus.core.quorum import LOST, OPEN
 from holon_actors.distributed.consensus.core.roles import CANDIDATE, FOLLOWER, PRE_CANDIDATE
 
-__all__ = ["Election"]
-
 
 class Election:
     """The election part of a member. Calls `lead` when this member has won an election."""

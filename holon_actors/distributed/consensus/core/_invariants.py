@@ -14,8 +14,6 @@ from holon_actors.distributed.consensus.core.configuration import Configuration
 from holon_actors.distributed.consensus.core.entries import EntryKind
 from holon_actors.distributed.consensus.core.roles import Role
 
-__all__ = ["check_invariants"]
-
 _COMMAND = EntryKind.COMMAND
 _CONFIGURATION = EntryKind.CONFIGURATION
 _checked = lru_cache(changes.check)  # few configurations, checked very often

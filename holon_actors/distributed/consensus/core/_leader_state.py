@@ -10,17 +10,6 @@ from dataclasses import dataclass, field
 from holon_actors.distributed.consensus.core._progress import Progress
 from holon_actors.distributed.consensus.core.inputs import ConfigurationChange
 
-__all__ = [
-    "CatchUp",
-    "Departing",
-    "LeaderState",
-    "LeadershipTransfer",
-    "PendingChange",
-    "PendingRead",
-    "QuorumCheck",
-    "Round",
-]
-
 
 @dataclass(slots=True)
 class PendingRead:

@@ -18,8 +18,6 @@ from holon_actors.distributed.consensus.core.configuration import Configuration
 from holon_actors.distributed.consensus.core.effects import Recovered
 from holon_actors.distributed.consensus.core.entries import Entry, EntryKind, SnapshotMeta
 
-__all__ = ["Log"]
-
 _EARLIER_MAX: Final = 4
 _TERM = attrgetter("term")
 _CONFIGURATION = EntryKind.CONFIGURATION

@@ -44,8 +44,6 @@ from holon_actors.distributed.consensus.core.reasons import (
     TRANSFERRING,
 )
 
-__all__ = ["Membership"]
-
 
 class Membership:
     """Carries out changes of members. Calls `retire` when this leader is no longer a voter."""

@@ -31,8 +31,6 @@ from holon_actors.distributed.consensus.core.reasons import (
     SECOND_LEADER,
 )
 
-__all__ = ["MessageCheck"]
-
 _TERM_MAX: Final = 1 << 62  # at a million elections a second, a hundred thousand years
 
 

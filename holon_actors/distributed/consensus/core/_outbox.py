@@ -18,8 +18,6 @@ from holon_actors.distributed.consensus.core.effects import (
 from holon_actors.distributed.consensus.core.entries import Entry, SnapshotMeta
 from holon_actors.distributed.consensus.core.messages import Message
 
-__all__ = ["Outbox"]
-
 
 class Outbox:
     """The effects of the current step. `used` is True if there are any."""

@@ -17,9 +17,6 @@ from typing import Final
 
 from holon_actors.distributed.consensus.core.entries import SnapshotMeta
 
-__all__ = ["PROBE", "REPLICATE", "SNAPSHOT", "Progress", "Sending"]
-
-
 _WINDOW_MAX: Final = 1 << 20
 _CHUNK_FIRST: Final = 64 << 10
 _CHUNK_LEAST: Final = 8 << 10

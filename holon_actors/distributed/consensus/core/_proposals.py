@@ -26,8 +26,6 @@ from holon_actors.distributed.consensus.core.reasons import (
     TRANSFERRING,
 )
 
-__all__ = ["Proposals"]
-
 _SEEN_MAX: Final = 4_096
 _COMMAND: Final = EntryKind.COMMAND
 

@@ -36,8 +36,6 @@ from holon_actors.distributed.consensus.core.reasons import (
     NOT_LEADER,
 )
 
-__all__ = ["ReadIndexes"]
-
 
 class ReadIndexes:
     """Finds the read index for each read."""

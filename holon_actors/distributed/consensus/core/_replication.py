@@ -28,9 +28,6 @@ from holon_actors.distributed.consensus.core.messages import (
     HeartbeatReply,
 )
 
-__all__ = ["Follower", "Replication"]
-
-
 _COMMAND = EntryKind.COMMAND
 
 

@@ -36,9 +36,6 @@ from holon_actors.distributed.consensus.core.inputs import (
 )
 from holon_actors.distributed.consensus.core.messages import SnapshotChunk, SnapshotReply
 
-__all__ = ["SnapshotReceiver", "SnapshotSender"]
-
-
 # Receives a snapshot in chunks. Only the next expected chunk is stored. To any other chunk the
 # follower replies with its position:
 #

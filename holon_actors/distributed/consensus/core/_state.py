@@ -30,9 +30,6 @@ from holon_actors.distributed.consensus.core.roles import (
 from holon_actors.distributed.consensus.core.settings import CoreSettings
 from holon_actors.util.random_source import RandomSource
 
-__all__ = ["CoreState", "Forwarded", "RecordBuilder"]
-
-
 # Turns changes of a member's state into records, and tracks which records are durable.
 #
 # Records are numbered and become durable in order. A truncation also lowers the index up to which

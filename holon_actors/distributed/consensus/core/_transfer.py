@@ -20,8 +20,6 @@ from holon_actors.distributed.consensus.core.reasons import (
     TRANSFERRING,
 )
 
-__all__ = ["Transfers"]
-
 
 class Transfers:
     """Carries out leadership transfers."""

@@ -18,8 +18,6 @@ from holon_actors.distributed.consensus.core.reasons import (
     NOT_A_MEMBER,
 )
 
-__all__ = ["check", "enter", "leave", "newcomers", "prepare", "refusal"]
-
 
 def check(configuration: Configuration) -> Configuration:
     """Return the configuration if it is valid. Raises `AssertionError`: an invalid one is a bug."""

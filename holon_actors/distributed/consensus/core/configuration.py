@@ -12,8 +12,6 @@ from functools import lru_cache
 
 from holon_transports.codec import dumps, loads
 
-__all__ = ["Configuration"]
-
 _KEPT_BYTES = 4_096
 
 

@@ -16,22 +16,6 @@ from holon_actors.distributed.consensus.core.entries import Entry, SnapshotMeta
 from holon_actors.distributed.consensus.core.messages import Message
 from holon_actors.distributed.consensus.core.roles import Role
 
-__all__ = [
-    "NOTHING",
-    "Answer",
-    "ChunkToSend",
-    "ChunkToStore",
-    "Effects",
-    "Leadership",
-    "Placed",
-    "ReadAt",
-    "Record",
-    "Recovered",
-    "RefusedMessage",
-    "RequestDone",
-    "RequestRefused",
-]
-
 
 @value
 class Record:

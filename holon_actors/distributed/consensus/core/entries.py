@@ -8,8 +8,6 @@ from typing import NamedTuple
 
 from holon_actors.distributed.consensus.core.configuration import Configuration
 
-__all__ = ["Entry", "EntryKind", "SnapshotMeta"]
-
 
 class EntryKind(IntEnum):
     """The purpose of an entry."""

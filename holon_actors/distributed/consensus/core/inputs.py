@@ -13,23 +13,6 @@ from holon_actors.distributed.consensus.core._value import value
 from holon_actors.distributed.consensus.core.entries import SnapshotMeta
 from holon_actors.distributed.consensus.core.messages import Message
 
-__all__ = [
-    "ChunkStored",
-    "ConfigurationChange",
-    "EntriesApplied",
-    "Event",
-    "Lull",
-    "Propose",
-    "Read",
-    "RecordsStored",
-    "SnapshotReceived",
-    "SnapshotRejected",
-    "SnapshotTaken",
-    "Tick",
-    "Transfer",
-    "Unreachable",
-]
-
 
 @value
 class Tick:

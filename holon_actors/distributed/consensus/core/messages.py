@@ -10,23 +10,6 @@ from typing import TypeAlias
 from holon_actors.distributed.consensus.core._value import value
 from holon_actors.distributed.consensus.core.entries import Entry, SnapshotMeta
 
-__all__ = [
-    "AppendReply",
-    "AppendRequest",
-    "Heartbeat",
-    "HeartbeatReply",
-    "Message",
-    "ProposalReply",
-    "ProposalRequest",
-    "ReadReply",
-    "ReadRequest",
-    "SnapshotChunk",
-    "SnapshotReply",
-    "TimeoutNow",
-    "VoteReply",
-    "VoteRequest",
-]
-
 
 @value
 class VoteRequest:

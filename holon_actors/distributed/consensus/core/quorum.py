@@ -12,8 +12,6 @@ from typing import Final
 
 from holon_actors.distributed.consensus.core.configuration import Configuration
 
-__all__ = ["LOST", "OPEN", "WON", "Tally", "count", "reached", "reached_value"]
-
 
 class Tally(Enum):
     """The state of an election."""

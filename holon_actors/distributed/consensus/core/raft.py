@@ -75,9 +75,6 @@ from holon_actors.distributed.consensus.core.settings import CoreSettings
 from holon_actors.distributed.consensus.core.status import CoreStatus, status_of
 from holon_actors.util.random_source import RandomSource
 
-__all__ = ["Raft", "Ticking", "answer_stale"]
-
-
 _ANSWERED_WITH_TERM = (AppendRequest, Heartbeat, SnapshotChunk, VoteRequest)
 # These are matched by the numbers of their requests, not by term.
 _HANDLED_IN_ANY_TERM = (ProposalRequest, ProposalReply, ReadRequest, ReadReply)

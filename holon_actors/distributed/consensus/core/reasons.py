@@ -4,32 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-__all__ = [
-    "ADVICE",
-    "BUSY",
-    "CHANGE_PENDING",
-    "CONFLICTS_WITH_COMMITTED",
-    "DISK_HANGS",
-    "DUPLICATE_MEMBER",
-    "FROM_THE_FUTURE",
-    "IMPOSSIBLE_TERM",
-    "LAST_VOTER",
-    "LOST_LEADERSHIP",
-    "MALFORMED",
-    "MISADDRESSED",
-    "NOT_A_MEMBER",
-    "NOT_CAUGHT_UP",
-    "NOT_HANDED_OVER",
-    "NOT_LEADER",
-    "NOT_READY",
-    "NOT_RESPONDING",
-    "NO_LEADER",
-    "OWN_NAME",
-    "SECOND_LEADER",
-    "TOO_LARGE",
-    "TRANSFERRING",
-]
-
 NO_LEADER: Final = "no-leader"  # ask again when there is a leader
 NOT_LEADER: Final = "not-leader"  # ask the leader
 NOT_READY: Final = "not-ready"  # a new leader has not committed in its term: ask again

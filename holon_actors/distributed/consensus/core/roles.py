@@ -5,8 +5,6 @@ from __future__ import annotations
 from enum import Enum
 from typing import Final
 
-__all__ = ["CANDIDATE", "FOLLOWER", "LEADER", "PRE_CANDIDATE", "TRANSITIONS", "Role"]
-
 
 class Role(Enum):
     """The role of a member in its term. A learner is a follower without a vote."""

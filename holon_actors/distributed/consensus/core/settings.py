@@ -7,8 +7,6 @@ from dataclasses import dataclass
 from holon_actors.errors import ConfigError
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["CoreSettings"]
-
 _COUNTS = (
     "election_ticks",
     "heartbeat_ticks",

@@ -10,8 +10,6 @@ from holon_actors.distributed.consensus.core.configuration import Configuration
 from holon_actors.distributed.consensus.core.entries import SnapshotMeta
 from holon_actors.distributed.consensus.core.roles import Role
 
-__all__ = ["CoreStatus", "PeerStatus", "status_of"]
-
 
 @dataclass(frozen=True, slots=True)
 class PeerStatus:

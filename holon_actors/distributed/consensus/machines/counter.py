@@ -8,8 +8,6 @@ from holon_actors.actors import message
 from holon_actors.distributed.consensus.machines.errors import InvalidCommand, StateMismatch
 from holon_actors.distributed.consensus.state_machine import StateMachine
 
-__all__ = ["Add", "Counter"]
-
 
 @message(name="holon.counter.Add")
 class Add:

@@ -19,8 +19,6 @@ from holon_actors.distributed.consensus.member.pending_calls import PendingCalls
 from holon_actors.distributed.consensus.settings import RaftSettings
 from holon_actors.distributed.consensus.storage.gc_pause import collector_paused
 
-__all__ = ["ApplyQueue"]
-
 # The least number of queued entries for which decoding ahead pays, and the most entries and bytes
 # to decode together.
 _AHEAD_MIN = 16

@@ -37,16 +37,6 @@ from holon_actors.errors import ConfigError
 if TYPE_CHECKING:
     import random
 
-__all__ = [
-    "check_address",
-    "check_folder",
-    "check_members",
-    "configuration_of",
-    "first_configuration",
-    "make_alone",
-    "take_state",
-]
-
 
 _CONFIGURATION = int(EntryKind.CONFIGURATION)  # faster to compare than the member of an enum
 

@@ -10,8 +10,6 @@ from holon_actors.distributed.consensus.apply.entry_codec import Command, EntryH
 from holon_actors.distributed.consensus.apply.outcomes import Outcome, Refusal
 from holon_actors.distributed.consensus.wire.requests import Answers
 
-__all__ = ["Answering", "LogCall", "MemberCall", "ReadCall", "WaitingCall"]
-
 Answering: TypeAlias = Callable[[list[Outcome]], Answers]
 
 

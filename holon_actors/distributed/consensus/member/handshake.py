@@ -40,8 +40,6 @@ from holon_actors.distributed.consensus.wire.peer_messages import (
     can_be_name,
 )
 
-__all__ = ["Handshake"]
-
 
 class Handshake:
     """The handshakes of one member, whose actor is `me`."""

@@ -36,8 +36,6 @@ from holon_actors.util.throttle import Throttle
 if TYPE_CHECKING:
     import random
 
-__all__ = ["GroupIdentity", "Refusals", "founders_id", "founding_id"]
-
 
 _QUIET_S = 10.0
 _SENDERS_MAX = 100

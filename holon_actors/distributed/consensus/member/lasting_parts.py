@@ -25,8 +25,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
     from holon_actors.distributed.consensus.member.member_state import MemberState
 
-__all__ = ["LastingParts"]
-
 
 class LastingParts:
     """Carries out the core's effects, and sends the results to `actor`."""

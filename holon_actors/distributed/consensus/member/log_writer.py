@@ -15,8 +15,6 @@ from holon_actors.distributed.consensus.core.effects import Record
 from holon_actors.distributed.consensus.wire.peer_messages import Blobs
 from holon_actors.storage import Told
 
-__all__ = ["LogWriter", "NotSynced", "RecordLog", "Synced"]
-
 
 class RecordLog(Protocol):
     """The part of a group's log that the writer uses."""

@@ -17,8 +17,6 @@ from holon_actors.distributed.consensus.errors import LogLost
 from holon_actors.distributed.consensus.member.member_state import MemberState
 from holon_actors.distributed.consensus.storage import GroupLog
 
-__all__ = ["LostLog", "check_log", "log_lost"]
-
 
 def log_lost(member_state: MemberState, reason: str) -> LogLost:
     """Return the error with which the member stops, and mark the folder as lost. The mark remains

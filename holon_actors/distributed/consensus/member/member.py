@@ -51,9 +51,6 @@ from holon_actors.distributed.consensus.wire import requests
 from holon_actors.distributed.consensus.wire.peer_messages import Packed, SnapshotPart
 from holon_actors.errors import HolonError
 
-__all__ = ["CommitIdleTimer", "DiskWatch", "RaftMember", "pass_answers_on"]
-
-
 # Seconds. Longer than a client takes to send the next command after the result of the last one.
 _MOMENT_S = 0.002
 

@@ -26,8 +26,6 @@ if TYPE_CHECKING:
     from holon_actors.distributed.consensus.member.lasting_parts import LastingParts
     from holon_actors.distributed.consensus.storage import GroupLog
 
-__all__ = ["MemberState"]
-
 
 @dataclass(slots=True, kw_only=True)
 class MemberState:

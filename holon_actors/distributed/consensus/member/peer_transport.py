@@ -49,8 +49,6 @@ from holon_actors.distributed.consensus.wire.peer_messages import (
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["PeerTransport"]
-
 
 # The most frequent messages. They are sent as datagrams, as a leader notices by itself when one is
 # lost. Not so for a removed member that has yet to learn of its removal: the leader soon stops

@@ -13,8 +13,6 @@ from holon_actors.distributed.consensus.core.configuration import Configuration
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["Peers", "elsewhere"]
-
 
 class Peers:
     """References to the other members. Most come from the addresses in the configuration, which may

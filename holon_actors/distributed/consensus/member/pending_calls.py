@@ -11,8 +11,6 @@ from collections.abc import Iterator
 from heapq import heappop, heappush
 from typing import Generic, TypeVar
 
-__all__ = ["PendingCalls"]
-
 C = TypeVar("C")
 
 

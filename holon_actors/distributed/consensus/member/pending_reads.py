@@ -19,8 +19,6 @@ from holon_actors.distributed.consensus.member.calls import MemberCall, ReadCall
 from holon_actors.distributed.consensus.member.member_state import MemberState
 from holon_actors.distributed.consensus.member.pending_calls import PendingCalls
 
-__all__ = ["PendingReads"]
-
 _ASKED_AT_ONCE = 256
 
 

@@ -41,9 +41,6 @@ from holon_actors.distributed.consensus.member.pending_calls import PendingCalls
 from holon_actors.distributed.consensus.wire import requests
 from holon_actors.distributed.consensus.wire.requests import objection_to
 
-__all__ = ["RequestHandler", "TickCounter"]
-
-
 _TICK = inputs.Tick()
 
 

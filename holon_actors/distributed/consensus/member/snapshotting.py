@@ -35,8 +35,6 @@ from holon_actors.distributed.consensus.storage import (
 )
 from holon_actors.storage import DiskFull, FileMissing
 
-__all__ = ["NotTaken", "Restored", "Slices", "Snapshotting", "Taken", "restore"]
-
 _SLICE_S = 0.001
 _STEPS_MAX = 100  # needed with a simulated clock, which stands still while plain code runs
 # Turns of the event loop after each slice: a message that came meanwhile takes several turns until

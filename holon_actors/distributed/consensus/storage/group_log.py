@@ -17,8 +17,6 @@ from holon_actors.distributed.consensus.storage.snapshots import Snapshots
 from holon_actors.distributed.consensus.wire.packing import pack_entries
 from holon_actors.storage import Told
 
-__all__ = ["GroupLog"]
-
 
 class GroupLog:
     """The log of one group, as used by its member.

@@ -10,8 +10,6 @@ from dataclasses import dataclass, field
 from holon_actors.distributed.consensus.core.entries import SnapshotMeta
 from holon_actors.distributed.consensus.storage.record_payloads import RecordPayload, Standing
 
-__all__ = ["NOWHERE", "EntryRange", "GroupState"]
-
 NOWHERE = 0
 
 

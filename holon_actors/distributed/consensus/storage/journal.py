@@ -28,8 +28,6 @@ from holon_actors.distributed.consensus.storage.segments import segment_name
 from holon_actors.distributed.consensus.storage.settings import StoreSettings
 from holon_actors.storage import Disk, File, SharedSync, StorageClosed, StorageError, Told
 
-__all__ = ["Journal", "Segment"]
-
 
 @dataclass(eq=False)
 class Segment:

@@ -11,8 +11,6 @@ import struct
 from itertools import starmap
 from operator import mul
 
-__all__ = ["PlainXxh3"]
-
 _MASK = (1 << 64) - 1
 _PRIME32_1, _PRIME32_2, _PRIME32_3 = 0x9E3779B1, 0x85EBCA77, 0xC2B2AE3D
 _PRIME64_1, _PRIME64_2, _PRIME64_3 = 0x9E3779B185EBCA87, 0xC2B2AE3D27D4EB4F, 0x165667B19E3779F9

@@ -28,24 +28,6 @@ from enum import IntEnum
 from typing import NamedTuple
 from zlib import crc32
 
-__all__ = [
-    "GRAIN",
-    "HEADER",
-    "MARK",
-    "VERSION",
-    "RecordHeader",
-    "RecordKind",
-    "encode_preamble",
-    "encode_record",
-    "read_fields",
-    "read_header",
-    "read_payload",
-    "read_place",
-    "read_preamble",
-    "record_size",
-    "torn",
-]
-
 VERSION = 5  # see `format_numbers.py` for the next one
 GRAIN = 32
 HEADER = 32

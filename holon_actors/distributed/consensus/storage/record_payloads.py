@@ -16,18 +16,6 @@ from holon_actors.distributed.consensus.core.configuration import Configuration
 from holon_actors.distributed.consensus.core.effects import Record
 from holon_actors.distributed.consensus.core.entries import SnapshotMeta
 
-__all__ = [
-    "NONSENSE",
-    "Opening",
-    "RecordPayload",
-    "Standing",
-    "body_of",
-    "decode_body",
-    "decode_opening",
-    "encode_body",
-    "encode_opening",
-]
-
 # group, term, commit, truncate_from, compacted index and term, first, last,
 # sizes of entries, snapshot and vote, flags
 _FIXED = struct.Struct("<IQQQQQQQIIHB")

@@ -21,9 +21,6 @@ from holon_actors.distributed.consensus.storage.record_format import (
 )
 from holon_actors.distributed.consensus.wire.packing import join_blobs
 
-__all__ = ["Damage", "RecordReader", "offset_of", "read_run", "synced_behind"]
-
-
 # A header and the fixed part of a payload. The fields used here: checksum, size, number, kind,
 # group, truncate_from, first, last, sizes of entries, snapshot and vote.
 _RECORD = struct.Struct("<I4xIQ10xBx I16xQ16xQQIIHx")

@@ -34,8 +34,6 @@ from holon_actors.distributed.consensus.storage.segments import (
 )
 from holon_actors.storage import Disk
 
-__all__ = ["Extent", "Found", "recover"]
-
 
 class Extent(NamedTuple):
     """The valid part of a segment."""

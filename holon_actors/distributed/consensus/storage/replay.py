@@ -23,9 +23,6 @@ from holon_actors.distributed.consensus.storage.record_payloads import (
 from holon_actors.distributed.consensus.storage.record_reader import RecordReader
 from holon_actors.distributed.consensus.wire.packing import unpack_joined
 
-__all__ = ["FoundGroup", "PackedEntries", "Piece", "Replay", "entries_of"]
-
-
 _first = itemgetter(0)
 
 

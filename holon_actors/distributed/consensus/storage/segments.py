@@ -30,8 +30,6 @@ from holon_actors.distributed.consensus.storage.record_payloads import (
 from holon_actors.distributed.consensus.storage.record_reader import RecordReader
 from holon_actors.storage import Disk, File
 
-__all__ = ["Peek", "peek", "read_records", "read_segment", "segment_name", "segment_numbers"]
-
 _BLOCK = 256 << 10
 _NAME = re.compile(r"log-(\d{10})")
 

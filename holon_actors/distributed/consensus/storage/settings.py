@@ -6,8 +6,6 @@ from dataclasses import dataclass
 
 from holon_actors.errors import ConfigError
 
-__all__ = ["StoreSettings"]
-
 
 @dataclass(frozen=True, kw_only=True)
 class StoreSettings:

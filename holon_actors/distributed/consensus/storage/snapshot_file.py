@@ -16,7 +16,6 @@ from holon_actors.storage.disk import Buffer
 if TYPE_CHECKING:
     from xxhash import xxh3_64
 
-__all__ = ["PIECE", "Checksum", "PartialFile", "ReadAhead", "SnapshotReader"]
 
 PIECE = 1 << 20
 # Writes that may be in flight when more bytes are added. More writes would not be faster, and would

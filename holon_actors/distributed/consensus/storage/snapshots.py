@@ -24,8 +24,6 @@ from holon_actors.distributed.consensus.storage.snapshot_file import (
 )
 from holon_actors.storage import Disk, FileMissing, StorageError
 
-__all__ = ["ContentCheck", "SnapshotWriter", "Snapshots", "is_snapshot"]
-
 # Checks, step by step, what a snapshot contains, which this package does not know. Takes a function
 # that reads at an offset, and the snapshot's size.
 ContentCheck: TypeAlias = Callable[[Callable[[int, int], bytes], int], Iterator[None]]

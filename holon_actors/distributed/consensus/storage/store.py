@@ -43,9 +43,6 @@ from holon_actors.distributed.consensus.storage.snapshots import (
 from holon_actors.distributed.consensus.wire.packing import pack_entries
 from holon_actors.storage import Disk, StorageError
 
-__all__ = ["LogStore", "StoreStatistics"]
-
-
 _COPY_BYTES = 256 << 10
 
 _CLEAN_RATIO = 4  # bytes read and copied per byte written

@@ -15,7 +15,6 @@ from holon_actors.distributed.consensus.wire.packing import MalformedEntries, un
 if TYPE_CHECKING:
     from holon_actors.distributed.consensus.wire.peer_messages import Blobs
 
-__all__ = ["FieldCodec", "can_be_name", "is_large", "is_required", "reader_of", "writer_of"]
 
 FieldCodec: TypeAlias = "Callable[[Any, Blobs], Any]"
 

@@ -20,8 +20,6 @@ from holon_actors.distributed.consensus.core.entries import Entry, EntryKind
 from holon_actors.distributed.consensus.errors import RaftError
 from holon_actors.util.wire_names import wire_named
 
-__all__ = ["MalformedEntries", "join_blobs", "pack_entries", "unpack_entries", "unpack_joined"]
-
 _ARRAY = struct.Struct(">BI")  # the head of a msgpack array: its type and length
 _RUN = 3  # term, kind, data
 _LARGEST = 2**63 - 1

@@ -22,25 +22,6 @@ from holon_actors.actors.kernel.message import Request, message
 from holon_actors.actors.remote.endpoints import findable_endpoint
 from holon_actors.distributed.consensus.apply.outcomes import Refusal
 
-__all__ = [
-    "UNKNOWN_REQUEST",
-    "Answers",
-    "ChangeMembers",
-    "CloseSession",
-    "Describe",
-    "HandOver",
-    "LogLine",
-    "OpenSession",
-    "ReadLog",
-    "Reads",
-    "Submit",
-    "TakeSnapshot",
-    "WaitingRead",
-    "Withdraw",
-    "objection_to",
-    "whole_refusal",
-]
-
 
 @message(name="holon.raft.Answers")
 class Answers:

@@ -16,8 +16,6 @@ from holon_actors.cli.main import main
 from holon_actors.errors import HolonError
 from holon_actors.integrations.django.store_settings import project_store
 
-__all__ = ["PassingCommand"]
-
 
 class PassingCommand(BaseCommand):
     """Its `handle` gets all arguments that Django does not know, including `--help`."""

@@ -22,21 +22,6 @@ from holon_actors.distributed.consensus.machines.key_value.commands import (
 from holon_actors.distributed.consensus.machines.key_value.items import Items, KeyChange
 from holon_actors.distributed.consensus.machines.key_value.leases import Leases
 
-__all__ = [
-    "LIMIT_MAX",
-    "change_of",
-    "changes_of",
-    "checked_comparisons",
-    "checked_count",
-    "checked_flag",
-    "checked_key",
-    "checked_text",
-    "checked_ttl",
-    "holds",
-    "swap_of",
-]
-
-
 NAME_MAX = 4_096  # the most characters in the name of a key or lock
 TTL_MAX_S = 10 * 366 * 86_400.0
 NUMBER_BELOW = 1 << 63

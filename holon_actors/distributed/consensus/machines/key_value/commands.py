@@ -12,23 +12,6 @@ from typing import Any, TypeAlias
 
 from holon_actors.actors import message
 
-__all__ = [
-    "AcquireLock",
-    "Command",
-    "Compare",
-    "CompareAndSet",
-    "CompareRevision",
-    "Delete",
-    "DeletePrefix",
-    "GrantLease",
-    "KeepLease",
-    "Put",
-    "ReleaseLock",
-    "RevokeLease",
-    "Transacted",
-    "Transaction",
-]
-
 
 @message(name="holon.kv.Put")
 class Put:

@@ -7,15 +7,6 @@ from holon_actors.distributed.consensus.machines.errors import InvalidCommand
 from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
 
-__all__ = [
-    "Compacted",
-    "KeyValueError",
-    "LeaseNotFound",
-    "LockBusy",
-    "LockLost",
-    "of_failure",
-]
-
 
 @wire_named("holon_actors.distributed.consensus.machines.key_value.errors.KeyValueError")
 class KeyValueError(HolonError):

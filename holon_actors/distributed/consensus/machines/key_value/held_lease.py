@@ -26,9 +26,6 @@ from holon_actors.distributed.consensus.machines.key_value.queries import GetTic
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.util.loop_clock import precise_clock
 
-__all__ = ["HeldLease", "HeldLock", "Store"]
-
-
 # The number of times a lease is extended per ttl: one attempt may fail without a loss.
 _KEPT_PER_TTL = 3
 # The part of the ttl by which a holder gives up early, as clocks drift and timers are late.

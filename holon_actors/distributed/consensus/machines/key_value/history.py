@@ -12,9 +12,6 @@ from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import Any, NamedTuple
 
-__all__ = ["ChangeHistory", "Past"]
-
-
 _CHANGE_BYTES = 128  # about the memory for a change, without the characters of its key
 _BLOCK_BYTES = 1 << 16  # a block ends with the revision that fills it
 _COUNTED_MAX = 1 << 18  # of one block, so that a bulk delete does not displace all others

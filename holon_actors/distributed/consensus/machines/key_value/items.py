@@ -10,9 +10,6 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterator
 from typing import Any, NamedTuple
 
-__all__ = ["Items", "KeyChange", "KeyIndex", "StoredValue"]
-
-
 # Without a read the lists are sorted again when new and deleted keys are more than this number, and
 # more than the keys present.
 _UNSETTLED_MIN = 1_024

@@ -9,8 +9,6 @@ from typing import Any
 
 from holon_actors.distributed.consensus.machines.key_value.errors import LeaseNotFound
 
-__all__ = ["KeyLease", "Leases"]
-
 # Outdated deadlines are removed when they are more than this number.
 _OUTDATED_MIN = 64
 

@@ -10,8 +10,6 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-__all__ = ["Lock", "Locks"]
-
 
 @dataclass(slots=True)
 class Lock:

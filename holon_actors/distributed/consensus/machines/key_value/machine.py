@@ -48,8 +48,6 @@ from holon_actors.distributed.consensus.machines.key_value.store import Group, K
 from holon_actors.distributed.consensus.state_machine import StateMachine
 from holon_actors.errors import ConfigError
 
-__all__ = ["KeyValue"]
-
 
 class KeyValue(StateMachine):
     """A store of keys and values, with leases, locks, and a history of the latest changes for

@@ -6,23 +6,6 @@ from typing import Any, TypeAlias
 
 from holon_actors.actors import message
 
-__all__ = [
-    "Event",
-    "EventPage",
-    "Get",
-    "GetEvents",
-    "GetLease",
-    "GetLock",
-    "GetRevision",
-    "GetTicket",
-    "Item",
-    "LeaseInfo",
-    "LockInfo",
-    "Page",
-    "Query",
-    "Range",
-]
-
 
 @message(name="holon.kv.Get")
 class Get:

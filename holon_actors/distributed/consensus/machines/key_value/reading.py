@@ -36,8 +36,6 @@ from holon_actors.distributed.consensus.machines.key_value.queries import (
 )
 from holon_actors.distributed.consensus.machines.key_value.state import KeyValueState
 
-__all__ = ["answer"]
-
 # A page ends when its values have this many bytes, so that it fits into a message.
 _PAGE_BYTES = 1 << 20
 

@@ -17,8 +17,6 @@ from holon_actors.distributed.consensus.machines.key_value.items import (
 from holon_actors.distributed.consensus.machines.key_value.leases import KeyLease, Leases
 from holon_actors.distributed.consensus.machines.key_value.locks import Locks
 
-__all__ = ["KEY_TOPIC", "KeyValueState", "lease_topic"]
-
 _NAME, _VERSION = "holon.kv", 1  # see `format_numbers.py` for the next one
 _FORMAT = f"{_NAME}/{_VERSION}"
 # The most items or events in a part of a snapshot, and the bytes of values after which it ends.

@@ -37,8 +37,6 @@ from holon_actors.distributed.consensus.machines.key_value.queries import (
     Range,
 )
 
-__all__ = ["Group", "KeyValueStore"]
-
 
 async def watch(store: Store, prefix: str, after: int | None) -> AsyncIterator[Event]:
     """Iterate over the changes after a revision (None: the current one). Raises `Compacted`."""
