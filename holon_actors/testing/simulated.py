@@ -13,6 +13,7 @@ import functools
 import inspect
 import os
 import shlex
+import warnings
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any, TypeAlias, overload
@@ -65,7 +66,10 @@ def simulated(
             # These runs all have one seed, so only their number leads to the failure again.
             is_counted = options.get("strategy") == "exhaustive" and isinstance(chosen, int)
             setting = f"{_SEEDS}={chosen}" if is_counted else f"{_SEED}={{seed}}"
-            explore(run, chosen, again=_again(scenario, setting), **options)
+            found = explore(run, chosen, again=_again(scenario, setting), **options)
+            if is_counted and not found.complete:
+                problem = f"{found.runs} runs have not covered all orders: raise `seeds`"
+                warnings.warn(f"{scenario.__name__}: {problem}", stacklevel=2)
 
         shown = [p for name, p in signature.parameters.items() if name != "sim"]
         test.__signature__ = signature.replace(parameters=shown)  # type: ignore[attr-defined]

@@ -242,3 +242,12 @@ def test_a_crash_test_reports_a_job_that_has_not_finished(monkeypatch):
         crash_test(lambda engine: engine.submit(polls), lambda engine: True, flows=[polls])
     with pytest.warns(UserWarning, match="have not finished"):
         crash_test(lambda e: e.submit(waits), lambda e: True, flows=[waits], faults="crash")
+
+
+def test_an_exhaustive_test_that_ends_before_the_last_order_warns():
+    @simulated(seeds=2, strategy="exhaustive")
+    async def scenario(sim):
+        await asyncio.gather(*(asyncio.sleep(0) for _ in range(4)))
+
+    with pytest.warns(UserWarning, match="2 runs have not covered all orders"):
+        scenario()

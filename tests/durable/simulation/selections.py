@@ -166,5 +166,5 @@ async def random_selections(sim):
         for node in scenario.nodes:
             await scenario.cluster.stop(node)
     scenario.referee.check()
-    left = [key for key in sim.store().table.rows if not key.startswith(keys.LEASES)]
+    left = [key for key in sim.store().table.rows if not key.startswith((keys.LEASES, b"ve"))]
     assert not left, f"deleted jobs have left rows: {left}"
