@@ -293,3 +293,22 @@ def test_a_run_without_input_becomes_a_case_that_keeps_the_defaults(holon, write
 
     assert holon("debug", "run.json", stdin="case cases.json\n").code == 0
     assert holon("test", f"{file}:keep", "--test-cases", "cases.json").code == 0
+
+
+def test_a_restart_has_the_input_from_before_a_node_modified_it(holon, write):
+    last = write("last.py", "from holon_actors import flow\nlast = flow(lambda xs: xs.pop())")
+    ended = holon("debug", f"{last}:last", "--input", "[1, 2]", stdin="resume\nrestart\nresume\n")
+    assert ended.out.splitlines()[1::2] == ["2", "2"]
+
+
+def test_a_breakpoint_with_an_empty_condition_is_refused(holon, file):
+    ended = holon("debug", f"{file}:names", "--input", "bob", stdin="break shout if\n")
+    assert ended.code == 2
+
+
+def test_running_to_a_node_that_a_recording_lacks_is_an_error(holon, file, tmp_path):
+    saved = tmp_path / "run.json"
+    holon("debug", f"{file}:names", "--input", "bob", stdin=f"resume\nsave {saved}\n")
+    ended = holon("debug", str(saved), stdin="to shuot\n")
+    assert ended.code != 0
+    assert "did you mean 'shout'?" in ended.err

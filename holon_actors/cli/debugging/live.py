@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 import threading
 from collections.abc import Callable
+from contextlib import suppress
+from copy import deepcopy
 from types import TracebackType
 from typing import Any, Self
 
@@ -20,7 +22,7 @@ from holon_actors.viz import Breakpoint, DebugState, RecordedRun, Recording
 
 _MAX_INPUT = parse_size("64MB")
 _END_S = 3.0  # for a cancelled flow to end
-_CONDITION = re.compile(r"(?:^|\s)(?:if|when)(?:\s+|$)")
+_CONDITION = re.compile(r"\s(?:if|when)\s+")
 
 
 class LiveRun:
@@ -78,7 +80,7 @@ class LiveRun:
 
     def start(self) -> Stop:
         """Run to the first node."""
-        return self._go(lambda: self._debugger.run(self._value, stop_first=True))
+        return self._go(self._restart)
 
     def move(self, verb: str, node: str) -> Stop:
         """Go on in one of the ways that `moves` names. `node` is for "to"."""
@@ -105,7 +107,10 @@ class LiveRun:
 
     def _restart(self) -> DebugState:
         self._debugger.cancel()
-        return self._debugger.run(self._value, stop_first=True)
+        value = self._value
+        with suppress(TypeError, RecursionError):  # it has a lock or the like, or is too deep
+            value = deepcopy(value)  # nodes may modify it
+        return self._debugger.run(value, stop_first=True)
 
     def _go(self, way: Callable[[], DebugState]) -> Stop:
         try:

@@ -9,6 +9,7 @@ from typing import Any
 from holon_actors.cli.output.reporting import shortened, visible
 from holon_actors.cli.output.writing import json_line
 from holon_actors.viz import DebugState, Playback, RecordedRun, Recording
+from holon_actors.viz.debugger.errors import NoSuchNode
 
 _WIDTH = 100
 
@@ -112,6 +113,8 @@ class RecordedFlow:
         if verb == "restart":
             self._playback = Playback(self._recording)
             return self.look()
+        if node and all(node not in (run.node, run.path) for run in self.runs):
+            raise NoSuchNode("recorded node", node, self.names)
         ways: dict[str, Callable[[], object]] = {
             "step": self._playback.step,
             "into": self._playback.step_into,

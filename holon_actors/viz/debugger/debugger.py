@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from types import TracebackType
 from typing import Any, Literal, Self
 
@@ -55,7 +55,7 @@ class Debugger:
 
     If several branches are paused, each command applies to the one in `state`, and `resume` also
     resumes those that a step has paused. Values are not copied: if a node modifies its input,
-    `history` and recordings show the modified value.
+    the node runs in `history` and in recordings show the modified value.
 
     Args:
         flow: The flow to debug.
@@ -72,8 +72,6 @@ class Debugger:
         self._breakpoints: list[Breakpoint] = []
         self._launched: Launched | None = None
         self._outcome: tuple[bool, Any] | None = None
-        self._input: Any = None
-        self._as_args: Args | None = None  # the input, if no plain value makes the same call
         self._waiting: list[asyncio.Future[DebugState]] = []
         self._begin(stop_first=False)
 
@@ -143,12 +141,13 @@ class Debugger:
         """
         if self._launched is not None and self._outcome is None:
             raise StillRunning("run()", self.state.status)
-        self._input = coerce_input(self.flow, value)
+        coerced = coerce_input(self.flow, value)
         is_call = type(value) is Args and type(plain_input(self.flow, value)) is CallArguments
-        self._as_args = value if is_call else None
+        # Now, because a node may modify the input.
+        self._begun = Recording.of("", value if is_call else coerced, (True, None), ())
         self._begin(stop_first=stop_first)
         self._loop = asyncio.get_running_loop()
-        self._launched = Launched(self.flow, self._input, self._runner, self._ended)
+        self._launched = Launched(self.flow, coerced, self._runner, self._ended)
         return await self._stopped()
 
     def step(self) -> Awaitable[DebugState]:
@@ -281,9 +280,10 @@ class Debugger:
         """
         if self._outcome is None:
             raise StillRunning("there is no recording yet", self.state.status)
-        name, edited = self.flow.meta.name, self._first_edited
-        given = self._as_args or self._input
-        return Recording.of(name, given, self._outcome, self.history, edited=edited)
+        name, edited, begun = self.flow.meta.name, self._first_edited, self._begun
+        ended = Recording.of(name, None, self._outcome, self.history, edited=edited)
+        no_case = ended.no_case or begun.no_case
+        return replace(ended, input=begun.input, has_input=begun.has_input, no_case=no_case)
 
     # --- waiting ---
 

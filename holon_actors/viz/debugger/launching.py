@@ -17,7 +17,7 @@ from holon_actors.flows.stepping import stepped
 from holon_actors.util.interrupts import is_from_user
 from holon_actors.viz.debugger.loop_calls import attempt, current_loop_calls
 from holon_actors.viz.debugger.paused_time import PausedClock
-from holon_actors.viz.debugger.pausing import PausingRunner, _innermost
+from holon_actors.viz.debugger.pausing import PausingRunner, _innermost, _outer_limits
 
 Ended = Callable[[bool, Any], None]  # (True, result) or (False, error), on the event loop
 
@@ -103,5 +103,6 @@ class Launched:
 def _prepare() -> None:
     """Set the variables of a new run, in its own context."""
     _innermost.set(None)
+    _outer_limits.set(())
     current_loop_calls.set(None)
     time_limits.set(())

@@ -10,7 +10,8 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import partial
 from typing import Any, TypeAlias
@@ -23,8 +24,11 @@ from holon_actors.viz.debugger.node_run import Breakpoint, NodeRun, hit_by, hit_
 from holon_actors.viz.debugger.paused_time import PausedClock, StoppedLimits
 
 Release: TypeAlias = concurrent.futures.Future[None]  # done when the node may go on
+_Limits: TypeAlias = tuple[tuple[asyncio.AbstractEventLoop, tuple[asyncio.Timeout, ...]], ...]
 
 _innermost: ContextVar[NodeRun | None] = ContextVar("holon_debugged_node", default=None)
+# The time limits around a stage that runs on an event loop of its own, with the loop of each.
+_outer_limits: ContextVar[_Limits] = ContextVar("holon_debugged_limits", default=())
 
 
 class PausingRunner:
@@ -157,19 +161,15 @@ class PausingRunner:
     def _block(self, pause: Pause[Release] | None) -> None:
         if pause is None:
             return
-        clock, loop_calls = current_clock(), current_loop_calls.get()
-        limits = time_limits.get() or ()
-        if loop_calls is not None:
-            loop_calls.loop.call_soon_threadsafe(self._limits.stop, limits)
+        clock = current_clock()
         try:
-            pause.waits_for.result()
+            with self._stopping(_limits_around_thread()):
+                pause.waits_for.result()
         except concurrent.futures.CancelledError:
             error = asyncio.CancelledError()
             self._withdraw(pause, error)
             raise error from None
         finally:
-            if loop_calls is not None:
-                loop_calls.loop.call_soon_threadsafe(self._limits.start, limits)
             if isinstance(clock, PausedClock):
                 clock.forget_since(pause.since_s)
         _go_on(pause)
@@ -180,13 +180,25 @@ class PausingRunner:
         limits = time_limits.get() or ()
         self._limits.stop(limits)
         try:
-            await asyncio.wrap_future(pause.waits_for)
+            with self._stopping(_outer_limits.get()):
+                await asyncio.wrap_future(pause.waits_for)
         except asyncio.CancelledError as error:
             self._withdraw(pause, error)
             raise
         finally:
             self._limits.start(limits)
         _go_on(pause)
+
+    @contextmanager
+    def _stopping(self, around: _Limits) -> Iterator[None]:
+        """Stop time limits that count in other threads."""
+        for loop, limits in around:
+            loop.call_soon_threadsafe(self._limits.stop, limits)
+        try:
+            yield
+        finally:
+            for loop, limits in around:
+                loop.call_soon_threadsafe(self._limits.start, limits)
 
     def _withdraw(self, pause: Pause[Release], error: asyncio.CancelledError) -> None:
         with self.lock:
@@ -195,7 +207,16 @@ class PausingRunner:
         self._changed()
 
 
+def _limits_around_thread() -> _Limits:
+    """Return the time limits of the event loops that wait for this thread."""
+    loop_calls = current_loop_calls.get()
+    if loop_calls is None:
+        return ()
+    return (*_outer_limits.get(), (loop_calls.loop, time_limits.get() or ()))
+
+
 def _on_own_loop(call: Callable[[Any], Any], value: Any) -> Any:
+    _outer_limits.set(_limits_around_thread())
     time_limits.set(())  # those around it belong to another event loop
     return asyncio.run(call(value))
 

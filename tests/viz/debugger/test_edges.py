@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from holon_actors import blocking, flow, flows
+from holon_actors.flows.clock import time_limits
 from holon_actors.viz import Debugger, Playback, RecordingError
 
 
@@ -116,3 +117,31 @@ def test_the_time_limit_of_a_blocking_debugger_holds_for_cancel() -> None:
                 debugger.cancel()
         finally:
             let_go.set()
+
+
+@pytest.mark.parametrize("node", ["twice", "dec"])
+@pytest.mark.parametrize("isolation", ["thread", "process"])
+async def test_a_pause_in_an_isolated_async_stage_stops_the_time_limits_around_it(
+    isolation: str, node: str
+) -> None:
+    limits: list[asyncio.Timeout] = []
+
+    async def counts(_: object) -> bool:
+        limits.extend(time_limits.get() or ())
+        return limits[0].when() is not None
+
+    stage = flow(twice | flow(inc | dec, name="both"), name="stage").with_meta(isolation=isolation)
+    async with Debugger(flows.timeout(flow(counts) | int | stage | counts, 60)) as debugger:
+        debugger.set_breakpoint(node)
+        await debugger.run(1)
+        while limits[0].when() is not None:  # noqa: ASYNC110  # the stage tells this loop
+            await asyncio.sleep(0)
+        await debugger.resume()
+        assert debugger.result is True
+
+
+async def test_a_case_has_the_input_from_before_a_node_modified_it() -> None:
+    debugger = Debugger(flow(lambda order: order["items"].pop()))
+    await debugger.run({"items": [1, 2]})
+    case = debugger.recording().test_case("last")
+    assert case == {"name": "last", "input": {"items": [1, 2]}, "expected": 2}
