@@ -37,6 +37,7 @@ class StepInfo(NamedTuple):
     attempt: int = 1  # the recorded starts of the step, with this one
     clock_offset_s: float = 0.0  # of the store's clock, for a step in a worker process
     receipt: Any = None  # of a step with `transaction=`, until its function takes it
+    used_retries: int = 0  # of the innermost `retry`; a crash uses none, and `resume` renews them
 
 
 NO_ORIGIN = Origin({})

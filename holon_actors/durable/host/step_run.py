@@ -225,7 +225,9 @@ class StepRun:
         assert call.context is not None
         self._context = context = call.context.copy()
         context.run(active_probe.set, None)
-        context.run(current_step.set, StepInfo(run.head.id, call.key.text, run.head.key))
+        used_retries = call.place.used_retries
+        info = StepInfo(run.head.id, call.key.text, run.head.key, used_retries=used_retries)
+        context.run(current_step.set, info)
         if started is not None:
             self._adopt(started)
             return

@@ -145,6 +145,7 @@ class Place(NamedTuple):
     is_shielded: bool = False  # by `flows.shield`
     late_attempt: str = ""  # a part of the scope of records, but not of idempotency keys
     is_retried: bool = False  # a `retry` is around it, also outside of a loop
+    used_retries: int = 0  # see `StepInfo.used_retries`
     earlier_loops: int = 0  # how often such retries have run the loops around it before
 
 

@@ -165,7 +165,7 @@ class _Retry:
     def __init__(self, flow: Flow[Any, Any], body: RetryBody, name: str, value: Any) -> None:
         outer = current_place.get()
         self._attempts = Attempts(outer.attempts)
-        self.place = outer._replace(attempts=self._attempts, is_retried=True)
+        self.place = outer._replace(attempts=self._attempts, is_retried=True, used_retries=0)
         self._flow = flow
         self._body = body
         self._name = name
@@ -208,6 +208,7 @@ class _Retry:
                 self.place.program.replay.starts.add(backoff.record)
                 self._late = LateAttempts(self.place, backoff, self._flow, self._value)
                 self.place = self._late.place_after(stored)
+        self.place = self.place._replace(used_retries=self._failed - self._uncounted)
         self._attempts.start_next()
         return 1 + self._failed - failed
 

@@ -11,7 +11,7 @@ from typing import Any
 from django.conf import settings
 
 from holon_actors.durable import DurableJobDetails
-from holon_actors.durable.client import open_driver
+from holon_actors.durable.client import open_driver, read_records
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.integrations.django import task_flows
@@ -80,11 +80,14 @@ class Backend(BaseTaskBackend):
         attempts = sum(step.attempts for step in details.steps)
         started_at = details.steps[0].started_at if details.steps else None
         result = task_flows.result_of(task, info.id, call, attempts, started_at)
+        if attempts > 1:
+            last_at = task_flows.datetime_of(jobs._read(lambda: _last_start(info.id)) or started_at)
+            task_flows.update(result, "READY", last_attempted_at=last_at)
         finished_at = task_flows.datetime_of(info.finished_at)
         if isinstance(outcome, Exception):
             traceback = details.traceback
-            if isinstance(outcome, FlowExited):  # stands for the `SystemExit` of the task
-                outcome = SystemExit()
+            if isinstance(outcome, FlowExited):  # stands for an error such as `SystemExit`
+                outcome = outcome.__cause__ or SystemExit()
                 traceback = traceback.rsplit("\nThe above exception was", 1)[0]
             errors = [task_flows.error_of(task, outcome, traceback)]
             task_flows.update(result, "FAILED", finished_at=finished_at, errors=errors)
@@ -107,6 +110,14 @@ async def _read_job(job_id: str) -> tuple[DurableJobDetails, Any]:
                 return details, client.job(job_id)._result_in(state)
             except Exception as error:  # noqa: BLE001  # the outcome of the job
                 return details, error
+
+
+async def _last_start(job_id: str) -> float | None:
+    """Return when the last retry of a job has started."""
+    connection = jobs._engine._jobs.connection
+    async with connection.time_limit(job_id):
+        records = await read_records(connection, job_id)
+    return max((each.started_at for each in records if each.kind == "step"), default=None)
 
 
 def _backends() -> list[Backend]:

@@ -7,6 +7,7 @@ constants here are of one of them, for what is equal in both.
 
 from __future__ import annotations
 
+import asyncio
 import json
 import logging
 import re
@@ -31,6 +32,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, current_call, flow, now
 from holon_actors.flows.combinators.failure import RetryBody
 from holon_actors.flows.inputs import bind_input, parameters_of
+from holon_actors.flows.running import current_step
 from holon_actors.integrations.django.store_settings import InvalidSettings
 from holon_actors.runtime.nesting import current_execution
 from holon_actors.util.annotations import signature_of
@@ -267,6 +269,8 @@ class _Attempt:
         self._sender = type(self._result.task.get_backend())
         self._signals = module_of(self._result.task, "signals")
         self._execution = current_execution.get()
+        step = current_step.get()
+        self._used_retries = running.attempt - 1 if step is None else step.used_retries
 
     def start(self) -> None:
         update(self._result, "RUNNING")
@@ -292,11 +296,12 @@ class _Attempt:
 
     def _is_abandoned(self) -> bool:
         """A thread continues after a timeout or a cancellation."""
-        return self._execution is not None and self._execution.is_stopping
+        execution = self._execution
+        return execution is not None and (execution.withdrawn or execution.is_stopping)
 
     def _is_retried(self, error: BaseException) -> bool:
         body = flow_of(self._result.task, self._result.task.queue_name).body
-        if not isinstance(body, RetryBody) or self._result.attempts > body.policy.max_retries:
+        if not isinstance(body, RetryBody) or self._used_retries >= body.policy.max_retries:
             return False
         return body.covers(error if isinstance(error, Exception) else RuntimeError(error))
 
@@ -323,7 +328,7 @@ def _run(module: str, path: str, fake: Any, call: Any) -> Any:
     try:
         attempt.start()
         value = _as_json(attempt.call(fake))
-    except (Exception, SystemExit) as error:
+    except (Exception, SystemExit, asyncio.CancelledError) as error:
         attempt.fail(error)
         raise
     attempt.succeed(value)
@@ -335,8 +340,10 @@ async def _run_async(module: str, path: str, fake: Any, call: Any) -> Any:
     try:
         await sync_to_async(attempt.start)()
         value = _as_json(await attempt.call(fake))
-    except (Exception, SystemExit) as error:
-        await sync_to_async(attempt.fail)(error)
+    except (Exception, SystemExit, asyncio.CancelledError) as error:
+        task = asyncio.current_task()
+        if not (isinstance(error, asyncio.CancelledError) and task and task.cancelling()):
+            await sync_to_async(attempt.fail)(error)
         raise
     await sync_to_async(attempt.succeed)(value)
     return value

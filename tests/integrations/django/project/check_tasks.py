@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+from datetime import timedelta
 
 import pytest
 from django.core.checks import run_checks
@@ -37,14 +38,56 @@ def test_a_task_has_its_most_specific_options_and_finishes_once(
     assert (result.status, result.attempts, seen) == ("FAILED", attempts, [attempts])
 
 
+@pytest.mark.parametrize("retries", [0, 2, 6])
+def test_a_resumed_task_finishes_once_more_and_has_the_time_of_its_last_attempt(
+    retries, settings, holon_engine
+):
+    settings.HOLON = {"TASKS": {"*": {"retries": retries}}}
+    engine, seen = holon_engine(), []
+
+    def receiver(task_result, **_):
+        seen.append(task_result)
+
+    module_of(tasks.fail, "signals").task_finished.connect(receiver)
+    result = finished(engine, tasks.fail.enqueue("raise"))
+    for _ in range(2):
+        jobs.resume(result.id)
+        finished(engine, result)
+    assert [each.attempts for each in seen] == [(retries + 1) * run for run in (1, 2, 3)]
+    if retries:
+        assert result.last_attempted_at - result.started_at > timedelta(hours=1)
+
+
+def test_a_task_that_raises_cancelled_error_fails_with_that_class(holon_engine):
+    async def await_cancelled_task(text):
+        raise asyncio.CancelledError
+
+    engine, seen = holon_engine(), []
+
+    def receiver(task_result, **_):
+        seen.extend(task_result.errors)
+
+    module_of(tasks.note, "signals").task_finished.connect(receiver)
+    engine.fake(tasks.note, await_cancelled_task)
+    result = finished(engine, tasks.note.enqueue("a"))
+    assert [each.exception_class for each in result.errors + seen] == [asyncio.CancelledError] * 2
+
+
 def test_a_task_times_out(settings, holon_engine):
     async def hang(text):
         await asyncio.Event().wait()
 
     settings.HOLON = {"TASKS": {"*": {"timeout": "10ms"}}}
+    seen = []
+
+    def receiver(task_result, **_):
+        seen.append(task_result)
+
+    module_of(tasks.note, "signals").task_finished.connect(receiver)
     holon_engine().fake(tasks.note, hang)
     with pytest.raises(FlowTimeout):
         jobs.job(tasks.note.enqueue("a").id).result()
+    assert seen == []
 
 
 @pytest.mark.parametrize(
