@@ -67,6 +67,8 @@ class Body:
     outcome: ClassVar[int | None] = None
     # False for a piece of a pipe, which probes do not see: its stages are those of the pipe.
     is_node: ClassVar[bool] = True
+    # The body recovers from the errors of a generator before its first item.
+    starts_generators: ClassVar[bool] = False
 
     @property
     def stays_in_engine(self) -> bool:

@@ -20,6 +20,7 @@ from holon_actors.flows import Flow, FlowMeta
 from holon_actors.flows.combinators.branching import ParallelBody, SplitBody
 from holon_actors.flows.combinators.items import MapBody
 from holon_actors.flows.combinators.piping import PipeBody, SegmentBody
+from holon_actors.flows.combinators.streams import started_in_thread
 from holon_actors.flows.combinators.timing import TimeoutBody
 from holon_actors.flows.flow import build
 from holon_actors.flows.generators import read_to_end
@@ -78,6 +79,7 @@ class Site:
     held: frozenset[Limit]  # whose permits the call has by then
     is_read: bool = False  # a later stage gets its result
     sync_in_threads: bool = False  # a sync node without an isolation leaves the event loop
+    is_recovered: bool = False  # an async combinator awaits the first item of its generator
 
 
 @dataclass
@@ -124,7 +126,7 @@ class Compiler:
             return body.sync(Wiring(flow.label, calls))
         if isinstance(body, TimeoutBody) and _has_to_wait(flow, site.held):
             hop = partial(self.hops.within, body.limit_s, body.flow.label, calls[0])
-            return partial(self.hops.blocking, hop)
+            return partial(body.with_items, partial(self.hops.blocking, hop))
         wait = self.hops.wait if _has_to_wait(flow, frozenset()) else None
         return body.sync(Wiring(flow.label, calls, self._together(flow, site), wait))
 
@@ -143,7 +145,11 @@ class Compiler:
     def _part(self, parent: AnyFlow, part: Part, site: Site) -> Any:
         pipe = parent.body if isinstance(parent.body, PipeBody) else None
         is_read = site.is_read or (pipe is not None and part.selector != pipe.last_selector)
-        at = replace(site, path=child_path(site.path, part), is_read=is_read)
+        is_recovered = (parent.is_async and parent.body.starts_generators) or (
+            site.is_recovered and parent.body.outcome is not None
+        )
+        path = child_path(site.path, part)
+        at = replace(site, path=path, is_read=is_read, is_recovered=is_recovered)
         call = self._stage(part.flow, at, awaited=parent.is_async)
         return located(call, parent, part, is_async=parent.is_async)
 
@@ -196,6 +202,8 @@ class Compiler:
         has_settings = flow.settings.limit is not None or (place, site.here) == ("thread", "loop")
         if site.is_read and has_settings and not flow.is_async:
             call = _reading(call)  # or its reader would run it, without these settings
+        elif site.is_recovered and awaited and target == "thread" and not flow.is_async:
+            call = partial(started_in_thread, call)
         if target == "thread" and site.here == "loop":
             hop = partial(self.hops.in_thread, call, is_async=flow.is_async)
             return self._from(hop, awaited=awaited)

@@ -4,6 +4,8 @@ import asyncio
 import csv
 import io
 import pickle
+import threading
+import time
 import tracemalloc
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -12,7 +14,7 @@ from typing import Any
 import pytest
 from pydantic import BaseModel
 
-from holon_actors import Engine, FlowTimeout, flow, flows
+from holon_actors import ConfigError, Engine, FlowTimeout, flow, flows
 from holon_actors.flows import FlowInputError
 from holon_actors.flows.read_once import ITEMS_MAX
 from holon_actors.runtime import ErrorRecovery
@@ -186,6 +188,55 @@ async def test_a_stream_is_started_again_only_before_its_first_item(name, kind):
         assert await anext(late) == 0
         with pytest.raises(ConnectionError):
             await anext(late)
+
+
+@pytest.mark.parametrize("name", sorted(RECOVERIES.keys() - {"engine"}))
+async def test_a_generator_that_a_plain_function_returns_is_recovered(name):
+    source = source_failing_at(0, "generator")
+    async with Engine() as engine:
+        items = engine.stream(RECOVERIES[name](flow(lambda count: source(count))), 3)
+        assert [item async for item in items] == [0, 1, 2]
+
+
+def test_result_gives_the_error_before_the_first_item():
+    tried = flows.result(source_failing_at(0, "generator"))
+    assert isinstance(tried(3).error, ConnectionError)
+    assert list(tried(3).value) == [0, 1, 2]
+    with pytest.raises(ConfigError, match="fails only while it is read"):
+        flows.result(source_failing_at(0, "async generator"))
+
+
+async def test_an_async_fallback_recovers_a_generator_that_stays_in_one_thread():
+    @flow(isolation="thread")
+    def threads(fails):
+        if fails:
+            raise ConnectionError
+        yield threading.current_thread()
+        yield threading.current_thread()
+
+    async def spare(_):
+        return ["spare"]
+
+    either = flows.fallback(threads, spare)
+    async with Engine() as engine:
+        assert [item async for item in engine.stream(either, True)] == ["spare"]
+        first, second = [item async for item in engine.stream(either, False)]
+    assert first is second is not threading.current_thread()
+    assert await either(True) == ["spare"]
+
+
+@pytest.mark.parametrize("isolation", ["auto", "thread"])
+async def test_a_timeout_ends_a_generator_that_a_plain_function_returns(isolation):
+    slow = flow(lambda count: (time.sleep(0.01) for _ in range(count)), isolation=isolation)
+    async with Engine() as engine:
+        with pytest.raises(FlowTimeout):
+            _ = [item async for item in engine.stream(slow.timeout(0.05), 20)]
+
+
+@pytest.mark.parametrize("make", [lines, lambda: iter(LINES)])
+def test_each_call_of_a_constant_gets_the_whole_iterator(make):
+    fixed = flows.constant(make())
+    assert list(fixed(None)) == list(fixed(None)) == LINES
 
 
 async def test_a_timeout_ends_a_generator_that_stalls():

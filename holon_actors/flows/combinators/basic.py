@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Any, ClassVar, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
@@ -18,7 +19,7 @@ from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, SyncFunction, bui
 from holon_actors.flows.function_calls import internal
 from holon_actors.flows.inputs import single
 from holon_actors.flows.meta import FlowMeta
-from holon_actors.flows.read_once import in_turn
+from holon_actors.flows.read_once import Readers, in_turn, readers_of
 from holon_actors.typed_values.setting_checks import require
 
 
@@ -39,13 +40,24 @@ class ConstantBody(Body):
     kind: ClassVar[str] = "constant"
     value: Any
 
+    @cached_property
+    def _readers(self) -> Readers | None:
+        readers = readers_of(self.value, self.kind, together=True)
+        if readers is None or not readers.has_iterator:
+            return None
+        readers.next()  # the first may be the iterator itself, which has to stay unread
+        return readers
+
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
-        fixed, _ = self.value, wiring
-        return lambda _: fixed
+        fixed, readers, _ = self.value, self._readers, wiring
+        return lambda _: fixed if readers is None else readers.next()
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self.value if self._readers is None else self._readers.next(),)
 
 
 def constant(value: A) -> SyncFlow[object, A]:
-    """Return a flow that ignores its input and returns `value`."""
+    """Return a flow that ignores its input and returns `value`; an iterator from its start."""
     made: SyncFlow[object, A] = build(ConstantBody(value))
     return made
 

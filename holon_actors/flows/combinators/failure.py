@@ -12,6 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, overload
 
+from holon_actors.errors import ConfigError
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows.clock import current_clock, unix_time
 from holon_actors.flows.combinators._types import (
@@ -42,6 +43,7 @@ from holon_actors.flows.retrying import (
     give_up,
     is_covered,
 )
+from holon_actors.flows.shape import is_async_generator
 from holon_actors.flows.stages import NO_SETTINGS
 from holon_actors.flows.stopping import cancellations, raise_if_replaced, raise_if_stopped
 from holon_actors.typed_values.setting_checks import (
@@ -448,6 +450,7 @@ class InvalidInput:
     error: FlowInputError
 
 
+@covers_first_item
 @dataclass(frozen=True, eq=False, repr=False)
 class ResultBody(Body):
     """Returns errors as values instead of raising them."""
@@ -509,9 +512,14 @@ def result(f: Callable[..., Any]) -> Any:
     """Run `f` and return `Ok(value)`, or `Err(error)` if it raises an `Exception`.
 
     Raises:
+        ConfigError: `f` is an async generator function, whose errors come only when it is read.
         NotAFlow: `f` is not callable.
     """
-    return build(ResultBody(to_flow(f)))
+    inner = to_flow(f)
+    if is_async_generator(inner) and not inner.is_async:
+        reason = "an async generator fails only while it is read; put result around its reader too"
+        raise ConfigError(f"result({inner.label}): {reason}")
+    return build(ResultBody(inner))
 
 
 @dataclass(frozen=True, eq=False, repr=False)

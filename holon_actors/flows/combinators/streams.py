@@ -7,16 +7,18 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import aclosing, closing
+from contextvars import copy_context
 from dataclasses import replace
 from functools import partial, wraps
-from inspect import isasyncgen, isgenerator
+from inspect import GEN_CREATED, getgeneratorstate, isasyncgen, isgenerator
 from itertools import islice
+from types import AsyncGeneratorType, GeneratorType
 from typing import Any, TypeVar, cast
 
 from holon_actors.flows._body import AsyncCall, Body, SyncCall, Wiring, lift
 from holon_actors.flows.errors import FlowOutputError
 from holon_actors.flows.read_once import readers_of
-from holon_actors.flows.shape import is_async_generator, is_generator, outcome_chain
+from holon_actors.flows.shape import is_generator, outcome_chain
 
 B = TypeVar("B", bound=type[Body])
 
@@ -28,15 +30,17 @@ def covers_first_item(cls: B) -> B:
     @wraps(plain_async)
     def asynchronous(body: Body, wiring: Wiring[AsyncCall]) -> AsyncCall:
         calls = [
-            partial(_started_async, call) if _starts_on_loop(part.flow) else call
-            for part, call in zip(body.parts, wiring.calls, strict=True)
+            partial(_started_async, call, blocks=at in wiring.blocking and _is_in_thread(part.flow))
+            for at, (part, call) in enumerate(zip(body.parts, wiring.calls, strict=True))
         ]
         return plain_async(body, replace(wiring, calls=calls))
 
     @wraps(plain_sync)
     def sync(body: Body, wiring: Wiring[SyncCall]) -> SyncCall:
-        if not is_generator(body.parts[0].flow):
-            return plain_sync(body, wiring)
+        if body.kind == "result" or not is_generator(body.parts[0].flow):
+            # Only the call tells whether there is a stream to return, so it starts at once.
+            calls = [partial(_started, call) for call in wiring.calls]
+            return plain_sync(body, replace(wiring, calls=calls))
         (first, *others), label = wiring.calls, wiring.label
 
         def run(value: Any) -> Any:
@@ -67,12 +71,37 @@ def covers_first_item(cls: B) -> B:
         return run
 
     cls.sync, cls.asynchronous = sync, asynchronous  # type: ignore[method-assign, assignment]
+    cls.starts_generators = True
     return cls
 
 
-def _starts_on_loop(flow: Any) -> bool:
-    isolations = {each.settings.isolation for each in outcome_chain(flow)}
-    return is_generator(flow) and (is_async_generator(flow) or "thread" not in isolations)
+def _is_in_thread(flow: Any) -> bool:
+    return any(each.settings.isolation == "thread" for each in outcome_chain(flow))
+
+
+def _is_new(made: Any) -> bool:
+    return type(made) is GeneratorType and getgeneratorstate(made) == GEN_CREATED
+
+
+def started_in_thread(call: SyncCall, value: Any) -> Any:
+    """Make a call, and run its generator up to the first item. The reader is in another thread, so
+    the generator gets one of its own: it may hold a connection that cannot change threads.
+    """
+    made = call(value)
+    return _with_first(_from_own_thread(made)) if _is_new(made) else made
+
+
+def _from_own_thread(made: Any) -> Iterator[Any]:
+    from concurrent.futures import ThreadPoolExecutor  # noqa: PLC0415
+
+    run: Callable[..., Any] = copy_context().run
+    with ThreadPoolExecutor(1, "holon-generator") as thread:
+        try:
+            while (item := thread.submit(run, next, made, made).result()) is not made:
+                yield item
+        finally:
+            if made.gi_frame is not None:
+                thread.submit(run, made.close).result()
 
 
 def _started(call: SyncCall, value: Any) -> Any:
@@ -80,7 +109,7 @@ def _started(call: SyncCall, value: Any) -> Any:
 
 
 def _with_first(made: Any) -> Any:
-    if not isgenerator(made):
+    if not _is_new(made):
         return made
 
     def items() -> Iterator[Any]:
@@ -94,10 +123,10 @@ def _with_first(made: Any) -> Any:
     return started
 
 
-async def _started_async(call: AsyncCall, value: Any) -> Any:
+async def _started_async(call: AsyncCall, value: Any, *, blocks: bool = False) -> Any:
     made = await call(value)
-    if not isasyncgen(made):
-        return _with_first(made)
+    if type(made) is not AsyncGeneratorType:
+        return made if blocks else _with_first(made)  # see `started_in_thread`
 
     async def items() -> AsyncIterator[Any]:
         async with aclosing(made):

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import aclosing, closing
 from dataclasses import dataclass
-from inspect import isasyncgen, isgenerator
+from types import AsyncGeneratorType, GeneratorType
 from typing import Any, ClassVar, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
@@ -26,7 +26,7 @@ from holon_actors.flows.decorator import Several, to_flow
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import FlowTimeout
 from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, SyncFlow, SyncFunction, build
-from holon_actors.flows.shape import is_generator
+from holon_actors.flows.results import Ok
 from holon_actors.flows.stages import StageCancelled
 from holon_actors.flows.stopping import Stop
 
@@ -56,9 +56,17 @@ class TimeoutBody(Body):
 
     def _limited(self, made: Any, used_s: float) -> Any:
         """Return a generator with the rest of the time. Its reader's time does not count."""
-        if isasyncgen(made):
+        if type(made) is Ok and self.flow.body.kind == "result":
+            return Ok(self._limited(made.value, used_s))
+        if type(made) is AsyncGeneratorType:
             return self._items_async(made, self.limit_s - used_s)
-        return self._items(made, self.limit_s - used_s) if isgenerator(made) else made
+        return self._items(made, self.limit_s - used_s) if type(made) is GeneratorType else made
+
+    def with_items(self, call: SyncCall, value: Any) -> Any:
+        """Make a call that keeps the limit by itself, and limit the generator that it returns."""
+        now = current_clock().monotonic
+        started, made = now(), call(value)
+        return made if made is value else self._limited(made, now() - started)
 
     def _items(self, made: Any, left_s: float) -> Iterator[Any]:
         now = current_clock().monotonic
@@ -85,7 +93,6 @@ class TimeoutBody(Body):
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         (call,) = wiring.calls
-        has_items = is_generator(self.flow)
         name, limit_s = self.flow.label, self.limit_s
 
         def run(value: Any) -> Any:
@@ -100,7 +107,7 @@ class TimeoutBody(Body):
                     raise
             if (used_s := clock.monotonic() - started) > limit_s:
                 raise FlowTimeout(name, limit_s)
-            return self._limited(result, used_s) if has_items else result
+            return result if result is value else self._limited(result, used_s)
 
         return run
 
@@ -112,9 +119,9 @@ class TimeoutBody(Body):
         async def run(value: Any) -> Any:
             now = get_running_loop().time
             started, made = now(), await call(value)
-            return self._limited(made, now() - started)
+            return made if made is value else self._limited(made, now() - started)
 
-        return run if is_generator(self.flow) else call
+        return run
 
     def _awaited(self, call: Callable[[Any], Any]) -> Callable[..., Any]:
         import asyncio  # noqa: PLC0415
