@@ -65,21 +65,24 @@ def joining(parts: Sequence[Any]) -> Generator[None, None, Any]:
     """Join slices as `join` does, and yield after every few milliseconds of copying, so that an
     event loop can turn in between.
     """
-    if len(parts) == 1:
-        return parts[0]
+    if len(parts) > 1:  # an empty one often has another type, as there was nothing to infer it from
+        parts = [part for part in parts if len(part)] or parts[:1]
     first = parts[0]
+    if len(parts) == 1:
+        return first
     if any(map(library_of, parts)):
         return joined_tables(parts)
     if isinstance(first, str):
         return "".join(parts)
     if isinstance(first, bytes | bytearray | memoryview):
-        return (yield from _joining_bytes(parts))
+        joined = yield from _joining_bytes(parts)
+        return joined if isinstance(first, bytes) else type(first)(joined)
     if isinstance(first, tuple):
         return tuple(chain.from_iterable(parts))
+    if any(type(part).__module__.startswith("numpy.ma") for part in parts):
+        return sys.modules["numpy.ma"].concatenate(parts)
     if type(first).__module__ == "numpy":
         return (yield from _joining_arrays(parts))
-    if type(first).__module__.startswith("numpy.ma"):
-        return sys.modules["numpy.ma"].concatenate(parts)
     if isinstance(first, deque):
         return deque(chain.from_iterable(parts), first.maxlen)
     if isinstance(first, array):

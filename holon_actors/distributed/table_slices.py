@@ -40,12 +40,7 @@ def table_bytes(table: Any) -> int:
 
 def joined_tables(parts: Sequence[Any]) -> Any:
     """Return tables in a row as one. Raises `JobError` if they do not fit together."""
-    # A slice without rows often has other dtypes, as there was nothing to infer them from.
-    parts = [part for part in parts if len(part)] or parts[:1]
-    first = parts[0]
-    if len(parts) == 1:
-        return first
-    library = library_of(first)
+    library = library_of(parts[0])
     try:
         if library is None or any(library_of(part) != library for part in parts):
             raise TypeError(" and ".join(sorted({type(part).__name__ for part in parts})))

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+from collections import ChainMap
 from contextlib import aclosing
 from dataclasses import dataclass
-from types import SimpleNamespace
+from types import MappingProxyType, SimpleNamespace
 
 import numpy as np
 import pytest
@@ -246,3 +247,17 @@ def test_a_job_that_fails_before_its_submitter_wakes_up_is_still_submitted():
             await job
 
     run_cluster(scenario, [load])
+
+
+def test_a_snapshot_keeps_what_a_generator_changes_in_any_container() -> None:
+    shared = [1]
+    objects = np.empty(1, object)
+    objects[0] = shared
+    items = SimpleNamespace(a=shared), ChainMap({"a": shared}), MappingProxyType({"a": shared})
+    namespace, chained, proxy, copied = map(snapshot, (*items, objects))
+    shared[0] = 2
+    assert namespace.a == chained["a"] == proxy["a"] == copied[0] == [1]
+
+
+def test_a_snapshot_does_not_turn_a_view_of_numbers_into_bytes() -> None:
+    assert snapshot(np.arange(3).data).tolist() == [0, 1, 2]

@@ -26,6 +26,8 @@ WHOLES: list[Any] = [
     (1, 2, 3, 4, 5),
     "sliced",
     b"sliced",
+    bytearray(b"sliced"),
+    memoryview(b"sliced"),
     np.arange(10).reshape(5, 2),
     np.array([(1, 2.0), (3, 4.0)], dtype=[("a", "i4"), ("b", "f8")]),
 ]
@@ -95,3 +97,15 @@ def test_a_large_array_goes_through_a_flow_in_its_parts() -> None:
         assert np.array_equal(result, rows * 2)
 
     run_cluster(scenario, [doubled])
+
+
+def test_empty_slices_do_not_change_the_type_of_the_whole() -> None:
+    ids = [2**60 + 1, 2**60 + 2]
+    assert join([np.array([]), np.array(ids[:1]), np.array(ids[1:])]).tolist() == ids
+    assert join([np.array([]), np.ones((1, 2)), np.ones((1, 2))]).shape == (2, 2)
+    assert join([[], "ab", "c"]) == "abc"
+    assert join([[], []]) == []
+
+
+def test_the_mask_of_a_later_slice_is_kept() -> None:
+    assert join([np.array([1]), np.ma.masked_equal([2, 3], 3)]).tolist() == [1, 2, None]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from math import inf
 from typing import Any
 
@@ -69,7 +69,8 @@ async def _fetch(contact: Contact, job: OpenedJob, first: int) -> None:
 async def joined(parts: list[Any], flow: str) -> Any:
     """Return the results of all slices in order, as one. Raises `JobError` if they are no lists."""
     for part in parts:
-        if not hasattr(part, "__len__") or isinstance(part, dict | set):
+        is_named = isinstance(part, tuple) and hasattr(part, "_fields")
+        if not hasattr(part, "__len__") or isinstance(part, Mapping | set | frozenset) or is_named:
             raise JobError(
                 f"flow {flow!r} returns a {type(part).__name__} for each slice: specify how to"
                 " combine the results, for example with reduce=sum"

@@ -5,11 +5,14 @@ from __future__ import annotations
 import asyncio
 import copy
 import dataclasses
-from collections import deque
+from collections import ChainMap, deque
 from collections.abc import AsyncIterable, Iterable
+from types import MappingProxyType, SimpleNamespace
 from typing import Any, Protocol
 
 _IMMUTABLE = frozenset({int, float, str, bytes, bool, type(None)})
+
+_CONTAINERS = (tuple, list, dict, deque, ChainMap, SimpleNamespace)
 
 _READ_S = 0.01  # then what was read is sent, and results are taken
 
@@ -41,18 +44,20 @@ def _copied(value: Any) -> Any:
 
 def _copied_object(value: Any) -> Any:
     library = type(value).__module__.partition(".")[0]
-    if isinstance(value, memoryview):
+    if isinstance(value, memoryview) and value.format == "B" and value.ndim == 1:
         return memoryview(value.tobytes())
-    if isinstance(value, bytearray | set) or (library == "pandas" and hasattr(value, "iloc")):
+    if isinstance(value, MappingProxyType):
+        return MappingProxyType(_copied(dict(value)))
+    if isinstance(value, bytearray | set) or (library == "pandas" and hasattr(value, "copy")):
         return value.copy()
-    if library == "numpy":
-        return value.copy(order="K") if hasattr(value, "flags") else value
+    if library == "numpy" and hasattr(value, "flags"):
+        return copy.deepcopy(value) if value.dtype.hasobject else value.copy(order="K")
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         made = copy.copy(value)
         for field in dataclasses.fields(value):
             object.__setattr__(made, field.name, _copied(getattr(value, field.name)))
         return made
-    is_container = isinstance(value, tuple | list | dict | deque)
+    is_container = isinstance(value, _CONTAINERS)
     if is_container or library in ("polars", "array") or hasattr(value, "model_copy"):
         return copy.deepcopy(value)
     return value
