@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import threading
 from contextlib import suppress
-from typing import Any
+from types import MappingProxyType
+from typing import Any, NamedTuple
 
 import pytest
 from holon_transports import CodecError, EndpointRefused
@@ -25,8 +26,10 @@ from holon_actors.distributed import (
     Worker,
 )
 from holon_actors.distributed.client import open_job
+from holon_actors.distributed.client.results import joined
+from holon_actors.jobs import JobNotFound
 from holon_actors.testing import Simulation
-from tests.distributed.kit import run_cluster
+from tests.distributed.kit import run_cluster, working
 from tests.durable.test_extreme_values import EXTREMES
 
 
@@ -356,3 +359,39 @@ def test_an_extreme_option_is_accepted_or_leaves_nothing_behind(option: str) -> 
         assert await coordinator.execute(double, 2) == 4
 
     run_cluster(scenario, FLOWS, workers=1, slots=1)
+
+
+class Totals(NamedTuple):
+    rows: int
+    total: int
+
+
+@pytest.mark.parametrize("part", [Totals(1, 2), frozenset({1}), MappingProxyType({"a": 1})])
+async def test_records_sets_and_mappings_of_slices_are_not_concatenated(part: Any) -> None:
+    with pytest.raises(JobError, match=f"returns a {type(part).__name__} for each slice"):
+        await joined([part, part], "summary")
+
+
+def test_arguments_of_other_types_neither_hang_a_client_nor_stop_its_coordinator() -> None:
+    async def run(sim: Simulation) -> None:
+        sim.node("w1", start=working(FLOWS))
+        async with (
+            Coordinator(["sim://w1"], system=sim.node("main")) as coordinator,
+            CoordinatorClient(["sim://main"], system=sim.node("client")) as client,
+        ):
+            apis: list[Any] = [coordinator, client]
+            for api in apis:
+                with pytest.raises(ConfigError, match=r"jobs\(most='running'\)"):
+                    await api.jobs("running")
+                assert await api.jobs(2**63) == []
+                with pytest.raises(JobNotFound, match="an id is a string"):
+                    await api.job(5)
+                with pytest.raises(JobNotFound, match="an id is a string"):
+                    await api.cancel(["first"])
+                with pytest.raises(ConfigError, match="partition=0"):
+                    await api.execute("total", [1], partition=0)
+                assert await api.execute(total, {"data": [1, 2]}, each=None) == 3
+                assert [each async for each in api.map(total, [{"data": [1, 2]}], ordered=0)] == [3]
+            assert await (await apis[1].submit(total, [{"data": [1, 2]}], each=1)) == [3]
+
+    Simulation(1).run(run)

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Iterable
 from contextlib import aclosing
 from dataclasses import dataclass, replace
 from functools import lru_cache
+from numbers import Integral
 from typing import Any
 
 from holon_transports import CodecError
@@ -20,7 +22,7 @@ from holon_actors.distributed.client.input_check import (
     check_wait,
 )
 from holon_actors.distributed.client.input_digests import check_not_reused, digests_of
-from holon_actors.distributed.client.job import Job, cancel_job, describe_job
+from holon_actors.distributed.client.job import Job, cancel_job, check_id, describe_job
 from holon_actors.distributed.client.open_job import OpenedJob
 from holon_actors.distributed.client.opening import send_job
 from holon_actors.distributed.client.reducers import Reduce, name_of
@@ -41,7 +43,7 @@ from holon_actors.jobs import STATUSES, JobInfo, JobNotFound, Progress
 from holon_actors.serving.catalog import allow_hinted_classes
 from holon_actors.serving.errors import KeyReused
 from holon_actors.trace_context import current_trace
-from holon_actors.typed_values.setting_checks import check_one_of
+from holon_actors.typed_values.setting_checks import check_one_of, require
 
 FOLLOW_S = 0.2  # between two requests for new lines of a log
 LISTED_MAX = 100_000  # jobs that a client fetches to filter them itself
@@ -164,7 +166,7 @@ class JobApi:
         """
         check_reduce(reduce, partition, each=each)
         options = timeout, priority, hash_key, wait_for_workers
-        job, check = self._job_of(served, *options, each=each)
+        job, check = self._job_of(served, *options, each=bool(each))
         job.reduce = reduce
 
         def changed() -> None:
@@ -204,7 +206,7 @@ class JobApi:
         options = timeout, priority, hash_key, wait_for_workers
         joining = EACH if each else name_of(reduce)
         new, check = self._job_of(
-            served, *options, job_id=id, each=each, durable=True, reduce=joining
+            served, *options, job_id=id, each=bool(each), durable=True, reduce=joining
         )
         if id:
             # Only workers validate all of a partition.
@@ -245,6 +247,7 @@ class JobApi:
         Another client's `reduce` function is found automatically if it is a built-in such as `sum`,
         or comes from `math` or `operator`. Pass any other function again.
         """
+        check_id(id)
         known = self._contact.job(id)
         if known is None:
             known = OpenedJob(OpenJob(id, "", durable=True))
@@ -258,6 +261,8 @@ class JobApi:
 
         No job of a coordinator is "queued", "waiting" or "paused".
         """
+        require("jobs(most)", most, isinstance(most, Integral), "an integer")
+        most = min(int(most), sys.maxsize)
         if status is not None:
             check_one_of("jobs(status)", status, STATUSES)
         found: list[JobInfo] = await self._contact.ask(DescribeJobs(most, status=status or ""))
@@ -321,7 +326,7 @@ class JobApi:
         To continue after failures, map `flow.result()`.
         """
         options = timeout, priority, hash_key, wait_for_workers
-        job, check = self._job_of(served, *options, ordered=ordered)
+        job, check = self._job_of(served, *options, ordered=bool(ordered))
         await self._contact.wait_to_send(job)
         self._contact.open(job)
         try:

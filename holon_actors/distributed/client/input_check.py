@@ -64,6 +64,7 @@ def check_wait(seconds: Any) -> float | None:
 
 def check_reduce(reduce: Any, partition: str | None, *, each: bool = False) -> None:
     """Check how a job is split, and its results joined. Raises `ConfigError`."""
+    require("partition", partition, isinstance(partition, str | None), "the name of a parameter")
     if each and partition is not None:
         raise ConfigError("each= and partition= are mutually exclusive")
     if reduce is None:

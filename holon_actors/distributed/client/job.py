@@ -104,8 +104,15 @@ class _Cancellation:
         return cancel_job(self._contact, self._job_id).__await__()
 
 
+def check_id(job_id: object) -> None:
+    """Raise `JobNotFound` for an id that no job can have. A coordinator would not reply."""
+    if not isinstance(job_id, str):
+        raise JobNotFound(f"no job {job_id!r}: an id is a string")
+
+
 async def describe_job(contact: Contact, job_id: str, log_from: int = 0) -> JobDetails:
     """Return a job's details, with its log from the line `log_from` on. Raises `JobNotFound`."""
+    check_id(job_id)
     found: JobDetails | None = await contact.ask(DescribeJob(job_id, log_from))
     if found is None:
         raise JobNotFound(f"no job {job_id!r} is known to the coordinator")
