@@ -291,3 +291,22 @@ async def test_each_caller_of_a_burst_gets_all_items_of_its_input():
     passed_on = flows.debounce(lambda items: (item for item in items), 0.001)
     results = await asyncio.gather(passed_on(lines()), passed_on(lines()))
     assert [list(items) for items in results] == [LINES, LINES]
+
+
+@pytest.mark.parametrize("wrap", [flows.retry, lambda f: flows.timeout(f, 60)])
+async def test_a_wrapped_generator_receives_what_is_sent_and_returns_its_value(wrap):
+    def adds(total):
+        total += yield total
+        return total + (yield total)
+
+    async def adds_async(total):
+        while True:
+            total += yield total
+
+    made = wrap(adds)(1)
+    assert (next(made), made.send(2)) == (1, 3)
+    with pytest.raises(StopIteration, match="7"):
+        made.send(4)
+    made = wrap(adds_async)(1)
+    assert (await anext(made), await made.asend(2), await made.asend(4)) == (1, 3, 7)
+    await made.aclose()

@@ -5,13 +5,12 @@ An attempt lasts until the generator's first item. After that, the stream is nev
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from collections.abc import AsyncGenerator, Callable, Generator, Iterable, Iterator
 from contextlib import aclosing, closing
 from contextvars import copy_context
 from dataclasses import replace
 from functools import partial, wraps
 from inspect import GEN_CREATED, getgeneratorstate, isasyncgen, isgenerator
-from itertools import islice
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any, TypeVar, cast
 
@@ -104,6 +103,22 @@ def _from_own_thread(made: Any) -> Iterator[Any]:
                 thread.submit(run, made.close).result()
 
 
+def resumed(generator: Any, sent: Any) -> tuple[bool, Any]:
+    """Return True and the next item of a generator, or False and what it returns."""
+    try:
+        return True, generator.send(sent)
+    except StopIteration as end:
+        return False, end.value
+
+
+async def resumed_async(generator: Any, sent: Any) -> Any:
+    """Return the next item of an async generator, or the generator itself at its end."""
+    try:
+        return await generator.asend(sent)
+    except StopAsyncIteration:
+        return generator
+
+
 def _started(call: SyncCall, value: Any) -> Any:
     return _with_first(call(value))
 
@@ -112,12 +127,13 @@ def _with_first(made: Any) -> Any:
     if not _is_new(made):
         return made
 
-    def items() -> Iterator[Any]:
+    def items() -> Generator[Any, Any, Any]:
         with closing(made):
-            first = [*islice(made, 1)]
+            has_item, item = resumed(made, None)
             yield None
-            yield from first
-            yield from made
+            while has_item:
+                has_item, item = resumed(made, (yield item))
+            return item
 
     next(started := items())
     return started
@@ -128,32 +144,32 @@ async def _started_async(call: AsyncCall, value: Any, *, blocks: bool = False) -
     if type(made) is not AsyncGeneratorType:
         return made if blocks else _with_first(made)  # see `started_in_thread`
 
-    async def items() -> AsyncIterator[Any]:
+    async def items() -> AsyncGenerator[Any, Any]:
         async with aclosing(made):
-            first = await anext(made, made)
+            item = await anext(made, made)
             yield None
-            if first is not made:
-                yield first
-            async for item in made:
-                yield item
+            while item is not made:
+                item = await resumed_async(made, (yield item))
 
     await anext(started := items())
     return started
 
 
-def _later(start: Callable[[], Any], label: str) -> Iterator[Any]:
-    yield from _checked(start(), label)
+def _later(start: Callable[[], Any], label: str) -> Generator[Any, Any, Any]:
+    items: Any = _checked(start(), label)
+    return (yield from items)
 
 
-async def _later_async(start: Callable[[], Any], label: str) -> AsyncIterator[Any]:
+async def _later_async(start: Callable[[], Any], label: str) -> AsyncGenerator[Any, Any]:
     made = await start()
     if not isasyncgen(made):
         for item in _checked(made, label):
             yield item
         return
     async with aclosing(made):
-        async for item in made:
-            yield item
+        item = await anext(made, made)
+        while item is not made:
+            item = await resumed_async(made, (yield item))
 
 
 def _checked(made: Any, label: str) -> Iterable[Any]:

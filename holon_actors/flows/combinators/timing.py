@@ -5,9 +5,10 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncGenerator, Callable, Generator
 from contextlib import aclosing, closing
 from dataclasses import dataclass
+from functools import partial
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any, ClassVar, overload
 
@@ -22,6 +23,7 @@ from holon_actors.flows.combinators._types import (
     FunctionOf,
     P,
 )
+from holon_actors.flows.combinators.streams import resumed, resumed_async
 from holon_actors.flows.decorator import Several, to_flow
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import FlowTimeout
@@ -68,28 +70,30 @@ class TimeoutBody(Body):
         started, made = now(), call(value)
         return made if made is value else self._limited(made, now() - started)
 
-    def _items(self, made: Any, left_s: float) -> Iterator[Any]:
-        now = current_clock().monotonic
+    def _items(self, made: Any, left_s: float) -> Generator[Any, Any, Any]:
+        now, sent = current_clock().monotonic, None
         with closing(made):
             while True:
-                started, item = now(), next(made, made)
+                started = now()
+                has_item, item = resumed(made, sent)
                 if (left_s := left_s - (now() - started)) < 0:
                     raise FlowTimeout(self.flow.label, self.limit_s)
-                if item is made:
-                    return
-                yield item
+                if not has_item:
+                    return item
+                sent = yield item
 
-    async def _items_async(self, made: Any, left_s: float) -> AsyncIterator[Any]:
+    async def _items_async(self, made: Any, left_s: float) -> AsyncGenerator[Any, Any]:
         from asyncio import get_running_loop  # noqa: PLC0415
 
-        now, step = get_running_loop().time, self._awaited(lambda _: anext(made, made))
+        now, step = get_running_loop().time, self._awaited(partial(resumed_async, made))
+        sent = None
         async with aclosing(made):
             while True:
-                started, item = now(), await step(None, left_s)
+                started, item = now(), await step(sent, left_s)
                 if item is made:
                     return
                 left_s -= now() - started
-                yield item
+                sent = yield item
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         (call,) = wiring.calls
