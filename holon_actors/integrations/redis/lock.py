@@ -64,6 +64,7 @@ class RedisLock:
         self._id = secrets.token_hex(8)
         self._holding: asyncio.Task[None] | None = None
         self._user: asyncio.Task[object] | None = None  # in the block, and not told of a loss
+        self._cancelling = 0  # of that task, when it entered the block
         self._loss = ""
         self._turn = asyncio.Lock()  # of tasks that share this object, and so its connection
 
@@ -85,6 +86,7 @@ class RedisLock:
             raise
         self._user = asyncio.current_task()
         assert self._user is not None
+        self._cancelling = self._user.cancelling()
         self._lost_at = asked_at + self._trusted_s
         self._holding = asyncio.get_running_loop().create_task(self._hold(asked_at))
         return token
@@ -154,7 +156,8 @@ class RedisLock:
             if is_lost:
                 task = asyncio.current_task()
                 assert task is not None
-                task.uncancel()
+                if task.uncancel() > self._cancelling and isinstance(error, asyncio.CancelledError):
+                    return  # a cancellation from elsewhere passes, as with `asyncio.timeout`
             if is_lost or is_late:
                 lost = LockLost(f"{self._keys[0]} {self._loss if is_lost else _EXPIRED}")
                 mark_store_outage(lost)

@@ -114,3 +114,20 @@ def test_an_owner_that_blocks_the_loop_beyond_its_ttl_is_told_at_the_end(
     Server(monkeypatch)
     with pytest.raises(LockLost, match="expired"):
         run_virtual(work())
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+def test_a_cancellation_that_meets_the_loss_of_a_lock_still_cancels(
+    is_cancelled: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def work() -> None:
+        async with asyncio.timeout(TTL_S + 1 if is_cancelled else None):
+            async with RedisLock(url="redis://127.0.0.1:1", name="report", ttl=TTL_S):
+                try:
+                    await asyncio.Event().wait()
+                finally:
+                    await asyncio.sleep(TTL_S)
+
+    Server(monkeypatch)
+    with pytest.raises(TimeoutError if is_cancelled else LockLost):
+        run_virtual(work())
