@@ -86,11 +86,14 @@ class StoredBody(Body):
         version = self.flow.meta.version
         name = self.name if version is None else f"{self.name}@{version}"
         parameters = None if self.key is None else read_parameters(self.key)
+        allow_classes = getattr(self.store, "_allow_classes_of", None)  # if it uses Holon's codec
 
         def key_of(value: Any) -> Any:
             if self.key is None or parameters is None:
                 if value is NO_INPUT:
                     return [(), {}]
+                if type(value) is list and [*map(type, value[:2])] == [tuple, dict]:
+                    return [*value, None]  # else it could have the key of a call's arguments
                 return [value.args, value.kwargs] if type(value) is CallArguments else value
             bound = bind_input(f"{wiring.label}(key=...)", parameters, value)
             return self.key(*bound.args, **bound.kwargs)
@@ -107,6 +110,8 @@ class StoredBody(Body):
             return result
 
         async def run(value: Any) -> Any:
+            if allow_classes is not None:
+                allow_classes(self.flow)
             shown, caller = key_of(value), current_caller.get()
             # Each authenticated caller has results of its own.
             own = name if caller is None else f"{name} for {caller!r}"

@@ -11,7 +11,6 @@ import secrets
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
 
-from holon_transports.codec import dumps
 from holon_transports.codec.values import dumps_result, loads_result
 
 from holon_actors.integrations.closing import ClosedByBlock
@@ -29,6 +28,7 @@ from holon_actors.integrations.redis.scripts import (
 )
 from holon_actors.integrations.store_outages import mark_store_outage
 from holon_actors.serving import Record
+from holon_actors.serving.catalog import allow_hinted_classes
 from holon_actors.telemetry.store_losses import count_loss
 from holon_actors.util.forks import this_process
 
@@ -92,13 +92,16 @@ class RedisStore(ClosedByBlock):
 
     # --- results ---
 
+    _allow_classes_of = staticmethod(allow_hinted_classes)  # `memoize` calls it with its flow
+
     async def cached(
         self, name: str, value: Any, ttl: float | None, compute: Callable[[], Awaitable[Any]]
     ) -> Any:
         """Return the result of a flow for an input. Only one of several concurrent callers computes
         it. While Redis rejects writes, results are computed and not stored.
         """
-        digest = hashlib.blake2b(dumps(_in_order(value)), digest_size=16).hexdigest()
+        # As a message, an input would lack its private and derived attributes.
+        digest = hashlib.blake2b(dumps_result(_in_order(value)), digest_size=16).hexdigest()
         key = f"{self._prefix}:result:{{{name}:{digest}}}"
         lock, owner = f"{key}:lock", secrets.token_hex(8)
         while (known := await _marked(self._client.get(key))) is None:

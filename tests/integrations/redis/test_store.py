@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator
+from dataclasses import dataclass, field
 from itertools import cycle
 from typing import Any
 
 import pytest
 from holon_transports.codec import dumps, loads
+from pydantic import BaseModel
 from redis.asyncio import Redis
 from redis.exceptions import NoPermissionError
 
@@ -271,3 +273,49 @@ def test_messages_of_channels_can_travel_to_actors_elsewhere() -> None:
 def test_a_client_serves_one_event_loop_after_another_and_keeps_none(redis_url: str) -> None:
     news = RedisPubSub(url=redis_url)
     assert results_on_new_loops(lambda number: news.publish("unheard", number)) == [0, 0, 0]
+
+
+@dataclass
+class Basket:
+    total: int = field(init=False, default=0)
+
+
+class Account(BaseModel):
+    _tenant: str = ""
+
+
+async def test_inputs_that_differ_outside_of_their_constructor_have_results_of_their_own(
+    stores: list[RedisStore],
+) -> None:
+    @flow(pure=True)
+    def describe(basket: Basket, account: Account) -> str:
+        return f"{basket.total}{account._tenant}"
+
+    cached, full, other = describe.memoize(store=stores[0]), Basket(), Account()
+    full.total, other._tenant = 5, "b"
+    inputs = (Basket(), Account()), (full, Account()), (Basket(), other)
+    assert [await cached(*each) for each in inputs] == ["0", "5", "0b"]
+
+
+async def test_a_list_that_looks_like_arguments_has_a_result_of_its_own(
+    stores: list[RedisStore],
+) -> None:
+    cached = flow(lambda x=None: repr(x)).memoize(store=stores[0])
+    assert [await cached(), await cached([(), {}])] == ["None", "[(), {}]"]
+
+
+@dataclass
+class Quote:
+    cents: int
+
+
+async def test_a_class_in_the_hints_of_a_flow_that_is_not_served_can_be_cached(
+    stores: list[RedisStore],
+) -> None:
+    @flow(pure=True)
+    def quote(x: int) -> Quote:
+        ran[x] += 1
+        return Quote(x)
+
+    assert [await quote.memoize(store=store)(3) for store in stores] == [Quote(3)] * 2
+    assert ran == {3: 1}
