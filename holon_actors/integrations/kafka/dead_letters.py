@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any, Self
 
 from holon_actors.errors import ConfigError, MissingExtra
-from holon_actors.integrations.consuming.letters import DeadLetter, NotTheOldest
+from holon_actors.integrations.consuming.letters import DeadLetter, LetterNotFound, NotTheOldest
 from holon_actors.integrations.kafka.clients import (
     Clients,
     checked_settings,
@@ -135,8 +135,9 @@ class KafkaDeadLetters:
             await topics.prepare(admin, self._settings["bootstrap_servers"])
         wanted = {letter.id for letter in letters}
         async for record in self._records(self._letters):
-            if f"{record.partition}:{record.offset}" not in wanted:
+            if (found := f"{record.partition}:{record.offset}") not in wanted:
                 continue
+            wanted.remove(found)
             kept = [each for each in record.headers if each[0] not in LETTER_HEADERS]
             headers = [*kept, (_MARK, self._mark(record))]
             with permissions_named("Write", ConfigError, self._retries):
@@ -144,6 +145,8 @@ class KafkaDeadLetters:
                 await producer.send_and_wait(
                     self._retries, record.value, key=original_key(record), headers=headers
                 )
+        if wanted:
+            raise LetterNotFound(f"the dead letter {min(wanted)!r} has already been dropped")
 
     async def drop(self, letters: Sequence[DeadLetter]) -> None:
         """Delete dead letters. Raises `NotTheOldest`, and deletes nothing, if older dead letters in

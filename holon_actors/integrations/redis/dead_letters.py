@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import AsyncIterator, Sequence
 from typing import Any, Self
@@ -27,6 +28,8 @@ _PREFIX = b"holon-original-"
 _TAKEN = re.compile(b"(?:%b)*(?:%b)" % (_PREFIX, b"|".join(LETTER_FIELDS)))
 
 PAGE = 500
+
+_logger = logging.getLogger("holon_actors")
 
 
 # The fields of dead letters: those of the entry, and some that say why it is a letter.
@@ -81,7 +84,7 @@ class RedisDeadLetters:
     The retry stream is `{STREAM}.GROUP.retry`. If the stream's name contains `{`, the retry stream
     is `STREAM.GROUP.retry`. In a cluster, if that name would fall into another hash slot (as for
     `orders{}`), it is `{NUMBER}STREAM.GROUP.retry`. The user needs `XRANGE`, `XADD` and `XDEL` on
-    it and on `dlq`.
+    it and on `dlq`, and `XINFO` and `XPENDING` to delete processed replays.
     """
 
     def __init__(self, *, url: str, stream: str, group: str, dlq: str) -> None:
@@ -103,10 +106,10 @@ class RedisDeadLetters:
                 found.append(self._letter(each, fields, is_replayed=self._mark(each) in replayed))
         return found
 
-    async def _entries(self, stream: str) -> AsyncIterator[tuple[bytes, dict[bytes, bytes]]]:
-        """Yield all entries, page by page."""
+    async def _entries(self, stream: str, last: str = "+") -> AsyncIterator[tuple[bytes, Fields]]:
+        """Yield the entries up to `last`, page by page."""
         after = "-"
-        while page := await self._page(stream, after, "+"):
+        while page := await self._page(stream, after, last):
             for each, fields in page:
                 yield each, fields
             after = "(" + page[-1][0].decode()
@@ -148,9 +151,34 @@ class RedisDeadLetters:
             await self._client.xadd(self._retries, entry)
 
     async def drop(self, letters: Sequence[DeadLetter]) -> None:
-        """Delete dead letters."""
+        """Delete dead letters. Their replays go with them, if the group has processed those."""
         if letters:
             await self._client.xdel(self._letters, *(letter.id for letter in letters))
+        try:
+            await self._drop_replays()
+        except Exception as error:  # noqa: BLE001  # the dead letters are gone
+            _logger.warning("processed replays stay in the stream %s: %r", self._retries, error)
+
+    async def _drop_replays(self) -> None:
+        """Delete the oldest replays that are processed, and whose dead letters are gone. They would
+        run again if the group vanished.
+        """
+        client, name = self._client, self._group.encode()
+        if not await self._page(self._retries, "-", "+"):
+            return
+        groups = await client.xinfo_groups(self._retries)
+        if (group := next((each for each in groups if each["name"] == name), None)) is None:
+            return
+        last = group["last-delivered-id"].decode()
+        if (pending := (await client.xpending(self._retries, self._group))["min"]) is not None:
+            last = "(" + pending.decode()
+        done = {each: f.get(b"letter", b"") async for each, f in self._entries(self._retries, last)}
+        kept = {self._mark(each) async for each, _ in self._entries(self._letters)}
+        own = self._mark(b"")
+        if gone := [
+            each for each, mark in done.items() if mark.startswith(own) and mark not in kept
+        ]:
+            await client.xdel(self._retries, *gone)
 
     async def __aenter__(self) -> Self:
         return self

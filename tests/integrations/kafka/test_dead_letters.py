@@ -15,6 +15,7 @@ from click.testing import CliRunner
 
 from holon_actors import flow
 from holon_actors.cli.main import cli
+from holon_actors.integrations.consuming.letters import LetterNotFound
 from holon_actors.integrations.kafka import KafkaDeadLetters, KafkaRunner
 from holon_actors.util.secret_types import MASK
 from tests.integrations.dead_letters import dlq, listed
@@ -179,3 +180,13 @@ async def test_a_replay_is_dropped_with_its_letter_but_not_before_it_has_run(
         await letters.drop(found[1:2])
         assert await left() == [b"2"]
         assert [letter.replayed for letter in await letters.read()] == [True]
+
+
+async def test_the_replay_of_a_letter_that_was_dropped_meanwhile_is_an_error(
+    topics: Topics,
+) -> None:
+    async with KafkaDeadLetters(**await with_letters(topics, now_ms())) as letters:
+        found = await letters.read()
+        await letters.drop(found)
+        with pytest.raises(LetterNotFound, match="already been dropped"):
+            await letters.replay(found)

@@ -185,3 +185,27 @@ async def test_a_letter_is_shown_without_its_secrets_and_replayed_with_them(
     assert {letter["value"] for letter in letters} == {*masked, MASK}
     assert SECRET not in repr(await asyncio.to_thread(dlq, "list", place))
     assert passwords == [SECRET, SECRET]
+
+
+async def test_drop_deletes_only_the_replays_that_are_processed_and_dropped(
+    client: Redis, redis_url: str
+) -> None:
+    retries = "{paid}.g.retry"
+    await client.xgroup_create(retries, "g", "0", mkstream=True)
+    for value in ("kept", "done", "running", "unread"):
+        await client.xadd("paid.dead", {"data": value, "source": "paid", "group": "g"})
+
+    async def left() -> list[bytes]:
+        return [fields[b"data"] for _, fields in await client.xrange(retries)]
+
+    async with RedisDeadLetters(url=redis_url, stream="paid", group="g", dlq="paid.dead") as dead:
+        letters = await dead.read()
+        await dead.replay(letters)
+        ids = [each for each, _ in await client.xrange(retries)]
+        await client.xreadgroup("g", "member", {retries: ">"}, count=3)
+        await client.xack(retries, "g", *ids[:2])
+        await dead.drop(letters[1:])
+        assert await left() == [b"kept", b"running", b"unread"]
+        await client.xack(retries, "g", ids[2])
+        await dead.drop(letters[:1])
+        assert await left() == [b"unread"]
