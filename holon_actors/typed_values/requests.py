@@ -7,6 +7,7 @@ only where validation needs what it writes, as for `Base64Bytes`.
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
@@ -77,6 +78,25 @@ def request_value(value: Any, *, keep_nan: bool = False) -> Any:
         raise ResultNotJson("$", "nested too deeply, or contains itself") from None
     except NoJsonForm as error:
         raise ResultNotJson(f"${error.path}", error.reason) from None
+
+
+def json_input(value: Any) -> Any:
+    """Return `request_value(value)` for JSON text. NaN, a missing number, is None there. An
+    infinity raises `ResultNotJson`.
+    """
+    return _finite(request_value(value, keep_nan=True))
+
+
+def _finite(sent: Any) -> Any:
+    if isinstance(sent, float) and not math.isfinite(sent):
+        if math.isinf(sent):
+            raise ResultNotJson("$", f"JSON has no number {sent}")
+        return None
+    if isinstance(sent, dict | list):
+        for key, part in sent.items() if isinstance(sent, dict) else enumerate(sent):
+            if (finite := _finite(part)) is not part:
+                sent[key] = finite
+    return sent
 
 
 class _Writer:

@@ -26,8 +26,8 @@ from holon_actors.integrations.http.problems import code_of
 from holon_actors.serving import Code
 from holon_actors.telemetry.tracer import hop
 from holon_actors.trace_context import current_trace
-from holon_actors.typed_values.requests import has_unset, request_value
-from holon_actors.typed_values.served_values import served_json, served_plain
+from holon_actors.typed_values.requests import has_unset, json_input
+from holon_actors.typed_values.served_values import served_json
 from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.loop_states import LoopStates
 
@@ -147,7 +147,7 @@ class _Request:
 def _is_plain_text(value: Any) -> bool:
     """Return whether a query field is read in one way, whatever the type of its parameter."""
     if not isinstance(value, str):
-        return not isinstance(value, list | dict | None)
+        return not isinstance(value, list | dict | bytes | None)
     try:
         json.loads(value)
     except (ValueError, RecursionError):
@@ -157,7 +157,11 @@ def _is_plain_text(value: Any) -> bool:
 
 def _query_of(path: str, fields: Any, operation: Operation | None) -> list[tuple[str, str]]:
     query = []
-    for name, value in served_plain(fields).items():
+    for name, sent in fields.items():
+        try:  # the server encodes the text of a query as UTF-8, and decodes no base64
+            value = json.loads(json.dumps(sent, default=bytes.decode))
+        except UnicodeDecodeError:
+            raise FlowInputError(path, name, "bytes in a query must be UTF-8") from None
         if operation is not None and not _is_plain_text(value):
             query += operation.query_for(name, value)
             continue
@@ -279,7 +283,7 @@ class HttpClient(ClosedByBlock):
         if request.method in _WITHOUT_BODY and not isinstance(data, Mapping | None):
             text = "the input of a GET or DELETE request must be a dict of its query fields"
             raise ConfigError(text)
-        sent, operation = request_value(data), None
+        sent, operation = json_input(data), None
         if request.depends_on_schema(sent):
             # A plain input also goes to a server whose schema is hidden, or lacks this route.
             try:

@@ -61,7 +61,7 @@ def text_value(text: str, schema: Mapping[str, Any]) -> Any:
     text, else what it is as JSON.
     """
     kinds = [schema, *schema.get("anyOf", ())]
-    if any(kind.get("type") == "string" for kind in kinds):
+    if any(kind.get("type") == "string" or text in kind.get("enum", ()) for kind in kinds):
         return text
     try:
         return plain_json(text)

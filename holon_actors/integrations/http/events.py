@@ -33,10 +33,10 @@ _BREAKS = {text.encode(): f"\\u{ord(text):04x}".encode() for text in "\x85\u2028
 def server_sent_event(event: str, data: bytes) -> bytes:
     """Return an event whose data is one line. An "item" has no name."""
     named = f"event: {event}\n" if event != "item" else ""
-    return b"%bdata: %b\n\n" % (named.encode(), data)
+    return b"%bdata: %b\n\n" % (named.encode(), _one_line(data))
 
 
-def one_line(data: bytes) -> bytes:
+def _one_line(data: bytes) -> bytes:
     """Return JSON text without the characters that some readers take for the end of a line."""
     for text, escaped in _BREAKS.items():
         data = data.replace(text, escaped)
@@ -44,7 +44,7 @@ def one_line(data: bytes) -> bytes:
 
 
 def _line(event: str, data: bytes) -> bytes:
-    return one_line(data) + b"\n"
+    return _one_line(data) + b"\n"
 
 
 def event_response(body: bytes = b"") -> Response:

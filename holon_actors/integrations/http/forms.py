@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Mapping
+from collections import Counter
+from collections.abc import Collection, Mapping
 from contextlib import ExitStack
 from typing import Any
 from urllib.parse import parse_qsl, unquote
@@ -18,6 +19,7 @@ _FIELDS_MAX = 1_000
 _HEAD_MAX = 16_384  # bytes in the headers of one part
 _KEEP_BYTES = "surrogateescape"  # what is no UTF-8, until the type of its parameter is known
 _BOUNDARY = re.compile(r';\s*boundary=(?:"([^"]{1,70})"|([^\s;"]{1,70}))', re.IGNORECASE)
+_CHARSET = re.compile(r';\s*charset="?(iso-8859-15?|windows-125[0-8])\b', re.IGNORECASE)
 _PARAMETER = re.compile(
     r';\s*(name|filename\*?)\s*=\s*(?:"((?:\\"(?!\s*(?:;|$))|[^"])*)"|([^\s;"]+))', re.IGNORECASE
 )
@@ -45,7 +47,7 @@ def read_query(query: str, schemas: Schemas) -> FormFields:
         )
     except ValueError as error:
         raise ContentError(f"the query is malformed: {error}") from None
-    return _by_name(found, schemas)
+    return _by_name(found, schemas, {})
 
 
 def read_path(fields: Mapping[str, str], schemas: Schemas) -> dict[str, Any]:
@@ -75,6 +77,7 @@ class MultipartForm:
         self._name = ""
         self._filename: str | None = None
         self._content: UploadFile | bytearray = bytearray()
+        self._charsets: dict[str, str] = {}
         self._is_complete = False
         boundary = (named[1] or named[2]).encode("latin-1", "replace")
         self._start: bytes | None = b"--" + boundary  # until a preamble before it has passed
@@ -113,7 +116,7 @@ class MultipartForm:
         """Return the fields, once the whole body has been taken."""
         if not self._is_complete:
             raise ContentError("the form is incomplete")
-        return _by_name(self._found, schemas)
+        return _by_name(self._found, schemas, self._charsets)
 
     def _on_head(self, data: bytes, start: int, end: int) -> None:
         self._head += data[start:end]
@@ -142,6 +145,8 @@ class MultipartForm:
             raise ContentError(f"field {len(self._found)} of the form has no name")
         self._name, self._filename = name, filename_in(disposition)
         self._content = bytearray()
+        if charset := _CHARSET.search(headers.get("content-type", "")):
+            self._charsets[name] = charset[1]
         if name in self._uploads:
             kind = headers.get("content-type") or BINARY
             self._content = UploadFile(filename=self._filename or "", content_type=kind)
@@ -189,28 +194,38 @@ def filename_in(disposition: str) -> str | None:
     return found.get("filename")
 
 
-def _by_name(found: Iterable[tuple[str, Any]], schemas: Schemas) -> FormFields:
+def _by_name(
+    found: Collection[tuple[str, Any]], schemas: Schemas, charsets: Mapping[str, str]
+) -> FormFields:
     """Return the values by name. A name that comes several times has a list, and so has one whose
     parameter is a list. A blank field is left out, unless its parameter takes any string.
     """
     lists: dict[str, list[Any]] = {}
-    items: dict[str, Mapping[str, Any] | None] = {}
+    arrays: dict[str, Mapping[str, Any] | None] = {}
+    counts = Counter(name for name, _ in found)
     for sent_name, sent in found:
         name = sent_name if sent_name.isascii() else _bytes_of(sent_name).decode(errors="replace")
         whole = schemas.get(name) or {}
-        if name not in items:
-            items[name] = _schema_of_items(whole)
-        schema = resolved(items[name] or whole, whole.get("$defs", {}))
+        if name not in arrays:
+            arrays[name] = _schema_of_list(whole)
+        own = _schema_at(arrays[name], len(lists.get(name, ())), sent)
+        schema = resolved(whole if own is None else own, whole.get("$defs", {}))
         if sent is not None and (not isinstance(sent, str) or sent or _takes_blank(schema)):
-            value = _value_of(sent, schema) if isinstance(sent, str) else sent
+            value = _value_of(sent, schema, charsets.get(name)) if isinstance(sent, str) else sent
             lists.setdefault(name, []).append(value)
-        elif any(kind.get("type") == "null" for kind in whole.get("anyOf", ())):
+        elif own is not None and counts[sent_name] > 1 and _is_nullable(schema):
+            lists.setdefault(name, []).append(None)  # so that later items keep their places
+        elif _is_nullable(whole):
             lists.setdefault(name, [])
-    return FormFields((name, _one_or_all(values, items[name])) for name, values in lists.items())
+    return FormFields((name, _one_or_all(values, arrays[name])) for name, values in lists.items())
 
 
-def _one_or_all(values: list[Any], items: Mapping[str, Any] | None) -> Any:
-    if len(values) == 1 and (items is None or isinstance(values[0], list)):
+def _is_nullable(schema: Mapping[str, Any]) -> bool:
+    return any(kind.get("type") == "null" for kind in schema.get("anyOf", ()))
+
+
+def _one_or_all(values: list[Any], array: Mapping[str, Any] | None) -> Any:
+    if len(values) == 1 and (array is None or isinstance(values[0], list)):
         return values[0]
     return values or None
 
@@ -225,11 +240,15 @@ def _takes_blank(schema: Mapping[str, Any]) -> bool:
     return not schema or (not is_number and any(map(takes, kinds)))
 
 
-def _value_of(sent: str, schema: Mapping[str, Any]) -> Any:
-    """Return the value of a field that is no file. Bytes that are no UTF-8 arrive as they are."""
+def _value_of(sent: str, schema: Mapping[str, Any], charset: str | None) -> Any:
+    """Return the value of a field that is no file. Bytes that are no UTF-8 arrive as they are, and
+    such text is read in its `charset`. Clients also declare one for what they send as UTF-8.
+    """
     if sent.isascii():
         return text_value(sent, schema)
     text = _bytes_of(sent).decode(errors="replace")
+    if text != sent and charset is not None:
+        text = _bytes_of(sent).decode(charset, "replace")
     takes_bytes = any(kind.get("format") == "binary" for kind in (schema, *schema.get("anyOf", ())))
     return _bytes_of(sent) if takes_bytes and text != sent else text_value(text, schema)
 
@@ -238,14 +257,21 @@ def _bytes_of(text: str) -> bytes:
     return text.encode("utf-8", _KEEP_BYTES)
 
 
-def _schema_of_items(schema: Mapping[str, Any]) -> Mapping[str, Any] | None:
-    """Return the schema of a list's items, or None for other types."""
+def _schema_of_list(schema: Mapping[str, Any]) -> Mapping[str, Any] | None:
+    """Return the schema of a list or a tuple, also in a union, or None for other types."""
     schema = resolved(schema, schema.get("$defs", {}))
-    for kind in (schema, *schema.get("anyOf", ())):
-        if kind.get("type") == "array":
-            items = kind.get("items")
-            return items if isinstance(items, dict) else {}
-    return None
+    kinds = (schema, *schema.get("anyOf", ()))
+    return next((kind for kind in kinds if kind.get("type") == "array"), None)
+
+
+def _schema_at(array: Mapping[str, Any] | None, index: int, sent: Any) -> Mapping[str, Any] | None:
+    """Return the schema of an item, or None if it has none. A field may be a whole tuple."""
+    if array is None:
+        return None
+    is_whole = not index and isinstance(sent, str) and sent.lstrip().startswith("[")
+    fixed = () if is_whole else array.get("prefixItems", ())
+    found = fixed[index] if index < len(fixed) else array.get("items")
+    return found if found and isinstance(found, dict) else None
 
 
 def resolved(schema: Mapping[str, Any], definitions: Schemas) -> Mapping[str, Any]:

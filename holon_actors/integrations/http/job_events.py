@@ -193,4 +193,4 @@ def _events_of(update: StreamUpdate) -> bytes:
 
 def _event(name: str, data: Any, event_id: int | None = None) -> bytes:
     line = b"" if event_id is None else b"id: %d\n" % event_id
-    return line + events.server_sent_event(name, events.one_line(UNTYPED.json(data)))
+    return line + events.server_sent_event(name, UNTYPED.json(data))

@@ -25,7 +25,7 @@ from holon_actors.serving.parameters import (
     unlisted,
 )
 from holon_actors.serving.request_models import models_in, needs_unset
-from holon_actors.typed_values.requests import request_value, with_unset_where
+from holon_actors.typed_values.requests import json_input, with_unset_where
 
 PARAMETERS_KEY = "x-holon-parameters-1"
 
@@ -130,7 +130,7 @@ class Operation:
 
     def place(self, call: Args) -> Placed:
         """Return the request for a call. Raises `FlowInputError` and `ResultNotJson`."""
-        args, kwargs = self.with_needed_unset(request_value([call.args, call.kwargs]))
+        args, kwargs = self.with_needed_unset(json_input([call.args, call.kwargs]))
         call = Args(*args, **kwargs)
         parameters = self._parameters(call)
         if parameters is None:
