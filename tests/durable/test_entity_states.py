@@ -1,19 +1,22 @@
 """States of entities through changes of their classes."""
 
 import asyncio
+from collections import defaultdict
 from dataclasses import dataclass, field, make_dataclass
 from datetime import UTC, datetime
 from decimal import Decimal
 from enum import Enum
 from types import new_class
+from typing import Annotated, Any
 
 import pytest
-from pydantic import BaseModel, Field
+from pydantic import AfterValidator, BaseModel, Field
 
 from holon_actors import ConfigError, Request, flow, message
 from holon_actors.durable import CodecError, DurableEngine, Entity, StateUnreadable
 from holon_actors.durable.codec import values
-from holon_actors.durable.entities.states import STATE_BYTES_MAX
+from holon_actors.durable.entities.states import STATE_BYTES_MAX, EntityType
+from holon_actors.durable.rows import Name
 from tests.durable.bank import Account, Balance, action
 from tests.durable.kit import simulated
 
@@ -217,3 +220,92 @@ async def test_a_state_that_new_code_makes_too_large_can_do_all_but_grow(world):
     assert (await ask(world, Cart))["note"] == "m" * 900
     await ask(world, Cart, "delete")
     assert (await ask(world, Cart))["text"] == ""
+
+
+@message(name="states.Credit")
+class Credit:
+    cents: int
+
+
+@message(name="states.Debit")
+class Debit:
+    cents: int
+
+
+@message(name="states.Refund")
+class Refund(Credit):
+    pass
+
+
+class Scaled(BaseModel):
+    changed: Annotated[int, AfterValidator(lambda number: number * 10)]
+    kept: Annotated[int, AfterValidator(lambda number: number * 10)]
+
+
+@dataclass
+class Index:
+    words: dict[str, list[int]]
+    count: int
+
+
+def upgraded(hint, change, **fields):
+    """Return a state with the fields `x` and `y`, after an upgrade that calls `change`."""
+
+    def upgrade(cls, stored, version):
+        change(stored)
+        return stored
+
+    made = state(x=(hint, None), y=(hint, None))
+    data = EntityType(entity(made)).dump(made(**fields), {})
+    return EntityType(entity(made, upgrade, version=2)).load(Name("Cart", "c"), data, 1).state
+
+
+@pytest.mark.parametrize(
+    ("hint", "second"), [(Credit | Debit, Debit), (Credit, Refund)], ids=["union", "subclass"]
+)
+def test_an_upgrade_that_changes_one_item_keeps_the_classes_of_all(hint, second):
+    items = [second(1), Credit(2), second(3)]
+    found = upgraded(list[hint], lambda stored: stored["x"][0].update(cents="5"), x=items)
+    assert found.x == [second(5), Credit(2), second(3)]
+
+
+def test_items_that_an_upgrade_moves_keep_their_classes_without_a_hint():
+    found = upgraded(list[Any], lambda stored: stored["x"].insert(0, 7), x=[Credit(1), Debit(1)])
+    assert found.x == [7, Credit(1), Debit(1)]
+
+
+def test_fields_that_an_upgrade_swaps_keep_their_classes():
+    found = upgraded(Any, lambda s: s.update(x=s["y"], y=s["x"]), x=Credit(1), y=Debit(1))
+    assert (found.x, found.y) == (Debit(1), Credit(1))
+
+
+def test_a_member_of_an_enum_stays_one_beside_what_an_upgrade_adds():
+    found = upgraded(list[Size | str], lambda stored: stored["x"].append("x"), x=[Size.SMALL, "s"])
+    assert found.x == [Size.SMALL, "s", "x"]
+
+
+def test_a_defaultdict_stays_one_in_an_object_that_an_upgrade_changes():
+    found = upgraded(Index, lambda s: s["x"].update(count=2), x=Index(defaultdict(list), 1))
+    assert (found.x.count, found.x.words["new"]) == (2, [])
+
+
+def test_a_validator_runs_once_and_only_on_what_an_upgrade_changes():
+    items = [Scaled(changed=1, kept=1), Scaled(changed=1, kept=1)]
+    found = upgraded(list[Scaled], lambda stored: stored["x"][0].update(changed=2), x=items)
+    assert [(each.changed, each.kept) for each in found.x] == [(20, 10), (10, 10)]
+
+
+def test_an_item_that_an_upgrade_leaves_alone_is_validated_for_a_new_hint_of_its_class():
+    def with_lines(hint):
+        line = make_dataclass("Priced", [("price", hint)], namespace={"__module__": __name__})
+        return line, state(lines=(list[line], None))
+
+    def upgrade(cls, stored, version):
+        stored["lines"].append({"price": 3})
+        return stored
+
+    line, old = with_lines(int)
+    data = EntityType(entity(old)).dump(old([line(2)]), {})
+    line, new = with_lines(Decimal)
+    found = EntityType(entity(new, upgrade, version=2)).load(Name("Cart", "c"), data, 1).state
+    assert [(type(each), type(each.price)) for each in found.lines] == [(line, Decimal)] * 2

@@ -15,7 +15,7 @@ from __future__ import annotations
 import dataclasses
 import re
 from collections import Counter, OrderedDict, defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from enum import Enum
 from functools import cache
@@ -226,6 +226,11 @@ class EntityType:
         state: Any = {name: _value(each[1], values.load_untyped) for name, each in fields.items()}
         before = {name: _stored(value) for name, value in state.items()}
         given = dict(state)
+        origins = _Origins()
+        for name, (_, stored) in fields.items():
+            with suppress(CodecError):  # a class is unknown here, or has changed
+                typed = _value(stored, values.load_exact)
+                origins.add(given[name], _value(stored, values.load_untyped), typed)
         for version in range(first, self.version):
             try:
                 state = self.cls.upgrade(state, version)
@@ -238,11 +243,14 @@ class EntityType:
         upgraded: Fields = {}
         for name, value in state.items():
             new = _stored(value, any_class=True)
-            moved = [old for old in given.keys() - state.keys() if given[old] is value]
-            upgraded[name] = _NO_HINT, new
-            for old in (*(moved if len(moved) == 1 else ()), name):
-                if old in before and type(new) is type(before[old]) and new == before[old]:
-                    upgraded[name] = fields[old]
+            moved = [old for old in given if given[old] is value is not state.get(old, _UNSET)]
+            is_moved = len(moved) == 1 and given.get(name, _UNSET) is not value
+            old = moved[0] if is_moved else name
+            if old in before and type(new) is type(before[old]) and new == before[old]:
+                upgraded[name] = fields[old]
+            else:
+                typed = origins.with_classes(value, tuple(self._classes.get(name, ())))
+                upgraded[name] = _NO_HINT, _stored(typed, any_class=True)
         return upgraded
 
     def _field(
@@ -286,6 +294,67 @@ class EntityType:
         if name not in self._checks:
             self._checks[name] = check_of(self._hints[name], keep_undeclared=True, by_name=True)
         return self._checks[name](value)
+
+
+class _Origins:
+    """Finds the stored classes of the dicts and lists that an upgrade has got, by identity."""
+
+    def __init__(self) -> None:
+        # Each value itself, so that no other gets its id; an unchanged copy; and its typed form.
+        self._by_id: dict[int, tuple[Any, Any, Any]] = {}
+
+    def add(self, given: Any, plain: Any, typed: Any) -> None:
+        """Note a value and all its parts."""
+        if parts := _parts_of(given):
+            self._by_id[id(given)] = given, plain, typed
+            plain_parts, typed_parts = _parts_of(plain), _parts_of(typed, parts)
+            for key in parts.keys() & plain_parts.keys() & typed_parts.keys():
+                self.add(parts[key], plain_parts[key], typed_parts[key])
+        elif type(given) is dict:  # an object without fields
+            self._by_id[id(given)] = given, plain, typed
+
+    def with_classes(self, value: Any, hinted: tuple[type, ...]) -> Any:
+        """Return an upgraded value in which untouched parts have their stored classes. A changed
+        object keeps its class if it is one of `hinted`, and still valid for it.
+        """
+        _, plain, typed = self._by_id.get(id(value), (None, None, None))
+        if plain is not None and _is_same(value, plain):
+            return typed
+        parts = {key: self.with_classes(part, hinted) for key, part in _parts_of(value).items()}
+        if not parts:
+            return value
+        before = _parts_of(plain)
+        if isinstance(value, dict) or len(value) >= len(before):  # or positions have shifted
+            for key, part in _parts_of(typed, before).items():
+                if isinstance(part, Enum) and _is_same(parts.get(key, ()), before.get(key)):
+                    parts[key] = part
+        if not isinstance(value, dict):
+            return type(value)(parts.values())
+        if issubclass(type(typed), hinted):
+            with suppress(Exception):  # of a validator, too
+                found = _check_of_class(typed.__class__)(parts)
+                if _lost(_plain(value), _plain(found)) is None:
+                    return _with_dict_classes(_with_untouched(found, plain, value), value)
+        return _with_dict_classes(parts, value)
+
+
+@cache
+def _check_of_class(cls: Any) -> Callable[[Any], Any]:
+    return check_of(cls, keep_undeclared=True, by_name=True)
+
+
+def _parts_of(value: Any, fields: Iterable[Any] = ()) -> dict[Any, Any]:
+    """Return the items of a dict, a list or a tuple, or else those `fields` that it has."""
+    if type(value) in _DICTS:
+        return dict(value)
+    if type(value) in (list, tuple):
+        return dict(enumerate(value))
+    return {key: getattr(value, key) for key in fields if type(key) is str and hasattr(value, key)}
+
+
+def _is_same(value: Any, other: Any) -> bool:
+    first, second = _stored(value, any_class=True), _stored(other, any_class=True)
+    return type(first) is type(second) and first == second
 
 
 def _fields_in(data: bytes) -> Fields:
@@ -365,6 +434,9 @@ def _with_dict_classes(found: Any, stored: Any) -> Any:
     """
     if type(found) is list and type(stored) is list and len(found) == len(stored):
         return [*map(_with_dict_classes, found, stored)]
+    if type(stored) is dict and type(found) not in _DICTS:
+        for name in stored.keys() & _attributes_of(found).keys():
+            vars(found)[name] = _with_dict_classes(vars(found)[name], stored[name])
     if type(found) not in _DICTS or type(stored) not in _DICTS:
         return found
     items = {key: _with_dict_classes(item, stored.get(key)) for key, item in found.items()}
