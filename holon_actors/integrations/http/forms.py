@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+from base64 import b64decode
+from binascii import a2b_qp
 from collections import Counter
 from collections.abc import Collection, Mapping
 from contextlib import ExitStack
@@ -77,6 +79,8 @@ class MultipartForm:
         self._name = ""
         self._filename: str | None = None
         self._content: UploadFile | bytearray = bytearray()
+        self._encoding = ""  # of the part, if it has a Content-Transfer-Encoding
+        self._encoded = b""  # the end of the last piece, which cannot be decoded yet
         self._charsets: dict[str, str] = {}
         self._is_complete = False
         boundary = (named[1] or named[2]).encode("latin-1", "replace")
@@ -145,6 +149,7 @@ class MultipartForm:
             raise ContentError(f"field {len(self._found)} of the form has no name")
         self._name, self._filename = name, filename_in(disposition)
         self._content = bytearray()
+        self._encoding = headers.get("content-transfer-encoding", "").lower()
         if charset := _CHARSET.search(headers.get("content-type", "")):
             self._charsets[name] = charset[1]
         if name in self._uploads:
@@ -153,12 +158,24 @@ class MultipartForm:
             self._files.callback(self._content.close)
 
     def _on_content(self, data: bytes, start: int, end: int) -> None:
+        piece = data[start:end]
+        if self._encoding == "base64":
+            piece = self._encoded + b"".join(piece.split())
+            whole = len(piece) // 4 * 4
+            piece, self._encoded = b64decode(piece[:whole], validate=True), piece[whole:]
+        elif self._encoding == "quoted-printable":
+            piece = self._encoded + piece
+            whole = at if (at := piece.find(b"=", -2)) >= 0 else len(piece)
+            piece, self._encoded = a2b_qp(piece[:whole]), piece[whole:]
         if isinstance(self._content, UploadFile):
-            self._content._append(data[start:end])
+            self._content._append(piece)
         else:
-            self._content += data[start:end]
+            self._content += piece
 
     def _on_content_end(self) -> None:
+        rest, self._encoded = self._encoded, b""
+        if rest and (self._encoding == "base64" or rest not in (b"=", b"=\n")):
+            raise ContentError(f"the field {self._name!r} is not valid {self._encoding}")
         content = self._content
         value: UploadFile | bytes | str | None
         if isinstance(content, UploadFile):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import AsyncIterator
+from contextlib import ExitStack
 from typing import Any, Literal
 
 import pytest
@@ -13,6 +14,7 @@ from holon_actors import Args, flow
 from holon_actors.errors import ResultNotJson
 from holon_actors.integrations.http import HttpCallError, HttpClient, HttpServer
 from holon_actors.integrations.http.events import server_sent_event
+from holon_actors.integrations.http.forms import MultipartForm
 from tests.integrations.http.test_app import Browser
 
 
@@ -88,6 +90,19 @@ async def test_text_in_a_form_is_read_in_its_charset(
     )
     kind = "multipart/form-data; boundary=b"
     assert (await browser.send("POST", "/show", body, content_type=kind))[1] == repr(expected)
+
+
+@pytest.mark.parametrize(
+    ("encoding", "sent"), [(b"base64", b"Y2Fm\r\nw6k="), (b"quoted-printable", b"ca=\r\nf=C3=A9")]
+)
+@pytest.mark.parametrize("size", [1, 1_000])
+def test_a_part_of_a_form_is_decoded_by_its_transfer_encoding(encoding, sent, size):
+    head = b'Content-Disposition: form-data; name="note"\r\nContent-Transfer-Encoding: ' + encoding
+    body = b"--b\r\n%b\r\n\r\n%b\r\n--b--" % (head, sent)
+    form = MultipartForm("multipart/form-data; boundary=b", (), ExitStack())
+    for at in range(0, len(body), size):
+        form.take(body[at : at + size])
+    assert form.fields({}) == {"note": "café"}
 
 
 def test_an_event_is_one_line_for_every_reader() -> None:
