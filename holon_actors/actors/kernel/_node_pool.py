@@ -4,8 +4,8 @@ As in every pool, a message goes directly into the mailbox of a worker. But it i
 pool's, and so it can move to another worker (`_backlog`). The pool's own mailbox has the messages
 that no worker has: while there is no host, and for a moment after a worker has ended.
 
-- By key, messages move only when their worker has ended. Until then that worker also gets the new
-  messages of its keys, or they could overtake those that its host still returns.
+- By key, messages move only when their worker has ended or cannot start. One that is ending still
+  gets the new messages of its keys, or they could overtake those that its host returns.
 - A broadcast never moves.
 - With any other routing, the backlog is levelled whenever the workers change.
 """
@@ -310,9 +310,9 @@ class NodePoolCell(PoolCell):
             has_changed, self._routed = workers is not self._routed, workers
             if not workers or self._reason is not None or not (has_changed or self._queue):
                 return
-            items = by_arrival(take_pooled(_queue_of(self)))
+            items = self._take_unserved(workers)
             if self._is_shared:
-                self._level(workers, items)
+                level([_queue_of(worker.cell) for worker in workers], items)
             elif self._routing == "broadcast":
                 for item in items:
                     _broadcast(workers, item)
@@ -322,12 +322,14 @@ class NodePoolCell(PoolCell):
             cell._after_messages()
             cell._reschedule()
 
-    def _level(self, workers: tuple[Worker, ...], items: list[Any]) -> None:
+    def _take_unserved(self, workers: tuple[Worker, ...]) -> list[Any]:
+        """Take the messages that have no worker, or one that is no longer among `workers`."""
+        items = take_pooled(_queue_of(self))
         takers = {worker.cell for worker in workers}
-        for cell in (*self._ending, *self._unable):
+        for cell in () if self._routing == "broadcast" else (*self._ending, *self._unable):
             if cell not in takers:
                 items += take_pooled(_queue_of(cell))
-        level([_queue_of(worker.cell) for worker in workers], items)
+        return by_arrival(items)
 
     def _share_by_key(self, workers: tuple[Worker, ...], items: list[Any]) -> None:
         shares: dict[Cell, list[Any]] = {}
@@ -430,12 +432,12 @@ class NodePoolCell(PoolCell):
 
     def _drain_when_handled(self) -> None:
         """Drain the workers once the pool's messages are handled. Until then, any worker may be
-        needed for those of another, and hosts may join.
+        needed for those of another, and hosts may join. One that cannot start is not waited for.
         """
         system = self.system
         if self._reason is not None:
             return
-        if self._queue or any(map(_has_pooled, self._places)):
+        if self._queue or any(_has_pooled(c) for c in self._places if c not in self._unable):
             context = system._context.copy()
             system.loop.call_later(IDLE_CHECK_S, self._drain_when_handled, context=context)
         elif self._members or self._removed:

@@ -293,6 +293,32 @@ async def test_a_host_that_cannot_start_workers_keeps_no_message(scene, strategy
     assert {type(failed.error) for failed in scene.failures} == {OSError}
 
 
+@simulated
+async def test_the_keys_of_a_worker_that_cannot_start_move_with_their_backlog(scene):
+    await scene.join("a", "broken")
+    await asyncio.sleep(5)
+    pool = scene.spawn(**BY_KEY)
+    for number in range(200):
+        pool.tell(number)
+        await asyncio.sleep(0.5 if number > 100 else 0)
+    await scene.accounts_for(range(200))
+    assert (by_host(), scene.letters) == ({"a": 200}, [])
+    assert_keys_in_order()
+
+
+@simulated
+async def test_a_broadcast_for_a_worker_that_cannot_start_does_not_hold_up_a_drain(scene):
+    await scene.join("a", "broken")
+    await asyncio.sleep(5)
+    pool = scene.spawn(routing="broadcast")
+    pool.tell(1)
+    pool.stop(drain=True)
+    await eventually(lambda: not pool.is_alive, within=120)
+    await asyncio.sleep(1)
+    assert by_host() == {"a": 2}
+    assert [letter.message for letter in scene.letters] == [1, 1]
+
+
 # --- losses ---
 
 
