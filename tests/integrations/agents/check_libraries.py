@@ -12,10 +12,10 @@ import durable_langgraph
 import durable_openai
 import pytest
 from agents.testing import ModelStep, ScriptedModel, assistant_message, function_call
-from langchain_core.messages import AIMessage
+from langchain_core.messages import AIMessage, HumanMessage, RemoveMessage
 from langgraph.graph import START, MessagesState, StateGraph
 from langgraph.prebuilt import ToolNode, tools_condition
-from langgraph.types import interrupt
+from langgraph.types import Command, interrupt
 from pydantic_ai import (
     Agent,
     BinaryContent,
@@ -267,3 +267,60 @@ def test_the_usage_of_agents_that_tools_run_counts_once_also_after_a_replay():
     assert expected.requests == 4
     assert len(seen) > 1
     assert seen == [expected] * len(seen)
+
+
+def graph_of(*nodes):
+    builder = StateGraph(MessagesState).add_sequence([(f"n{at}", n) for at, n in enumerate(nodes)])
+    return builder.add_edge(START, "n0")
+
+
+def greet(state):
+    calls["greet"] += 1
+    return {"messages": [AIMessage("hello")]}
+
+
+def remove_first(state):
+    return {"messages": [RemoveMessage(state["messages"][0].id)]}
+
+
+def replace_first(state):
+    return {"messages": [HumanMessage("hidden", id=state["messages"][0].id)]}
+
+
+def ask(state):
+    return {"messages": [interrupt("go on?")]}
+
+
+def leave(state):
+    return Command(graph=Command.PARENT, update={"messages": ["left"]})
+
+
+@pytest.mark.parametrize(
+    ("nodes", "expected"),
+    [
+        ([greet, remove_first], ["hello"]),
+        ([greet, replace_first], ["hidden", "hello"]),
+        ([greet, lambda state: state], ["hi", "hello"]),
+        ([graph_of(greet, ask).compile()], ["hi", "hello", "yes"]),
+        ([graph_of(leave).compile(), greet], ["hi", "left", "hello"]),
+    ],
+)
+def test_a_replay_of_a_graph_has_the_same_messages_and_repeats_no_node(nodes, expected):
+    builder, seen = graph_of(*nodes), []
+    durable_langgraph.record_nodes(builder)
+    calls.clear()
+
+    @flow(durable=True)
+    async def job():
+        state = await durable_langgraph.run_graph(builder, {"messages": ["hi"]})
+        seen.append([each.content for each in state["messages"]])
+        await flows.sleep("1d")
+
+    with testing.TestEngine([job]) as engine:
+        handle = engine.submit(job)
+        engine.advance("1h")
+        engine.send_event(handle.id, "resume", "yes")
+        handle.result()
+    assert len(seen) > 1
+    assert seen == [expected] * len(seen)
+    assert calls == {"greet": 1}
