@@ -66,6 +66,7 @@ class ProtoLock:
         self._before = self._read()
         self._after = self._before.model_copy(deep=True)
         self._former: dict[str, str | None] = {}  # the name in the file of each numbered message
+        self._merged: list[tuple[str, str]] = []  # a message, and another one that it replaces
 
     def _error(self, reason: str) -> ConfigError:
         return ConfigError(f"proto lock {str(self._path)!r}: {reason}")
@@ -103,16 +104,22 @@ class ProtoLock:
                 raise self._error(f"flow {method.name} cannot become {kind}: give it a new name")
             self._after.methods[method.name] = kind
             for name in (f"{method.name}Request", f"{method.name}Reply"):
-                self._number(
-                    name, name if name in self._before.messages else None, messages, prefix
-                )
+                self._number(name, None, messages, prefix)
+        for name, second in self._merged:  # it grows meanwhile
+            self._merge(name, second)
+        self._keep_displaced()
+        for name in self._former:
+            del messages[name].reserved_range[:]
+            for entry in self._after.messages[name]:
+                if entry.removed:
+                    messages[name].reserved_range.add(start=entry.number, end=entry.number + 1)
 
     def _number(self, name: str, former: str | None, messages: dict[str, Any], prefix: str) -> None:
         """Number a message like the one that was in its place, and then the messages within it."""
         if name in self._former:
-            self._check_same(name, self._former[name], former)
+            self._note_merge(name, former)
             return
-        self._former[name] = former
+        former = self._former[name] = former or (name if name in self._before.messages else None)
         message = messages[name]
         known = (
             [] if former is None else [each.model_copy() for each in self._before.messages[former]]
@@ -126,17 +133,12 @@ class ProtoLock:
                 inner.append((target.removeprefix(prefix), entry.message or None))
             entry.message, field.number = target.removeprefix(prefix), entry.number
             current.append(entry.number)
-        del message.reserved_range[:]
         for entry in known:
             entry.removed = entry.number not in current
-            if entry.removed:
-                message.reserved_range.add(start=entry.number, end=entry.number + 1)
         self._after.messages[name] = known
         # Those that were there first: a new field may have the same class as an old one.
         for each, was in sorted(inner, key=lambda pair: pair[1] is None):
-            self._number(
-                each, was or (each if each in self._before.messages else None), messages, prefix
-            )
+            self._number(each, was, messages, prefix)
 
     def _entry_of(self, known: list[_Field], message: str, name: str, kind: str) -> _Field:
         """Return the entry of a field, which is added to `known` if the field is new."""
@@ -153,17 +155,44 @@ class ProtoLock:
         known.append(_Field(name=name, number=number, type=kind))
         return known[-1]
 
-    def _check_same(self, name: str, first: str | None, second: str | None) -> None:
-        """Reject one class in place of two whose numbers differ."""
-        if second is None or first == second:
-            return
-        now = {each.number: (each.name, each.type) for each in self._after.messages[name]}
-        for each in self._before.messages[second]:
-            if not each.removed and now.get(each.number) != (each.name, each.type):
+    def _note_merge(self, name: str, second: str | None) -> None:
+        if second and second != self._former[name] and (name, second) not in self._merged:
+            self._merged.append((name, second))
+
+    def _merge(self, name: str, second: str) -> None:
+        """Reject one class in place of two whose numbers differ, also in the messages within them.
+        It takes over the reserved numbers of both.
+        """
+        known = self._after.messages[name]
+        by_number = {each.number: each for each in known}
+        for old in self._before.messages[second]:
+            now = by_number.get(old.number)
+            if now is not None and (now.name, now.type) == (old.name, old.type):
+                if now.message and not now.removed:
+                    self._note_merge(now.message, old.message)
+            elif not old.removed or (now is not None and not now.removed):
+                way_out = "" if old.removed else ", or give the field a new name"
                 raise self._error(
-                    f"{name} has replaced {second}, in which {each.name} has the number"
-                    f" {each.number}: keep the two classes apart, or give the field a new name"
+                    f"{name} has replaced {second}, in which {old.name} has the number"
+                    f" {old.number}: keep the two classes apart{way_out}"
                 )
+            elif now is None:
+                known.append(old.model_copy())
+
+    def _keep_displaced(self) -> None:
+        """Keep the messages whose names other classes have taken, as a removed field may return."""
+        moved = {}
+        for name, former in self._former.items():
+            if former != name and name in self._before.messages:
+                other = f"{name}~"
+                while other in self._after.messages:
+                    other += "~"
+                moved[name] = other
+                self._after.messages[other] = [f.model_copy() for f in self._before.messages[name]]
+        for name, fields in self._after.messages.items():
+            for field in fields:
+                if field.removed or name not in self._former:
+                    field.message = moved.get(field.message, field.message)
 
     def save(self) -> None:
         """Write the file, if `number` has changed anything."""

@@ -63,6 +63,33 @@ def test_one_class_cannot_replace_two_whose_numbers_differ(lock) -> None:
         numbers(model(a=both, b=both), lock)
 
 
+def test_one_class_cannot_replace_two_whose_inner_numbers_differ(lock) -> None:
+    both = model("A", p=model("P", x=int, y=int))
+    numbers(model(a=both, b=model("B", p=model("Q", y=int, x=int))), lock)
+    with pytest.raises(ConfigError, match=r"P has replaced billReply\.Q"):
+        numbers(model(a=both, b=both), lock)
+
+
+def test_a_class_that_replaces_two_keeps_the_reserved_numbers_of_both(lock) -> None:
+    small, large = model("A", x=int), model("A", x=int, z=int)
+    numbers(model(a=small, b=model("B", x=int, y=int)), lock)
+    numbers(model(a=small, b=model("B", x=int)), lock)
+    with pytest.raises(ConfigError, match="y has the number 2"):
+        numbers(model(a=large, b=large), lock)
+    assert "reserved 2" in numbers(model(a=small, b=small), lock)
+    assert numbers(model(a=large, b=large), lock)["z"] == 3
+
+
+def test_a_field_returns_with_its_inner_numbers_after_its_class_name_was_taken(lock) -> None:
+    numbers(model(a=model("A", x=int, y=int), b=model("B", y=int, x=int)), lock)
+    numbers(model(b=model("A", y=int, x=int)), lock)
+    settled = lock.read_bytes()
+    numbers(model(b=model("A", y=int, x=int)), lock)
+    assert lock.read_bytes() == settled
+    again = numbers(model(a=model("C", x=int, y=int)), lock)
+    assert (again["x"], again["y"]) == (1, 2)
+
+
 @pytest.mark.parametrize("changed", [str, list[int], int | str, model("Inner", x=int)])
 def test_a_changed_type_is_refused_and_leaves_the_file_unchanged(lock, changed) -> None:
     numbers(model(a=int), lock)
