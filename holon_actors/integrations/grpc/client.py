@@ -51,7 +51,8 @@ class GrpcClient(ClosedByBlock):
             from holon_actors.integrations.grpc.reflection import Service  # noqa: PLC0415  # an extra
         except ImportError as error:
             raise MissingExtra("grpc", "GrpcClient") from error
-        self._connect = partial(Service, address, service, credentials, [*(metadata or {}).items()])
+        pairs = [(key.lower(), value) for key, value in (metadata or {}).items()]  # as gRPC demands
+        self._connect = partial(Service, address, service, credentials, pairs)
         self._services: LoopStates[Service] = LoopStates(lambda each: each.channel.close())
 
     @property

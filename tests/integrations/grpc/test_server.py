@@ -282,3 +282,15 @@ async def test_tls_lets_in_who_has_a_certificate(tmp_path: Path) -> None:
         async with GrpcClient(server.address, credentials=stranger) as client:
             with pytest.raises(GrpcServerUnreachable):
                 await client.call("zeros", 1, timeout=30)
+
+
+async def test_the_keys_of_metadata_may_have_capitals() -> None:
+    def one() -> int:
+        return 1
+
+    token = "a-token-that-is-long-enough"
+    async with (
+        GrpcServer(flows=[one], tokens=[token]) as server,
+        GrpcClient(server.address, metadata={"Authorization": f"Bearer {token}"}) as client,
+    ):
+        assert await client.call("one") == 1
