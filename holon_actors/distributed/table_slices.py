@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Any
 
 from holon_actors.jobs import JobError
@@ -20,6 +21,8 @@ def library_of(data: Any) -> str | None:
 
 def sliced_table(table: Any, start: int, stop: int) -> Any:
     """Return rows by position."""
+    if library_of(table) == "polars":  # its brackets drop rows that have no columns
+        return table.slice(start, stop - start)
     if not hasattr(type(table), "iloc"):
         return table[start:stop]
     # Without the shallow copy, pandas 2 warns when a flow assigns a column.
@@ -55,28 +58,39 @@ def joined_tables(parts: Sequence[Any]) -> Any:
 def _join_pandas(pd: Any, parts: Sequence[Any]) -> Any:
     first = parts[0]
     if isinstance(first, pd.Index):
-        return first.append(list(parts[1:]))
+        first, *rest = _with_same_categories(pd, parts)
+        return first.append(rest)
     if not isinstance(first, pd.DataFrame | pd.Series):
         return _join_pandas(pd, [pd.Series(part) for part in parts]).array
     if any(part.ndim != first.ndim for part in parts):
         raise TypeError("DataFrame and Series")
+    indexes = _with_same_categories(pd, [part.index for part in parts])
+    parts = [part.copy(deep=False) for part in parts]
+    for part, index in zip(parts, indexes, strict=True):
+        part.index = index
     if first.ndim == 1:
         return pd.concat(_with_same_dtype(pd, parts))
-    if all(part.columns.equals(first.columns) for part in parts):
-        parts = _with_same_dtypes(pd, parts)
+    _align_dtypes(pd, parts)
     return pd.concat(parts, sort=False)
 
 
-def _with_same_dtypes(pd: Any, frames: Sequence[Any]) -> Sequence[Any]:
-    rows = [frame.dtypes.tolist() for frame in frames]
-    differing = [at for at, dtype in enumerate(rows[0]) if any(row[at] != dtype for row in rows)]
-    if differing:
-        frames = [frame.copy(deep=False) for frame in frames]
-    for at in differing:
-        columns = _with_same_dtype(pd, [frame.iloc[:, at] for frame in frames])
-        for frame, column in zip(frames, columns, strict=True):
-            frame.isetitem(at, column.array if column.dtype != object else column)
-    return frames
+def _with_same_categories(pd: Any, indexes: Sequence[Any]) -> Sequence[Any]:
+    are_categorical = all(isinstance(index, pd.CategoricalIndex) for index in indexes)
+    return _with_same_dtype(pd, indexes) if are_categorical else indexes
+
+
+def _align_dtypes(pd: Any, frames: Sequence[Any]) -> None:
+    """Give each column the same dtype in the frames that have it, in place."""
+    by_position = all(frame.columns.equals(frames[0].columns) for frame in frames)  # names repeat
+    places: dict[Any, list[tuple[Any, int, Any]]] = {}
+    for frame in frames:
+        for at, (name, dtype) in enumerate(frame.dtypes.items()):
+            places.setdefault(at if by_position else name, []).append((frame, at, dtype))
+    for found in places.values():
+        if any(dtype != found[0][2] for _, _, dtype in found):
+            columns = _with_same_dtype(pd, [frame.iloc[:, at] for frame, at, _ in found])
+            for (frame, at, _), column in zip(found, columns, strict=True):
+                frame.isetitem(at, column.array if column.dtype != object else column)
 
 
 def _with_same_dtype(pd: Any, columns: Sequence[Any]) -> Sequence[Any]:
@@ -88,11 +102,14 @@ def _with_same_dtype(pd: Any, columns: Sequence[Any]) -> Sequence[Any]:
     filled = [column for column in columns if column.notna().any()] or columns
     dtype = filled[0].dtype
     if all(isinstance(column.dtype, pd.CategoricalDtype) for column in filled):
-        categories = dtype.categories.append([each.dtype.categories for each in filled]).unique()
         if dtype.ordered and any(column.dtype != dtype for column in filled):
             return columns  # no order is known for all categories
-        if all(each.dtype.categories.is_monotonic_increasing for each in filled):
-            categories = categories.sort_values()  # as if they had been inferred from all rows
+        known: list[Any] = [getattr(each.dtype, "categories", ()) for each in columns]
+        known = [each for each in known if len(each) and not dtype.ordered] or [dtype.categories]
+        categories = known[0].append(known[1:]).unique()
+        if all(each.is_monotonic_increasing for each in known):
+            with suppress(TypeError):  # numbers and strings have no order
+                categories = categories.sort_values()  # as if they had been inferred from all rows
         dtype = pd.CategoricalDtype(categories, dtype.ordered)
     elif any(column.dtype != dtype for column in filled):
         return columns
@@ -105,18 +122,43 @@ def _join_polars(pl: Any, parts: Sequence[Any]) -> Any:
     if all(isinstance(part, pl.Series) for part in parts):
         return _join_polars(pl, [part.to_frame() for part in parts]).to_series()
     schemas = [part.schema for part in parts]
+    if not any(schemas):  # `concat` drops rows that have no columns
+        return pl.DataFrame(height=sum(map(len, parts)))
     for name in schemas[0]:
-        dtypes = {schema.get(name, pl.Null) for schema in schemas} - {pl.Null}
-        if len(dtypes) > 1 and pl.String in dtypes:  # polars would convert the others to strings
-            raise TypeError(f"column {name!r} has the types {', '.join(sorted(map(str, dtypes)))}")
+        _check_polars_types(pl, name, {schema.get(name, pl.Null) for schema in schemas})
     return pl.concat(parts, how="vertical_relaxed")
+
+
+def _check_polars_types(pl: Any, name: str, dtypes: set[Any]) -> None:
+    """Raise `TypeError` where polars would make strings of numbers, or numbers of times."""
+    dtypes = dtypes - {pl.Null}
+    if len(dtypes) < 2:
+        return
+    bases = {dtype.base_type() for dtype in dtypes}
+    if bases <= {pl.List, pl.Array}:
+        _check_polars_types(pl, name, {dtype.inner for dtype in dtypes})
+    elif bases == {pl.Struct}:
+        structs = [dtype.to_schema() for dtype in dtypes]
+        for field in sorted(set().union(*structs)):
+            inner = {struct.get(field, pl.Null) for struct in structs}
+            _check_polars_types(pl, f"{name}.{field}", inner)
+    elif not (
+        len(bases) == 1
+        or bases in ({pl.Date, pl.Datetime}, {pl.Categorical, pl.Enum})
+        or all(base.is_numeric() for base in bases - {pl.Boolean})
+    ):
+        raise TypeError(f"column {name!r} has the types {', '.join(sorted(map(str, dtypes)))}")
 
 
 def _join_pyarrow(pa: Any, parts: Sequence[Any]) -> Any:
     first = parts[0]
     is_column = isinstance(first, pa.Array | pa.ChunkedArray)
     tables = [pa.table({"values": part} if is_column else part) for part in parts]
-    table = pa.concat_tables(tables, promote_options="permissive")
+    if not any(each.num_columns for each in tables):  # `concat_tables` drops such rows
+        return type(first).from_pydict({"rows": pa.nulls(sum(map(len, parts)))}).select([])
+    are_alike = all(each.schema == tables[0].schema for each in tables)
+    # Promotion rejects repeated column names.
+    table = pa.concat_tables(tables, promote_options="none" if are_alike else "permissive")
     if isinstance(first, pa.Table):
         return table
     if isinstance(first, pa.ChunkedArray):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import datetime as dt
 from typing import Any
 
 import numpy as np
@@ -69,6 +70,50 @@ def test_a_slice_of_nulls_takes_the_type_of_the_others_but_numbers_never_become_
     assert join([table({"a": [None]}), table({"a": [1]})]).equals(table({"a": [None, 1]}))
     with pytest.raises(JobError, match="cannot be concatenated"):
         join([table({"a": ["x"]}), table({"a": [1]})])
+
+
+@pytest.mark.parametrize("table", [pl.DataFrame, pa.table])
+@pytest.mark.parametrize(
+    ("one", "other"),
+    [([1], ["x"]), ({"x": 1}, {"x": "x"}), (dt.date(2026, 1, 1), 5), ([dt.timedelta(1)], [5])],
+)
+def test_nested_numbers_never_become_strings_and_times_never_numbers(
+    table: Any, one: Any, other: Any
+) -> None:
+    with pytest.raises(JobError, match="cannot be concatenated"):
+        join([table({"a": [one]}), table({"a": [other]})])
+
+
+@pytest.mark.parametrize("values", [[1, 0.5], [[], ["x"]], [{"x": None}, {"x": 1}]])
+def test_types_that_polars_infers_for_each_slice_are_widened(values: list[Any]) -> None:
+    assert join([pl.Series([value]) for value in values]).to_list() == values
+
+
+def test_categories_come_from_all_slices_whatever_their_values_and_other_columns() -> None:
+    parts = [
+        pd.DataFrame(
+            {"kind": pd.Categorical([value], [kind]), kind: 1}, pd.CategoricalIndex([kind])
+        )
+        for value, kind in [("b", "b"), (None, "c"), ("a", "a")]
+    ]
+    joined = join(parts)
+    assert joined["kind"].array.equals(pd.Categorical(["b", None, "a"], list("abc")))
+    pd.testing.assert_index_equal(joined.index, pd.CategoricalIndex(list("bca")))
+    assert list(parts[0].index.categories) == ["b"]
+    assert list(join([pd.Categorical(["a"]), pd.Categorical([1])])) == ["a", 1]
+
+
+@pytest.mark.parametrize("table", [pa.table, pa.record_batch])
+def test_an_arrow_table_may_repeat_a_column_name(table: Any) -> None:
+    whole = table([[1, 2], [3, 4]], names=["a", "a"])
+    assert join([whole[:1], whole[1:]]).equals(whole)
+
+
+@pytest.mark.parametrize(
+    "whole", [ARROW.select([]), ARROW.to_batches()[0].select([]), POLARS.drop("n", "kind")]
+)
+def test_rows_without_columns_are_kept(whole: Any) -> None:
+    assert join([sliced(whole, 0, 2), sliced(whole, 2, 5)]).shape == whole.shape
 
 
 def test_masked_arrays_keep_their_masks() -> None:
