@@ -319,9 +319,9 @@ class Swarm:
 def _weakened(switch: str, worst: Any, part: float) -> Any:
     """Return the value of a field with `part` of its worst effect."""
     match worst:
-        case bool() | int():
+        case _ if switch in ("disk_torn", "disk_full", "disk_lies"):
             return worst
-        case float():
+        case int() | float():
             return _rounded(worst / part if switch.endswith("every_s") else worst * part)
         case Constant(s):
             return Constant(_rounded(s * part))

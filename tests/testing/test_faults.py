@@ -93,6 +93,11 @@ def test_a_swarm_has_runs_with_and_runs_without_each_fault() -> None:
     assert every == {worst.crash_every_s * times for times in (1, 2, 4, 8, 16)}
 
 
+def test_a_swarm_weakens_whole_numbers_too() -> None:
+    for seed in range(30):
+        assert drawn(seed, crash_every_s=5, loss=1) == drawn(seed, crash_every_s=5.0, loss=1.0)
+
+
 def test_a_swarm_has_only_what_a_sound_program_bears_unless_asked() -> None:
     hard = {"disk_error", "disk_full", "disk_rot", "disk_lies"}
     for seed in range(100):
