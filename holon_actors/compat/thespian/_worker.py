@@ -149,8 +149,7 @@ class Worker(HolonActor):
             self.stop()  # no message reaches the instance any more
             return
         if error is not None:
-            details = "".join(traceback.format_exception(error))
-            self._order_with_error("failed", value, source, details, error=error)
+            self.failed(value, source, "".join(traceback.format_exception(error)), error)
         if exits:
             self._order("leave", value.isRecursive)
 
@@ -195,6 +194,9 @@ class Worker(HolonActor):
         if global_name:
             self._names[global_name] = child
         return child
+
+    def failed(self, message: Any, sender: ActorRef[Any], details: str, error: Exception) -> None:
+        self._order_with_error("failed", message, sender, details, error=error)
 
     def wake(self, delay: timedelta | float, payload: Any) -> None:
         self._order("wake", delay, payload)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import traceback
 from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
@@ -35,17 +36,25 @@ def initializing_messages(
             if vars(self).get("_initialized"):
                 return handle(self, msg, sender)
             kept = vars(self).setdefault("_before_init", [])
-            known = _store(self, initset, msg, sender)
-            if init_passthru or isinstance(msg, ActorSystemMessage):
+            if "_init_missing" not in vars(self):
+                self._init_missing = {name for name, *_ in initset if vars(self).get(name) is None}
+            arrived = _store(self, initset, msg, sender)
+            is_handled = init_passthru or isinstance(msg, ActorSystemMessage)
+            if is_handled:
                 handle(self, msg, sender)
-            elif not known:
-                kept.append((msg, sender))
-            if all(name in vars(self) for name, *_ in initset):
+            if self._init_missing <= arrived:
                 self._initialized = True
-                if initdone is not None:
-                    getattr(self, initdone)()
-                while kept:
-                    handle(self, *kept.pop(0))
+                try:
+                    if initdone is not None:
+                        getattr(self, initdone)()
+                except Exception:
+                    self._initialized = False  # it still waits for such a message
+                    raise
+            self._init_missing -= arrived
+            if not (is_handled or arrived):
+                kept.append((msg, sender))
+            while kept and not self._init_missing:
+                _handle_kept(self, handle, *kept.pop(0))
             return None
 
         cls.receiveMessage = receiveMessage  # type: ignore[method-assign]
@@ -54,13 +63,25 @@ def initializing_messages(
     return decorate
 
 
-def _store(actor: Any, initset: Sequence[Wanted], message: Any, sender: ActorAddress) -> bool:
-    """Set the attributes for a message. Returns whether there are any."""
-    known = False
+def _handle_kept(actor: Actor, handle: Callable[..., Any], msg: Any, sender: ActorAddress) -> None:
+    """Attempt a message twice, like any other. Its failure is not that of the current message."""
+    for is_retry in (False, True):
+        try:
+            handle(actor, msg, sender)
+        except Exception as error:  # noqa: BLE001  # the handler's
+            if is_retry:
+                actor._holon.failed(msg, sender, traceback.format_exc(), error)
+        else:
+            return
+
+
+def _store(actor: Any, initset: Sequence[Wanted], message: Any, sender: ActorAddress) -> set[str]:
+    """Set the attributes for a message, and return their names."""
+    names = set()
     for name, kind, *more in initset:
         if isinstance(message, kind):
-            known = True
+            names.add(name)
             setattr(actor, name, message)
             if more and more[0]:
                 setattr(actor, f"{name}_sender", sender)
-    return known
+    return names

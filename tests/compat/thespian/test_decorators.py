@@ -134,3 +134,35 @@ def test_an_actor_begins_when_it_has_the_messages_that_it_needs(simple: ActorSys
         assert simple.ask(actor, 3) == "ready: axe"
         assert simple.listen() == 0.5
         assert simple.ask(actor, 1.5) == 1.5
+
+
+@initializing_messages([("size", int)], initdone="ready")
+class Divider(Actor):
+    def __init__(self) -> None:
+        self.size: Any = None
+
+    def ready(self) -> None:
+        self.share = 1 / self.size
+
+    def receiveMessage(self, msg: Any, sender: ActorAddress) -> None:
+        if not isinstance(msg, ActorSystemMessage):
+            self.send(sender, self.share / msg)
+
+
+@pytest.mark.system
+def test_a_kept_message_that_fails_goes_back_and_the_others_are_handled(
+    either: ActorSystem,
+) -> None:
+    actor = either.createActor(Divider)
+    for message in (1.0, 0.0, 2.0, 2, 4.0):
+        either.tell(actor, message)
+    first, poison, *others = (either.listen(30) for _ in range(4))
+    assert (first, poison.poisonMessage, others) == (0.5, 0.0, [0.25, 0.125])
+
+
+def test_an_actor_whose_initdone_fails_returns_the_message_and_waits(simple: ActorSystem) -> None:
+    actor = simple.createActor(Divider)
+    assert simple.ask(actor, 1.0) is None
+    assert simple.ask(actor, 0).poisonMessage == 0
+    assert simple.ask(actor, 2.0) is None
+    assert [simple.ask(actor, 2), simple.listen(), simple.listen()] == [0.5, 0.25, None]
