@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from holon_actors import flow, flows
 from holon_actors.durable.claiming.plan import Rotation, next_spread
 from tests.durable.kit import simulated
@@ -118,3 +120,35 @@ async def test_engines_that_compete_start_jobs_by_priority(world):
     assert world.runs["high"] > 40 - 2 * ENGINES
     await world.until_ran("low", 40)
     assert world.runs == {"high": 40, "low": 40}
+
+
+@pytest.mark.parametrize("limit", [{"global_concurrency": 1}, {"global_rate": "2/s"}])
+@pytest.mark.parametrize("is_full_first", [True, False])
+@simulated
+async def test_full_engines_leave_a_global_limit_to_the_others(world, limit, is_full_first):
+    step, long = world.step("step", seconds=0.5, **limit), world.step("long", seconds=999)
+    await start_fleet(world, step, long, size=2, max_concurrency=1)
+    if is_full_first:
+        await world.client.submit_many("long", range(2))
+    jobs = await world.client.submit_many("step", range(8))
+    await asyncio.sleep(0.7)
+    await world.client.submit_many("long", range(2), priority=1)
+    await asyncio.sleep(3)
+    await world.start(step)
+    async with asyncio.timeout(15):
+        assert [await job for job in jobs] == [*range(8)]
+    assert world.runs["step"] == 8
+
+
+@pytest.mark.parametrize("key", [None, "a"])
+@simulated
+async def test_new_jobs_do_not_wait_for_the_last_version_while_it_shuts_down(world, key):
+    await start_fleet(world, world.step("step", version="1"), size=4)
+    (newest,) = await start_fleet(world, world.step("step", seconds=20, version="2"), size=1)
+    slow = await world.client.submit("step", 2)
+    await world.until_ran("step")
+    stopping = asyncio.create_task(world.stop(newest, 60))
+    async with asyncio.timeout(2):
+        assert await (await world.client.submit("step", 1, key=key)) == 1
+    await stopping
+    assert (await slow, world.runs["step"]) == (2, 2)

@@ -415,6 +415,12 @@ class HeldJobs:
             if limit is None:  # the engine learns it from a job
                 chosen += map(Chosen, ready[: min(capacity, 1)])
                 continue
+            leases = self._claimer.leases
+            version = None if flow is None else flow.meta.version
+            if limit.is_global and leases.peers.is_better_elsewhere(
+                leases.engine_id, first.flow, version
+            ):
+                continue
             reservation = Reservation(limit, first.priority, lane)
             # Behind jobs that wait in memory, a reservation only brings about the next poll.
             last = self._claimer.owned.get(self._early.get(lane, ""))
@@ -431,8 +437,7 @@ class HeldJobs:
                 self._early[lane] = ready[:early][-1].id
                 is_behind = True
             most = 1 if is_behind else limit.size
-            version = None if flow is None else flow.meta.version
-            hosts = self._claimer.leases.peers.hosts_of(first.flow, version)
+            hosts = leases.peers.hosts_of(first.flow, version)
             if not self._limits.is_served_by_others(limit, first.priority, hosts):
                 wanted[reservation] = min(len(ready) - early, most, capacity - early)
         return chosen, +wanted

@@ -350,6 +350,16 @@ class JobRun:
             step.hold_back()
         self.wake()
 
+    def leave_full_engine(self, held_by: str) -> None:
+        """Release the job if none of its steps runs, and another engine has a free slot."""
+        leases, head = self._services.leases, self.head
+        is_running = any(step.has_started for step in self.operations.steps.values())
+        is_within_limit = head.has_started and any(permit.release for permit in self.permits)
+        if is_running or is_within_limit or "release" not in self._possible:
+            return
+        if leases.peers.is_better_elsewhere(leases.engine_id, head.flow, self._flow.meta.version):
+            self.release(held_by)
+
     def release_now(self) -> None:
         """Stop the job's steps, and release it. Those that can be stopped get a moment to exit, or
         the next owner could undo a step that is still running.

@@ -534,6 +534,9 @@ class JobRunner:
         after `timeout_s`.
         """
         self.capacity.is_draining = True
+        if self.runs:
+            self.leases.capabilities[Peers.DRAINING] = True
+            self.leases.renew_soon()
         for run in tuple(self.runs.values()):
             run.release()
         if not await self._wait_empty(timeout_s):

@@ -180,6 +180,9 @@ class RunningJob(Protocol):
     def release(self, held_by: str | None = None) -> None:
         """Release the job when its steps in flight have finished, perhaps to wait for a limit."""
 
+    def leave_full_engine(self, held_by: str) -> None:
+        """Release the job if none of its steps runs, and another engine has a free slot."""
+
     def is_running(self, step: StepRun) -> bool:
         """Return whether an attempt of a step has not finished."""
 
@@ -400,7 +403,7 @@ class StepRun:
                 await self._hold_after_pacers(Permit(self._step.pacing_limit), own)
             self._note_needs_slot()
             run.wake()
-            self._release = await limits.take_slot(run.head)
+            self._release = await self._take_slot([*shared, *own])
             is_confirmed = await limits.confirm([*shared, *own])
             if not is_confirmed or self._services.capacity.suspended.holds_back(run.head):
                 run.release()  # so it takes all its slots again, in their order
@@ -421,6 +424,26 @@ class StepRun:
             self._free_slot()
             for permit in own:
                 permit.free_slot()
+
+    async def _take_slot(self, permits: list[Permit]) -> Release:
+        """Wait for a slot of the engine. Other engines may wait for the permits meanwhile."""
+        services = self._services
+        limit = next((each.limit for each in permits if each.limit.is_global), None)
+        timer: Cancellable | None = None
+
+        def check() -> None:
+            nonlocal timer
+            if limit is not None:
+                if timer is not None:
+                    self._run.leave_full_engine(limit.name)
+                timer = services.connection.call_later(PATIENCE_S, check, services.context)
+
+        check()
+        try:
+            return await services.steps.limits.take_slot(self._run.head)
+        finally:
+            if timer is not None:
+                timer.cancel()
 
     async def _outcome_of(self, execution: Execution[Any]) -> Any:
         try:

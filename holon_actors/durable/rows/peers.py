@@ -15,6 +15,7 @@ class Peers:
     RETENTION = "retention"  # in `Lease.capabilities`, in seconds; an engine of 0.3.0 has none
     FALLBACKS = "fallbacks"  # likewise: the flows that it runs while no engine has them registered
     FULL = "full"  # likewise: it had no free slot at its last renewal
+    DRAINING = "draining"  # likewise: it is shutting down, and takes no further job
 
     def __init__(self, leases: Iterable[Lease] = ()) -> None:
         self.leases = sorted(leases, key=lambda lease: (lease.started_at, lease.engine))
@@ -22,9 +23,11 @@ class Peers:
         self._versions: dict[str, list[str | None]] = {}
         self._engines: dict[str | None, list[str]] = {None: [e.engine for e in self.leases]}
         for lease in self.leases:
+            for name, _ in lease.flows:
+                self._engines.setdefault(name, []).append(lease.engine)
+        for lease in sorted(self.leases, key=lambda each: self.DRAINING not in each.capabilities):
             for name, version in lease.flows:
                 self._versions.setdefault(name, []).append(version)
-                self._engines.setdefault(name, []).append(lease.engine)
 
     @classmethod
     def of(cls, rows: Sequence[Row], now: float) -> Peers:
@@ -69,6 +72,11 @@ class Peers:
     def hosts_of(self, flow: str, version: str | None) -> list[str]:
         """Return the engines with a version of a flow, in the order in which they started."""
         return [each.engine for each in self.leases if [flow, version] in each.flows]
+
+    def is_better_elsewhere(self, engine: str, flow: str, version: str | None) -> bool:
+        """Return whether an engine is full, while another one with a version of a flow is not."""
+        full = {each.engine for each in self.leases if self.FULL in each.capabilities}
+        return engine in full and not full.issuperset(self.hosts_of(flow, version))
 
     def has_only(self, flow: str, version: str | None) -> bool:
         """Return whether no engine has another version of a flow."""
