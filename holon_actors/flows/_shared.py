@@ -94,20 +94,22 @@ class SharedRun:
         self._waiting = 0
         self._error: SharedError | None = None  # once the first caller has taken the error itself
 
-    async def wait(self) -> Any:
+    async def wait(self, on_leave: Callable[[], object] = lambda: None) -> Any:
         """Wait for the run. Returns its result or raises its error. On an engine the caller holds
-        no slot meanwhile, as the run has one of its own.
+        no slot meanwhile, as the run has one of its own. `on_leave` is called as soon as the
+        wait ends, before the caller waits for its slot again.
         """
         execution = current_execution.get()
         if execution is None:
-            return await self._wait()
-        return await execution.host.shared_runs.wait(execution, self._wait())
+            return await self._wait(on_leave)
+        return await execution.host.shared_runs.wait(execution, self._wait(on_leave))
 
-    async def _wait(self) -> Any:
+    async def _wait(self, on_leave: Callable[[], object]) -> Any:
         self._waiting += 1
         try:
             await asyncio.wait([self._task])
         finally:
+            on_leave()
             self._waiting -= 1
             if self._waiting == 0 and not self._task.done():
                 # First, so that no new caller joins the cancelled run. The run ends before this

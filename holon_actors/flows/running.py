@@ -44,7 +44,8 @@ NO_ORIGIN = Origin({})
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 # The `Execution` whose flow is running in this context. Flows know no engine, and use only
-# `execution.flow`, `execution.host.resources` and `execution.host.shared_runs`.
+# its `flow`, `deadline` and `withdrawn`,
+# and the `loop`, `resources` and `shared_runs` of its `host`.
 current_execution: ContextVar[Any] = ContextVar("holon_current_execution", default=None)
 
 current_caller: ContextVar[str | None] = ContextVar("holon_caller", default=None)

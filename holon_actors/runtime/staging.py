@@ -19,7 +19,9 @@ from typing import Any
 from holon_actors.flows import Flow, FlowMeta
 from holon_actors.flows.combinators.branching import ParallelBody, SplitBody
 from holon_actors.flows.combinators.items import MapBody
+from holon_actors.flows.combinators.pacing import ThrottleBody
 from holon_actors.flows.combinators.piping import PipeBody, SegmentBody
+from holon_actors.flows.combinators.sharing import RateLimitBody
 from holon_actors.flows.combinators.streams import started_in_thread
 from holon_actors.flows.combinators.timing import TimeoutBody
 from holon_actors.flows.flow import build
@@ -150,7 +152,14 @@ class Compiler:
         )
         path = child_path(site.path, part)
         at = replace(site, path=path, is_read=is_read, is_recovered=is_recovered)
-        call = self._stage(part.flow, at, awaited=parent.is_async)
+        body, limits = parent.body, self._limits_of(part.flow, at)
+        if isinstance(body, ThrottleBody | RateLimitBody) and limits:
+            # Calls that have had their turns would otherwise start together once permits are free.
+            call = self._stage(part.flow, replace(at, held=at.held | limits), awaited=True)
+            call = body.after_limit.asynchronous(Wiring(parent.label, [call]))
+            call = partial(self.hops.limited_async, in_order(limits), call)
+        else:
+            call = self._stage(part.flow, at, awaited=parent.is_async)
         return located(call, parent, part, is_async=parent.is_async)
 
     def _pipe(self, pipe: AnyFlow, pieces: list[Part], site: Site) -> Call:
@@ -169,13 +178,11 @@ class Compiler:
 
     def _stage(self, flow: AnyFlow, site: Site, *, awaited: bool) -> Call:
         """Return the callable of a node for its parent, which may run elsewhere."""
-        summary = summary_of(flow)
         wanted = place_of_whole(flow)
         if site.sync_in_threads and (wanted is not None or not flow.is_async):
             wanted, site = wanted or "thread", replace(site, sync_in_threads=False)
         place = wanted if self.has_threads else None
-        own = frozenset(() if flow.settings.limit is None else (flow.settings.limit,))
-        limits = (summary.limits if place == "process" else own) - site.held
+        limits = self._limits_of(flow, site)
         if place == "process":
             call = self._from(self._in_process(flow, site), awaited=awaited)
         else:
@@ -184,6 +191,12 @@ class Compiler:
             return call  # in a simulation: a sync call is never interrupted, so it runs alone
         limited = self.hops.limited_async if awaited else self.hops.limited
         return partial(limited, in_order(limits), call)
+
+    def _limits_of(self, flow: AnyFlow, site: Site) -> frozenset[Limit]:
+        """Return the limits for which a call has to wait before a node starts."""
+        if self.has_threads and place_of_whole(flow) == "process":
+            return summary_of(flow).limits - site.held
+        return frozenset(() if flow.settings.limit is None else (flow.settings.limit,)) - site.held
 
     def _in_process(self, flow: AnyFlow, site: Site) -> Hop:
         is_segment = isinstance(flow.body, SegmentBody)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
+import threading
 from contextvars import ContextVar
 from dataclasses import dataclass
 
@@ -277,3 +278,68 @@ async def test_a_batch_is_collected_in_the_engine_and_runs_in_a_process():
     async with Engine() as engine:
         ((pid, size),) = set(await asyncio.gather(*(engine.submit(batched, n) for n in range(8))))
     assert (pid != os.getpid(), size) == (True, 8)
+
+
+@virtual
+async def test_an_input_that_timed_out_is_left_out_of_its_batch_while_all_slots_are_taken():
+    seen = []
+
+    async def record(items):
+        seen.append(items)
+        return items
+
+    batched = flows.batch(record, 10, 5.0)
+    async with Engine(max_concurrency=1) as engine:
+        kept, left = engine.submit(batched, 1), engine.submit(batched.timeout(2.0), 2)
+        await asyncio.sleep(1)
+        await engine.execute(flow(asyncio.sleep), [10])
+        await asyncio.gather(kept, left, return_exceptions=True)
+    assert seen == [[1]]
+
+
+@virtual
+@pytest.mark.parametrize(
+    "paced",
+    [lambda f: flows.throttle(f, 1), lambda f: flows.rate_limit(f, "1/s")],
+    ids=["throttle", "rate_limit"],
+)
+async def test_paced_calls_keep_their_distance_after_they_have_waited_for_a_limit(paced):
+    starts = []
+
+    @flow(max_concurrency=1)
+    async def work(seconds):
+        starts.append(asyncio.get_running_loop().time())
+        await asyncio.sleep(seconds)
+
+    limited = paced(work)
+    async with Engine() as engine:
+        await asyncio.gather(*(engine.submit(limited, seconds) for seconds in (10, 0, 0, 0)))
+    assert [start - starts[0] for start in starts] == pytest.approx([0, 10, 11, 12])
+
+
+async def test_a_sync_memoize_does_not_share_the_cancellation_of_its_first_caller():
+    loop, started, joined = asyncio.get_running_loop(), asyncio.Event(), threading.Event()
+
+    @flow
+    async def child(value):
+        if not started.is_set():
+            started.set()
+            await loop.create_future()
+        return value
+
+    def parent(value):
+        return engine.submit_threadsafe(child, value).result()
+
+    def key(value):
+        if started.is_set():
+            joined.set()
+        return value
+
+    cached = flows.memoize(parent, key=key)
+    async with Engine() as engine:
+        first = engine.submit(cached, 1)
+        await started.wait()
+        second = engine.submit(cached, 1)
+        await asyncio.to_thread(joined.wait)
+        first.cancel()
+        assert await second == 1

@@ -32,7 +32,7 @@ from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, SyncFlow, SyncFunction, build
 from holon_actors.flows.inputs import Parameters, bind_input, read_parameters
 from holon_actors.flows.resources import OVERRIDES
-from holon_actors.flows.running import current_caller, current_step, shared_step
+from holon_actors.flows.running import current_caller, current_execution, current_step, shared_step
 from holon_actors.flows.stages import StageCancelled
 from holon_actors.typed_values.setting_checks import (
     check_integer,
@@ -59,6 +59,15 @@ class _Computation:
         self.owner = get_ident()
         self.value: Any = None
         self.error: SharedError | None = None
+
+
+def _has_given_up() -> bool:
+    """Return whether the running execution was cancelled, or has reached its deadline."""
+    execution = current_execution.get()
+    if execution is None:
+        return False
+    deadline = execution.deadline
+    return execution.withdrawn or (deadline is not None and deadline <= execution.host.loop.time())
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -161,7 +170,8 @@ class MemoizeBody(Body):
         except BaseException as error:
             from holon_actors.flows._shared import SharedError  # noqa: PLC0415  # loads asyncio
 
-            computation.error = SharedError(error)
+            # The run ends with its own caller, which is no failure for the others.
+            computation.error = SharedError(StageCancelled() if _has_given_up() else error)
             raise
         finally:
             if token is not None:

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextvars import Context, copy_context
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from math import inf
 from typing import TYPE_CHECKING, Any, ClassVar, Protocol, overload
@@ -132,10 +132,7 @@ class DebounceBody(PacedBody):
             # The input of the last caller is used even if that caller is cancelled.
             burst.callers[ticket] = burst.callers[None] = copy_context()
             assert burst.run is not None
-            try:
-                result = await burst.run.wait()
-            finally:
-                del burst.callers[ticket]
+            result = await burst.run.wait(partial(burst.callers.pop, ticket))
             was_taken, burst.is_taken = burst.is_taken, True
             return await call(burst.value()) if was_taken and is_read_once(result) else result
 
@@ -231,6 +228,11 @@ class ThrottleBody(PacedBody):
     entry: ClassVar[int | None] = 0
     outcome: ClassVar[int | None] = 0
     distance_s: float
+
+    @cached_property
+    def after_limit(self) -> Body:
+        """The same pace with a state of its own, for calls that have waited for a limit since."""
+        return replace(self)
 
     def new_state(self) -> Turns:
         """Return a state in which the next call may start at once."""
@@ -401,11 +403,8 @@ class BatchBody(PacedBody):
             elif limit is not None and current_execution.get() in batches.executions:
                 batches.lift_limit(batch)
             assert batch.run is not None
-            try:
-                return (await batch.run.wait())[ticket]
-            finally:
-                # If a caller is cancelled before the batch runs, its input is left out.
-                batch.inputs.pop(ticket, None)
+            # If a caller is cancelled while the batch is open, its input is left out.
+            return (await batch.run.wait(partial(batch.inputs.pop, ticket)))[ticket]
 
         return run
 
@@ -430,8 +429,9 @@ def batch(f: Callable[..., Any], size: int, delay: Duration) -> Any:
 
     `f` runs when `size` inputs have arrived, or `delay` seconds after the first input of the batch.
     Each caller gets the result for its own input; if `f` fails, every caller gets the error. The
-    input of a caller that is cancelled before the run is left out. Batches may overlap.
-    While `f` is at its `max_concurrency` with earlier batches, a batch keeps taking inputs.
+    input of a caller that is cancelled while its batch still takes inputs is left out. Batches may
+    overlap. While `f` is at its `max_concurrency` with earlier batches, a batch keeps taking
+    inputs.
 
     A call has the item type of `f`, so that `list[A] -> list[B]` gives `A -> B`, and an invalid
     input fails alone. `f` sees only the context values on which all its callers agree, and has the

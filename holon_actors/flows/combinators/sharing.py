@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Hashable
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, ClassVar, Protocol, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, Wiring
@@ -137,6 +138,11 @@ class RateLimitBody(PacedBody):
     burst_s: float = field(default=0.0)
     store: TurnStore | None = None
     name: str = ""  # in the store
+
+    @cached_property
+    def after_limit(self) -> Body:
+        """See `ThrottleBody.after_limit`. The store has counted these calls already."""
+        return replace(self, store=None)
 
     def new_state(self) -> Turns:
         """Return a state in which the next calls may start at once."""
