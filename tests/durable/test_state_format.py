@@ -151,6 +151,37 @@ def test_a_replaced_class_is_not_taken_for_another_one_with_the_same_fields():
         read(new, stored(old, value=[paid()]))
 
 
+@pytest.mark.parametrize("name", ["value", "earlier"])
+def test_an_upgrade_that_rebuilds_dicts_does_not_guess_among_classes_with_the_same_fields(name):
+    debit, credit = (make_dataclass(each, [("cents", int)]) for each in ("Debit", "Credit"))
+    hint = list[debit | credit]
+    old = kind(make_dataclass("State", [(name, hint, None)]))
+    data = stored(old, **{name: [debit(1), credit(2)]})
+
+    def upgraded(change):
+        return read(holding(hint, lambda state: {"value": [*map(change, state[name])]}), data).value
+
+    with pytest.raises(StateUnreadable, match="Debit and Credit have the same fields"):
+        upgraded(lambda each: {"cents": each["cents"] * 100})
+    assert upgraded(lambda each: each.update(cents=5) or each) == [debit(5), credit(5)]
+    assert upgraded(lambda each: credit(each["cents"] + 1)) == [credit(2), credit(3)]
+
+
+def test_an_upgrade_does_not_guess_the_class_of_an_object_whose_class_has_changed():
+    def hint(field_name):
+        debit, credit = (make_dataclass(each, [(field_name, int)]) for each in ("Out", "In"))
+        return list[debit | credit], credit
+
+    def upgrade(state):
+        state["value"][0]["cents"] = state["value"][0].pop("euros") * 100
+        return state
+
+    old, credit = hint("euros")
+    data = stored(holding(old), value=[credit(2)])
+    with pytest.raises(StateUnreadable, match="Out and In have the same fields"):
+        read(holding(hint("cents")[0], upgrade), data)
+
+
 def test_the_stored_format_does_not_change():
     data = (
         b"\x97\x01\xa1n\xce\x14Q\xda\xb1\x07\xa5value\xce,&\xe8t\xc4S\x01\x00\x81\x01\x94\xafhol"

@@ -14,8 +14,8 @@ from __future__ import annotations
 
 import dataclasses
 import re
-from collections import Counter, OrderedDict, defaultdict
-from collections.abc import Callable, Iterable
+from collections import Counter, OrderedDict, defaultdict, deque
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from enum import Enum
 from functools import cache
@@ -200,9 +200,14 @@ class EntityType:
         except CodecError as error:
             raise StateUnreadable(*entity, None, str(error)) from error
         known = {}
+        has_replaced_classes = fields is not old and any(
+            _has_classes(each[1]) for each in old.values() if each not in fields.values()
+        )
         for name in filter(fields.__contains__, self._hints):
             checksum, stored = fields.pop(name)
             value = self._field(entity, name, checksum, stored, is_upgraded=fields is not old)
+            if has_replaced_classes and checksum == _NO_HINT:
+                self._check_classes_known(entity, name, value, stored)
             if name in old and type(stored) is bytes and checksum == _NO_HINT:
                 plain = (_value(each, values.load_untyped) for each in (old[name][1], stored))
                 value = _with_untouched(value, *plain)
@@ -289,6 +294,20 @@ class EntityType:
             if is_member or (is_same and _has_fewer_classes(found, stored)):
                 raise StateUnreadable(*entity, name, str(failure)) from failure
         return _with_dict_classes(found, plain)
+
+    def _check_classes_known(self, entity: Name, name: str, found: Any, stored: Any) -> None:
+        """Raise if validation has had to choose a class for a dict that an upgrade has returned."""
+        given = None
+        with suppress(CodecError):
+            given = _value(stored, values.load_exact)
+        for pair in _alike_classes(self._hints[name]):
+            if _count_of(pair, found) > _count_of(pair, given):
+                reason = (
+                    f"{pair[0].__name__} and {pair[1].__name__} have the same fields, and the"
+                    " upgrade has returned a dict whose class is unknown: change the stored dict"
+                    " in place and keep its class's wire name, or return an object"
+                )
+                raise StateUnreadable(*entity, name, reason)
 
     def _validated(self, name: str, value: Any) -> Any:
         if name not in self._checks:
@@ -451,9 +470,34 @@ def _guessed_classes(hint: Any, found: Any, stored: Any) -> str | None:
     """Return the names of two classes of a union that have the same fields, if `found` has one of
     them. It was validated without its stored classes, so that one may be the wrong one.
     """
-    if type(stored) is not bytes or not values.classes_defined(stored):
+    if not _has_classes(stored):
         return None
     data = values.dump(found, any_class=True)
+    for first, cls in _alike_classes(hint):
+        if any(stored_name(each).encode() in data for each in (first, cls)):
+            return f"{first.__name__} and {cls.__name__}"
+    return None
+
+
+def _has_classes(stored: Any) -> bool:
+    return type(stored) is bytes and bool(values.classes_defined(stored))
+
+
+def _count_of(classes: tuple[type, ...], value: Any) -> int:
+    """Return the number of objects of these classes in a value, at any depth."""
+    if isinstance(value, list | tuple | set | frozenset | deque):
+        parts = [*value]
+    elif isinstance(value, dict):
+        parts = [*value, *value.values()]
+    else:
+        cls: Any = type(value)
+        fields = getattr(cls, "model_fields", None) or getattr(cls, "__dataclass_fields__", ())
+        parts = [*_parts_of(value, fields).values()]
+    return (type(value) in classes) + sum(_count_of(classes, part) for part in parts)
+
+
+def _alike_classes(hint: Any) -> Iterator[tuple[type, type]]:
+    """Yield the pairs of classes in a union that have the same fields, at any depth of a hint."""
     classes = hinted_classes([hint])
     pending = [hint, *(each for cls in classes for each in _field_hints(cls).values())]
     for each in pending:
@@ -464,9 +508,8 @@ def _guessed_classes(hint: Any, found: Any, stored: Any) -> str | None:
                 continue
             fields = frozenset((name, _text_of(h)) for name, h in _field_hints(cls).items())
             first = by_fields.setdefault(fields, cls)
-            if first is not cls and any(stored_name(c).encode() in data for c in (first, cls)):
-                return f"{first.__name__} and {cls.__name__}"
-    return None
+            if first is not cls:
+                yield first, cls
 
 
 def _lost(stored: Any, kept: Any) -> str | None:
