@@ -130,6 +130,15 @@ async def test_reminders_never_fire_early_and_only_once_after_an_outage(world):
 
 
 @simulated
+async def test_a_reminder_with_the_shortest_interval_is_committed(world):
+    account = await ada(world)
+    await account.ask(action(lambda self: self.remind("tick", "tick", every=5e-324)))
+    assert (await log_of(account, 2))[:2] == ["tick from ada"] * 2
+    await account.ask(action(lambda self: self.cancel_reminder("tick")))
+    assert rows(world, b"R") == []
+
+
+@simulated
 async def test_a_turn_starts_a_job_once_and_hears_of_its_end(world):
     double, broken = world.step("double", lambda n: 2 * n), world.step("broken", failures=1)
     account = await ada(world, double, broken)

@@ -205,8 +205,9 @@ class WriteBuffer:
         elif reminder.every_s is None:
             self._set_reminder(reminder.name, None)
         else:
-            intervals = floor((now - reminder.due) / reminder.every_s) + 1
-            due = reminder.due + max(intervals, 1) * reminder.every_s
+            step_s = max(reminder.every_s, 1e-6)  # less would not change a time, or would overflow
+            intervals = floor((now - reminder.due) / step_s) + 1
+            due = reminder.due + max(intervals, 1) * step_s
             later = Reminder(reminder.name, reminder.data, due, reminder.every_s, reminder.trace)
             self._set_reminder(reminder.name, later)
         if had_failed:  # its inbox markers are gone, and later messages may not all be handled now
