@@ -358,6 +358,7 @@ class KafkaSource:
         consumer = self._clients.consumer
         if self._unopened:
             await self._open_partitions()
+        await self._skip_markers()
         session.is_blocked = any(each.is_blocked for each in self._partitions.values())
         self._results.retry_held(tuple(self._partitions.values()), clock())
         full = self._full(session)
@@ -381,6 +382,17 @@ class KafkaSource:
             await self._measure_lag(session)
             self._lag_at = now + LAG_S
         return await self._next(session)
+
+    async def _skip_markers(self) -> None:
+        """Let the offset pass transaction markers and aborted records at the end of a partition.
+        Else the group would always lag, and its offset would be gone once retention deletes them.
+        """
+        consumer = self._clients.consumer
+        for name in self._partitions.keys() & consumer.assignment():
+            state = self._partitions[name]
+            # With a saved offset, the consumer has a position and does not wait for one.
+            if state.saved[0] >= 0 and not state.buffer and not state.is_leaving:
+                state.progress.skip_to(await consumer.position(name))
 
     async def _poll(self, wait_ms: int) -> Mapping[Any, list[Any]]:
         """Return new records. A partition that cannot be read holds up no other."""

@@ -258,3 +258,21 @@ async def test_a_runner_whose_topic_is_deleted_is_not_ready_until_it_is_back(
         await topics.make(name, partitions=1)
         await topics.fill(name, b"1")
         await until(lambda: ran and found.ready, within_s=60.0)
+
+
+@both_guarantees
+async def test_the_offset_passes_markers_and_aborted_records_at_the_end_of_a_partition(
+    topics: Topics, guarantee: str
+) -> None:
+    topic, output = await topics.new(1), await topics.new(1)
+    place = {"bootstrap_servers": topics.bootstrap, "transactional_id": topic}
+    async with running(AIOKafkaProducer(**place)) as producer:
+        async with producer.transaction():
+            await producer.send(topic, b"1")
+        await producer.begin_transaction()
+        await producer.send_and_wait(topic, b"2")
+        await producer.abort_transaction()
+    async with runner(topics, topic, output=output, guarantee=guarantee):
+        await topics.until_committed(topic, topic, 4)
+    assert await topics.committed(topic, topic) == 4
+    assert [each.value for each in await topics.read(output)] == [b'"x"']
