@@ -386,6 +386,14 @@ def _in_order(entries: Iterable[_Ranked], failures: _Failures) -> list[_Ranked]:
     return ordered
 
 
+def _highest(ranks: Iterable[Any]) -> Any:
+    """Return the rank for a marker that leaves after the items with these ranks."""
+    try:
+        return max(ranks, default=(-1, 0))
+    except Exception:  # noqa: BLE001  # not all keys compare with each other
+        return (1, 0)
+
+
 class PriorityQueue(QueueBase):
     """A heap ordered by rank. Arrival numbers keep equals in order and items out of comparisons.
 
@@ -461,16 +469,9 @@ class PriorityQueue(QueueBase):
                 rank: Any = (2, 0)
                 self._stage = 3
             else:
-                rank = self._highest()
+                rank = _highest(ranked.rank for ranked in self._heap)
             self._push(_Ranked(rank, self._arrivals, marker), failures)
         self._report_all(failures)
-
-    def _highest(self) -> Any:
-        """Return the rank of the present item that leaves last."""
-        try:
-            return max(self._heap).rank if self._heap else (-1, 0)
-        except Exception:  # noqa: BLE001  # not all keys compare with each other
-            return (1, 0)
 
     def _rank(self, item: Any, stage: int, failures: _Failures) -> tuple[int, Any]:
         # `tell` never raises, so an exception of the key function may not reach it.
@@ -500,12 +501,16 @@ class PriorityQueue(QueueBase):
 
     def extendleft(self, items: Iterable[Any]) -> None:
         # Items are given last first, as to a deque. Numbers below all others put them ahead of
-        # their equals.
+        # their equals. A marker has no key, and stays behind the items before it.
         failures: _Failures = []
-        ranks = [(self._rank(item, 0, failures), item) for item in items]
+        ranks: list[tuple[Any, Any]] = []
+        for item in reversed(list(items)):
+            before = (rank for rank, _ in ranks)
+            rank = _highest(before) if is_marker(item) else self._rank(item, 0, failures)
+            ranks.append((rank, item))
         with self._lock:
             first = min((ranked.arrival for ranked in self._heap), default=0)
-            for n, (rank, item) in enumerate(ranks, start=1):
+            for n, (rank, item) in enumerate(reversed(ranks), start=1):
                 self._push(_Ranked(rank, min(first, 0) - n, item), failures)
         self._report_all(failures)
 

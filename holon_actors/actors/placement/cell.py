@@ -13,6 +13,7 @@ from holon_actors.actors.kernel._running import is_of_holon
 from holon_actors.actors.kernel._shutdown_limit import shutdown_s
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.actor import Actor
+from holon_actors.actors.kernel.mailbox import is_pooled
 from holon_actors.actors.kernel.reasons import KILLED, STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Drained, Signal, Terminated
@@ -162,8 +163,20 @@ class RemoteCell(ForwardingCell):
             while True:
                 if self.stay is not None and self.stay.host.is_leaving:
                     await self.stay.wait_closed()  # it still has the unread messages
-                if await (self.stay or await self._open_stay()).start(cause):
-                    return
+                try:
+                    if await (self.stay or await self._open_stay()).start(cause):
+                        return
+                except Exception:
+                    await self._recall_pooled()
+                    raise
+
+    async def _recall_pooled(self) -> None:
+        """After a failed start, get back the messages that the pool may give to other workers."""
+        if (stay := self.stay) is not None:
+            window = stay.window
+            if any(map(is_pooled, (*window.in_flight.values(), *window.stashed.values()))):
+                await stay.wait_closed()
+                self.lose_instance()
 
     async def _open_stay(self) -> Stay:
         if self.pin is None:

@@ -99,6 +99,7 @@ class Guest:
         self._on_retired: Callable[[], None] | None = None
         self._has_pipes = False  # as last reported
         self._is_told_to_end = self._is_stopping = False
+        self._has_successor = False  # the actor continues in another stay
         self._is_released = False  # home no longer listens
         options = _spawn.Options(
             supervision=wire.unpacked_strategy(opening.supervision),
@@ -278,7 +279,8 @@ class Guest:
 
     # --- the end ---
 
-    def _on_stop(self, _: None) -> None:
+    def _on_stop(self, has_successor: bool | None) -> None:
+        self._has_successor = has_successor is True
         self._is_told_to_end = True
         _lifecycle.stop(self.cell, STOPPED)
 
@@ -307,7 +309,7 @@ class Guest:
         self.progressed()
         if not self._is_told_to_end:
             self._report(wire.STOPPING, self.cell.stop_reason == KILLED)
-        elif self._guests.is_leaving and not self._is_released:
+        elif (self._guests.is_leaving or self._has_successor) and not self._is_released:
             for envelope in self.cell.take_local_messages():
                 self._send_home(*envelope)
 

@@ -211,9 +211,9 @@ class Stay:
             await self._wait_within_limit()
 
     async def wait_closed(self) -> None:
-        """Wait until the stay has ended, on a host that shuts down."""
+        """Wait until the stay has ended, and its unread messages are back in the mailbox."""
         self._serial += 1
-        self.order(wire.STOP)
+        self.order(wire.STOP, value=True)
         await self._next_answer()
 
     def _next_answer(self) -> asyncio.Future[BaseException | None]:
