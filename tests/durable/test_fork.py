@@ -58,6 +58,24 @@ def test_a_fork_keeps_earlier_results_events_and_times_and_outlives_its_original
         assert [each.value for each in fork.stream()] == ["half"]
 
 
+def test_each_timer_of_asyncio_is_a_step_with_a_position_of_its_own():
+    @flow(durable=True)
+    async def job():
+        await asyncio.sleep(10)
+        await asyncio.sleep(20)
+        key = await second()
+        await asyncio.sleep(30)
+        return key
+
+    with TestEngine([job]) as engine:
+        old = engine.execute(job, id="a")
+        assert engine.fork("a", before=3, new_id="b").result() == old
+        assert engine.fork("b", before=1).result() != old
+        for job_id in "ab":
+            steps = engine.describe(job_id).steps
+            assert [round(each.finished_at - each.started_at) for each in steps] == [10, 20, 0, 30]
+
+
 def test_rejected_and_repeated_forks_store_nothing():
     with TestEngine([first]) as engine:
         old = engine.execute(first, id="a")

@@ -14,7 +14,7 @@ from holon_actors.durable.client.job_store import JobStore
 from holon_actors.durable.client.job_trees import children_of
 from holon_actors.durable.client.new_jobs import NewJob, SubmitOptions, check_id
 from holon_actors.durable.client.records import read_records
-from holon_actors.durable.client.reports import STEP_KINDS
+from holon_actors.durable.client.reports import STEP_KINDS, step_id
 from holon_actors.durable.client.saved_histories import read_history
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.replay import is_submission
@@ -102,7 +102,7 @@ def _start_of(job_id: str, records: Sequence[Record], before: str | int) -> Reco
         if record.loop in loops or _has_iterations(record):
             loops[record.seq] = loops.get(record.loop, record)
         if record.kind in STEP_KINDS:
-            steps.setdefault(record.key, record)
+            steps.setdefault(step_id(record), record)
             named.setdefault(record.name, loops.get(record.seq, record))
         elif _has_iterations(record):
             for name in (*(record.dropped_names or ()), *record.name.split("|")):
@@ -133,6 +133,7 @@ def _with_new_keys(kept: Sequence[Record], nonce: bytes) -> list[Record]:
     these. A step that is done keeps its key, so that a `retry` around it cannot repeat its effect.
     """
     done = {each.key for each in kept if each.kind == "step" and each.status == "done"}
+    done.add("")  # the timers of asyncio have no key
 
     def renewed(key: str) -> str:
         return key if key in done else blake2b(key.encode(), key=nonce, digest_size=16).hexdigest()

@@ -126,6 +126,11 @@ def unread_events_of(rows: Sequence[Row]) -> list[UnreadEvent]:
     ]
 
 
+def step_id(record: Record) -> str:
+    """Return what only the attempts of one step share. A timer of asyncio has no key."""
+    return record.key or str(record.seq)
+
+
 def steps_of(records: Sequence[Record]) -> list[StepInfo]:
     """Return the steps of a job in the order of their start. The attempts of a retry are one."""
     steps: dict[str, StepInfo] = {}
@@ -136,8 +141,8 @@ def steps_of(records: Sequence[Record]) -> list[StepInfo]:
             steps[failed[place]] = replace(steps[failed[place]], due_at=record.due)
         if record.kind not in STEP_KINDS:
             continue
-        earlier = steps.get(record.key)
-        steps[record.key] = StepInfo(
+        earlier = steps.get(step_id(record))
+        steps[step_id(record)] = StepInfo(
             name=record.name,
             kind=record.kind,
             status=record.status,
@@ -151,5 +156,5 @@ def steps_of(records: Sequence[Record]) -> list[StepInfo]:
             child=record.child,
         )
         if record.status == "failed":
-            failed[place] = record.key
+            failed[place] = step_id(record)
     return list(steps.values())
