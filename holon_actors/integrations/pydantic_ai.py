@@ -23,7 +23,7 @@ __all__ = ["HolonDurability"]
 
 _Options = Mapping[str, Any]
 
-_USAGE = "holon_usage_1"  # in the stored result of a tool
+_USAGE = "holon_usage_1"  # in the stored result or error of a tool
 _RUN_USAGE = TypeAdapter(RunUsage)
 
 _model_of_run: ContextVar[object] = ContextVar("holon_model_of_run", default=None)
@@ -141,9 +141,17 @@ class _Steps(durable_exec.JournalCallableOperationBackend[_Options | None]):
         key = [c.tool_call_id or _key_of(c.prompt) for c in contexts]
         tool_call = next((each for each in contexts if each.tool_call_id), None)
         step = body if tool_call is None else _with_usage(body, tool_call)
-        result = await flows.record(name, _with_options(step, config) if config else step, key=key)
-        if tool_call is not None and isinstance(result, dict) and _USAGE in result:
-            tool_call.usage.incr(_RUN_USAGE.validate_python(result[_USAGE]))
+        step = _with_options(step, config) if config else step
+        if tool_call is None:
+            return await flows.record(name, step, key=key)
+        usage = tool_call.usage
+        try:
+            result = await flows.record(name, step, key=key)
+        except Exception as error:
+            usage.incr(_RUN_USAGE.validate_python(vars(error).pop(_USAGE, {})))
+            raise
+        if isinstance(result, dict) and _USAGE in result:
+            usage.incr(_RUN_USAGE.validate_python(result[_USAGE]))
             return result["result"]
         return result
 
@@ -169,19 +177,32 @@ class _Waiter(durable_exec.ExternalEventWaiter):
 def _with_usage(
     body: Callable[[], Awaitable[object]], tool_call: RunContext[Any]
 ) -> Callable[[], Awaitable[object]]:
-    """Put what a tool adds to `ctx.usage` into its result, so that a replay adds it too."""
+    """Put what a tool's attempts add to `ctx.usage` into its result or error, so that a replay
+    adds it too.
+    """
     of_run = tool_call.usage
+    added = RunUsage()
 
-    async def call() -> object:
-        before = deepcopy(of_run)
+    async def attempt() -> object:
+        before = deepcopy(of_run) + added
         own = tool_call.usage = deepcopy(before)
         try:
-            result = await body()
+            return await body()
         finally:
             tool_call.usage = of_run
-        if own == before:
-            return result
-        return {"result": result, _USAGE: _RUN_USAGE.dump_python(own - before, mode="json")}
+            if own != before:
+                added.incr(own - before)
+
+    def stored() -> dict[str, object]:
+        return {} if added == RunUsage() else {_USAGE: _RUN_USAGE.dump_python(added, mode="json")}
+
+    async def call() -> object:
+        try:
+            result = await attempt()
+        except Exception as error:
+            vars(error).update(stored())
+            raise
+        return {"result": result, **usage} if (usage := stored()) else result
 
     return call
 

@@ -4,6 +4,7 @@ import asyncio
 import json
 import uuid
 from collections import Counter
+from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
 
@@ -22,6 +23,7 @@ from pydantic_ai import (
     ModelHTTPError,
     ModelResponse,
     RunContext,
+    RunUsage,
     TextPart,
     Tool,
 )
@@ -267,6 +269,31 @@ def test_the_usage_of_agents_that_tools_run_counts_once_also_after_a_replay():
     assert expected.requests == 4
     assert len(seen) > 1
     assert seen == [expected] * len(seen)
+
+
+@pytest.mark.parametrize(("failures", "requests"), [(1, 4), (2, 3)])
+def test_the_usage_of_a_tool_s_failed_attempts_counts(failures, requests):
+    inner = Agent("test", name="inner")
+
+    async def ask(ctx: RunContext) -> str:
+        await inner.run("one", usage=ctx.usage)
+        if current_call().attempt <= failures:
+            raise ConnectionError
+        return "found"
+
+    durability = HolonDurability(stream=False, tool_options={"retries": 1})
+    agent = Agent("test", name="a", tools=[ask], capabilities=[durability])
+
+    @flow(durable=True)
+    async def job():
+        usage = RunUsage()
+        with suppress(ConnectionError):
+            await agent.run("Hello", usage=usage)
+        await flows.sleep("1d")
+        return usage.requests
+
+    with testing.TestEngine([job]) as engine:
+        assert engine.execute(job) == requests
 
 
 def graph_of(*nodes):
