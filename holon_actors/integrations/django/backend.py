@@ -51,12 +51,11 @@ class Backend(BaseTaskBackend):
         queue = call["queue_name"]
         if not self.queues and open_driver() is not None and queue not in _all_queues():
             queue = base.DEFAULT_TASK_QUEUE_NAME  # no test engine can have every possible queue
-        job = jobs.submit(
-            task_flows.flow_name(task, queue),
-            call,
-            priority=call["priority"],
-            delay=0 if task.run_after is None else task.run_after.astimezone(UTC),
-        )
+        delay: Any = task.run_after or 0
+        if delay and delay.utcoffset() is None:
+            delay = delay.astimezone(UTC)
+        name = task_flows.flow_name(task, queue)
+        job = jobs.submit(name, call, priority=call["priority"], delay=delay)
         result = task_flows.result_of(task, job.id, call)
         module_of(task, "signals").task_enqueued.send(type(self), task_result=result)
         return result

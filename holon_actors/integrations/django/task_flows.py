@@ -205,9 +205,14 @@ def _as_json(value: Any) -> Any:
 
 
 def datetime_of(timestamp: float | None) -> datetime | None:
-    """Return a time as `timezone.now()` would."""
+    """Return a time as `timezone.now()` would, or the nearest one that `datetime` can hold."""
     zone = UTC if settings.USE_TZ else None
-    return None if timestamp is None else datetime.fromtimestamp(timestamp, zone)
+    if timestamp is None:
+        return None
+    try:
+        return datetime.fromtimestamp(timestamp, zone)
+    except (ValueError, OverflowError):  # as a float, `datetime.max` is in the year 10000
+        return (datetime.max if timestamp > 0 else datetime.min).replace(tzinfo=zone)
 
 
 def result_of(

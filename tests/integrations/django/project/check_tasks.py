@@ -2,7 +2,7 @@
 
 import asyncio
 import threading
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta, timezone
 
 import pytest
 from django.core.checks import run_checks
@@ -71,6 +71,15 @@ def test_a_task_that_raises_cancelled_error_fails_with_that_class(holon_engine):
     engine.fake(tasks.note, await_cancelled_task)
     result = finished(engine, tasks.note.enqueue("a"))
     assert [each.exception_class for each in result.errors + seen] == [asyncio.CancelledError] * 2
+
+
+@pytest.mark.parametrize("hours", [-5, 0, 9])
+@pytest.mark.parametrize(("time", "status"), [(datetime.min, "FAILED"), (datetime.max, "READY")])
+def test_run_after_may_be_the_first_or_the_last_datetime(time, status, hours, holon_engine):
+    run_after = time.replace(tzinfo=timezone(timedelta(hours=hours)))
+    result = finished(holon_engine(), tasks.fail.using(run_after=run_after).enqueue("raise"))
+    assert (result.status, result.attempts) == (status, int(status == "FAILED"))
+    assert abs(result.task.run_after - time.replace(tzinfo=UTC)) < timedelta(hours=10)
 
 
 def test_a_task_times_out(settings, holon_engine):
