@@ -49,13 +49,15 @@ class HeldLease:
     """A lease that is granted at the start of an `async with` block, kept alive by a task, and
     revoked at the end of the block.
 
-    `int(lease)` is its number, and raises `ConfigError` before the block.
+    `int(lease)` is its number, and raises `ConfigError` before the block. To enter it again
+    before the block has ended raises `ConfigError` too.
     """
 
     def __init__(self, store: Store, ttl: float) -> None:
         self._store = store
         self._ttl = ttl
         self._number = 0
+        self._in_use = False
         self._keeper: asyncio.Task[None] | None = None
         self._lost = asyncio.Event()
         self._revoked = False
@@ -90,12 +92,21 @@ class HeldLease:
         await self._lost.wait()
 
     async def __aenter__(self) -> Self:
+        if self._in_use:  # the first block's lease would no longer be renewed
+            raise ConfigError(
+                "this lock or lease is in use: call kv.lock(...) or kv.lease(...) for each block"
+            )
         loop = asyncio.get_running_loop()
         self._clock = precise_clock(loop)
         self._gone = self._revoked = False
         self._renewed_at = self._clock()
-        self._number = await self._store.propose(GrantLease(self._ttl))
-        await self._confirm()
+        self._in_use = True
+        try:
+            self._number = await self._store.propose(GrantLease(self._ttl))
+            await self._confirm()
+        except BaseException:
+            self._in_use = False
+            raise
         self._keeper = loop.create_task(self._keep())
         return self
 
@@ -105,6 +116,12 @@ class HeldLease:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
+        try:
+            await self._end()
+        finally:
+            self._in_use = False
+
+    async def _end(self) -> None:
         assert self._keeper is not None
         assert self._timer is not None
         # A group that does not respond must not keep the caller from acting on a loss in time.
@@ -181,7 +198,7 @@ class HeldLock:
     async def __aenter__(self) -> int:
         await self._lease.__aenter__()
         try:
-            self._token = await self._taken_in_time()
+            self._token = await self._taken()
         except BaseException as error:
             await self._lease.__aexit__(type(error), error, error.__traceback__)
             raise
@@ -211,26 +228,30 @@ class HeldLock:
         self._cancelled = holder
         holder.cancel()
 
-    async def _taken_in_time(self) -> int:
-        try:
-            async with asyncio.timeout(self._timeout_s) as limit:
-                return await self._taken()
-        except TimeoutError:
-            if limit.expired():
-                assert self._timeout_s is not None
-                raise LockBusy(self._name, self._timeout_s) from None
-            raise
-
     async def _taken(self) -> int:
         try:
             token: int | None = await self._store.propose(AcquireLock(self._name, int(self._lease)))
         except LeaseNotFound:
             raise LockLost(self._name, None) from None
-        while token == 0:
-            token = await self._asked()
+        if token == 0:
+            token = await self._wait_in_line()
         await self._lease._confirm()
         if token is None or self._lease.lost:
             raise LockLost(self._name, None)
+        return token
+
+    async def _wait_in_line(self) -> int | None:
+        """Only this wait has the time limit, so that a free lock is never called busy."""
+        token: int | None = 0
+        try:
+            async with asyncio.timeout(self._timeout_s) as limit:
+                while token == 0:
+                    token = await self._asked()
+        except TimeoutError:
+            if limit.expired():
+                assert self._timeout_s is not None
+                raise LockBusy(self._name, self._timeout_s) from None
+            raise
         return token
 
     async def _asked(self) -> int | None:

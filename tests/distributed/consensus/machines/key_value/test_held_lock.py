@@ -13,6 +13,7 @@ from holon_actors.distributed.consensus.machines.key_value import (
     LockLost,
     RevokeLease,
 )
+from holon_actors.errors import ConfigError
 
 
 def test_one_at_a_time_has_the_lock_in_the_order_of_asking(in_simulation):
@@ -157,5 +158,38 @@ def test_a_time_limit_of_the_group_s_is_not_taken_for_a_busy_lock(in_simulation)
         group.down = True
         with pytest.raises(NoLeader):
             await kv.lock("door", timeout=60.0).__aenter__()
+
+    in_simulation(scenario)
+
+
+def test_a_lock_without_time_to_wait_is_busy_only_if_it_is_held(in_simulation):
+    async def scenario(kv, _):
+        async with kv.lock("door", timeout=0) as token:
+            with pytest.raises(LockBusy):
+                await kv.lock("door", timeout=0).__aenter__()
+            held = await kv.read(GetLock("door"))
+            assert (held.token, held.waiting) == (token, [])
+
+    in_simulation(scenario)
+
+
+@pytest.mark.parametrize("kind", ["lock", "lease"])
+@pytest.mark.parametrize("delay_s", [0.0, 1.0])
+def test_a_lock_or_lease_serves_one_block_at_a_time(in_simulation, kind, delay_s):
+    async def scenario(kv, group):
+        shared = kv.lock("door", ttl=2.0) if kind == "lock" else kv.lease(2.0)
+
+        async def hold(after_s):
+            await asyncio.sleep(after_s)
+            async with shared:
+                await asyncio.sleep(5.0)
+
+        outcomes = await asyncio.gather(hold(0.0), hold(delay_s), return_exceptions=True)
+        assert {type(each) for each in outcomes} == {type(None), ConfigError}
+        group.down = True
+        with pytest.raises(NoLeader):
+            await hold(0.0)
+        group.down = False
+        await hold(0.0)
 
     in_simulation(scenario)
