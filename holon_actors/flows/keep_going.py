@@ -57,7 +57,7 @@ class KeepGoingBody(Body):
             try:
                 value = call(coerce_input(self.flow, item))
                 return {"value": list(value) if isgenerator(value) else value}
-            except Exception as error:  # noqa: BLE001  any failure is what it is for
+            except (Exception, SystemExit) as error:  # noqa: BLE001  any failure is what it is for
                 return failure(self.flow, item, error)
 
         return run
@@ -71,7 +71,7 @@ class KeepGoingBody(Body):
                 if isasyncgen(value):
                     return {"value": [each async for each in value]}
                 return {"value": list(value) if isgenerator(value) else value}
-            except Exception as error:  # noqa: BLE001  any failure is what it is for
+            except (Exception, SystemExit) as error:  # noqa: BLE001  any failure is what it is for
                 return failure(self.flow, item, error)
 
         return run

@@ -18,6 +18,7 @@ from holon_actors.distributed.client.open_job import OpenedJob
 from holon_actors.distributed.client.sources import snapshot
 from holon_actors.distributed.messages import HoldJob, OpenJob
 from holon_actors.flows import FlowInputError
+from holon_actors.flows.keep_going import keep_going
 from tests.distributed.kit import run_cluster, this_worker
 
 
@@ -261,3 +262,25 @@ def test_a_snapshot_keeps_what_a_generator_changes_in_any_container() -> None:
 
 def test_a_snapshot_does_not_turn_a_view_of_numbers_into_bytes() -> None:
     assert snapshot(np.arange(3).data).tolist() == [0, 1, 2]
+
+
+def test_an_item_that_exits_fails_alone_in_a_job_that_keeps_going():
+    @flow
+    def parse(number: int) -> int:
+        if number == 1:
+            raise SystemExit("bad row")
+        return number
+
+    @flow
+    async def fetch(number: int) -> int:
+        if number == 1:
+            raise SystemExit("bad row")
+        return number
+
+    async def scenario(sim, coordinator):
+        failed = {"input": "1", "type": "SystemExit", "message": "bad row"}
+        for each in (parse, fetch):
+            outcomes = await coordinator.execute(keep_going(each), [0, 1, 2], each=True)
+            assert outcomes == [{"value": 0}, failed, {"value": 2}]
+
+    run_cluster(scenario, [parse, fetch])
