@@ -19,6 +19,7 @@ from contextvars import Context, ContextVar
 from functools import cache
 from importlib import import_module
 from itertools import count
+from operator import methodcaller
 from typing import Any, ClassVar
 
 from holon_actors.interprocess.lazy_code import reduce_lazy_code
@@ -84,8 +85,8 @@ def _value_dumps(value: Any) -> bytes:
 
 @cache
 def code_pickler() -> Any:
-    """Return a subclass of cloudpickle's `Pickler` for context variables, lazy code and the global
-    random generators.
+    """Return a subclass of cloudpickle's `Pickler` for context variables, lazy code, the global
+    random generators and Arrow tables.
     """
     import dataclasses  # noqa: PLC0415  # slow to import
 
@@ -104,11 +105,20 @@ def code_pickler() -> Any:
             place = _GENERATORS.get(type(value).__module__)
             if place is not None and value is _imported(place):
                 return _imported, (place,)
+            if _is_arrow_without_columns(value):  # pyarrow would lose the number of rows
+                column = import_module("pyarrow").nulls(len(value))
+                return methodcaller("select", []), (value.append_column("", column),)
             if sys.version_info >= (3, 14):
                 return reduce_lazy_code(value, super().reducer_override)
             return super().reducer_override(value)
 
     return CodePickler
+
+
+def _is_arrow_without_columns(value: Any) -> bool:
+    kind = type(value)
+    is_table = kind.__module__ == "pyarrow.lib" and kind.__name__ in ("Table", "RecordBatch")
+    return is_table and not value.num_columns
 
 
 def _reduced(variable: ContextVar[Any]) -> tuple[Any, ...]:

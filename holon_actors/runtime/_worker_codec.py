@@ -57,8 +57,8 @@ CLOSE = WorkerRequest(0, None, None, None, None, None, 1, False, None, None, act
 
 
 class WorkerReply(NamedTuple):
-    """The outcome of a request. `kind` is "ok", "error", "memory", "cpu", "unpicklable" or
-    "unloadable".
+    """The outcome of a request. `kind` is "ok", "error", "memory", "cpu", "unpicklable",
+    "unloadable" (the flow) or "unloadable_input".
     """
 
     kind: str

@@ -90,7 +90,7 @@ class _Worker:
         self._reader = reader
         self._logs = logs
         self._flows: dict[int, Any] = {}
-        self._peak_at_start = _peak_bytes()
+        self._memory_at_start = 0, 0  # of a request with a limit; see `_memory_bytes`
         self._has_django = False
         self._runner: Any = None  # for async flows, made for the first one
         self._task: Any = None  # of the last async flow
@@ -145,19 +145,20 @@ class _Worker:
         if request.action == "close":
             error = resources.close()
             return WorkerReply("ok") if error is None else _failure("", error)
+        if request.memory_bytes is not None:
+            self._memory_at_start = _memory_bytes()
+        kind = "unloadable"
         try:
             common, flow = self._flow(request)
+            kind = "unloadable_input"
             value = unpack(request.value)
         except Terminated:
             raise
         except BaseException as error:  # noqa: BLE001  # sent to the engine
-            return _describe("unloadable", error)
+            return _describe(kind, error)
         if resources.begin_request(request.overrides, common):
             self._term.close_resources_first()
-        before = len(resources)
         reply = self._reply_of(flow, value, request)
-        if len(resources) > before:  # their memory does not count for later flows
-            self._peak_at_start = _peak_bytes()
         return reply._replace(resources=len(resources)) if len(resources) else reply
 
     def _reply_of(self, flow: Any, value: Any, request: WorkerRequest) -> WorkerReply:
@@ -180,8 +181,10 @@ class _Worker:
             reply = _success(result)
         if request.memory_bytes is not None:
             # The engine measures now and then, and may have missed a short peak.
-            used = _peak_bytes() - self._peak_at_start
-            if used > request.memory_bytes:
+            peak_before, resident_before = self._memory_at_start
+            peak, _ = _memory_bytes()
+            used = peak - resident_before
+            if peak > peak_before and used > request.memory_bytes:
                 reply = WorkerReply("memory", used)
         return reply._replace(spans=pickle.dumps(spans)) if spans else reply
 
@@ -203,7 +206,7 @@ class _Worker:
 
         set_up_worker(databases)
         self._has_django = True
-        self._peak_at_start = _peak_bytes()
+        self._memory_at_start = _memory_bytes()
 
     def _run(self, flow: Any, value: Any, request: WorkerRequest, spans: list[Any]) -> Any:
         if request.output:
@@ -257,15 +260,17 @@ def _limited(request: WorkerRequest) -> Iterator[None]:
     if request.cpu_time_s is None:
         yield
         return
+    end_s = time.process_time() + request.cpu_time_s
     try:
         signal.signal(signal.SIGXCPU, _cpu_time_up)
-        used = resource.getrusage(resource.RUSAGE_SELF)
         # The kernel counts whole seconds: round up, so that no flow ends early.
-        limit = int(used.ru_utime + used.ru_stime + request.cpu_time_s) + 1
-        _set_soft(resource.RLIMIT_CPU, limit)
+        _set_soft(resource.RLIMIT_CPU, int(end_s) + 1)
         yield
     finally:
         _set_soft(resource.RLIMIT_CPU, resource.RLIM_INFINITY)
+        # The flow may have ended before the signal, or have caught or wrapped its error.
+        if request.action == "run" and time.process_time() > end_s:
+            raise _CpuTimeUp
 
 
 def _set_soft(which: int, limit: int) -> None:
@@ -275,18 +280,17 @@ def _set_soft(which: int, limit: int) -> None:
     resource.setrlimit(which, (limit, hard))
 
 
-def _peak_bytes() -> int:
-    """Return the most memory that this process has used at a time, or 0 if the system does not
-    tell.
+def _memory_bytes() -> tuple[int, int]:
+    """Return the most memory that this process has used at a time, and what it uses now, or zeros
+    if the system does not tell.
     """
     try:
         with open("/proc/self/status", "rb") as status:  # noqa: PTH123  # pathlib is not loaded here
-            for line in status:
-                if line.startswith(b"VmHWM:"):
-                    return int(line.split()[1]) * 1024
-    except OSError:
-        pass  # no /proc: the engine measures from outside
-    return 0
+            lines = [line for line in status if line.startswith((b"VmHWM:", b"VmRSS:"))]
+        peak, resident = (int(line.split()[1]) * 1024 for line in lines)
+    except (OSError, ValueError):
+        return 0, 0  # no /proc: the engine measures from outside
+    return peak, resident
 
 
 def _cpu_time_up(number: int, stack: Any) -> None:

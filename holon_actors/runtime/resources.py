@@ -45,7 +45,8 @@ class ResourceLimits:
       `CpuTimeExceeded`.
     - The memory limit applies to resident memory, not to memory that is only reserved. An
       execution's memory is measured every 20 ms and when the flow finishes, so a flow can exceed
-      the limit briefly.
+      the limit briefly. So can its CPU time, by a few seconds. Processes that the flow starts do
+      not count.
     """
 
     cpu: float | None = None

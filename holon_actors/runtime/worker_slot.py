@@ -12,7 +12,6 @@ import logging
 import pickle
 import time
 from collections.abc import Callable
-from contextlib import suppress
 from contextvars import Context
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeAlias
@@ -279,7 +278,7 @@ class WorkerSlot:
     def _note_resources(
         self, worker: WorkerProcess, request: WorkerRequest, reply: WorkerReply
     ) -> None:
-        """The memory of resources and of Django does not count for later flows."""
+        """The memory of resources and of Django does not count as left by earlier flows."""
         has_set_up = request.action == "prepare" and request.django is not None
         if has_set_up or reply.resources > self._resources:
             self._rss_at_start = _rss(worker.pid)
@@ -306,10 +305,13 @@ class WorkerSlot:
         error = None
         try:
             if worker is not None and worker.is_ready and worker.is_idle and self._resources:
-                with suppress(WorkerDied, TimeoutError):
-                    async with asyncio.timeout(_CLOSE_S):
-                        reply = await worker.call(CLOSE)
-                    error = None if reply.kind == "ok" else _rebuilt("", worker.pid, reply)
+                async with asyncio.timeout(_CLOSE_S):
+                    reply = await worker.call(CLOSE)
+                error = None if reply.kind == "ok" else _rebuilt("", worker.pid, reply)
+        except WorkerDied:
+            _log.error("a worker process died before its resources were closed")
+        except TimeoutError:
+            _log.error("a worker process did not close its resources in %g s", _CLOSE_S)
         finally:
             await self.close()
         return error
@@ -338,10 +340,10 @@ class WorkerSlot:
             return await worker.call(request)
         call = self._loop.create_task(worker.call(request))
         try:
-            cpu_at_start = _cpu_s(worker.pid)
+            cpu_at_start, rss_at_start = _cpu_s(worker.pid), _rss(worker.pid)
             sample_s = _CPU_SAMPLE_S if request.memory_bytes is None else _MEMORY_SAMPLE_S
             while not (await asyncio.wait((call,), timeout=sample_s))[0]:
-                self._check_limits(worker, request, execution, cpu_at_start)
+                self._check_limits(worker, request, execution, cpu_at_start, rss_at_start)
         except EngineError:
             worker.kill()
             self._worker = None
@@ -358,10 +360,11 @@ class WorkerSlot:
         request: WorkerRequest,
         execution: Call,
         cpu_at_start: float,
+        rss_at_start: int,
     ) -> None:
         flow = execution.flow.meta.name
         if request.memory_bytes is not None:
-            used = _rss(worker.pid) - self._rss_at_start
+            used = _rss(worker.pid) - rss_at_start
             if used > request.memory_bytes:
                 raise MemoryLimitExceeded(flow, request.memory_bytes, used)
         if request.cpu_time_s is not None:
@@ -395,18 +398,19 @@ class WorkerSlot:
                 return False, MemoryLimitExceeded(flow, request.memory_bytes, reply.value)
             case "cpu":
                 assert request.cpu_time_s is not None
+                await self.close()  # its threads and tasks would go on, and count for the next flow
                 return False, CpuTimeExceeded(flow, request.cpu_time_s)
             case "unpicklable":
                 return False, UnpicklableResult(flow, reply.type_name, reply.message)
             case _:
-                worker.flows.unknown(request.flow_key)
                 reason = f"the worker cannot load it: {reply.type_name}: {reply.message}"
+                if reply.kind == "unloadable_input":
+                    return False, UnpicklableInput(flow, type(execution.value).__name__, reason)
+                worker.flows.unknown(request.flow_key)
                 return False, UnpicklableFlow(flow, type(execution.flow).__name__, reason)
 
     async def _retire_bloated(self, worker: WorkerProcess, limit_bytes: int) -> None:
-        """End the worker if earlier flows have left much memory in use, as it would count for the
-        next flow.
-        """
+        """End the worker if earlier flows have left much memory in use."""
         if _rss(worker.pid) - self._rss_at_start > limit_bytes / 2:
             await self.close()
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from typing import Any
 
 import pytest
@@ -64,3 +65,29 @@ async def test_memory_that_the_system_refuses_is_the_memory_limit_too() -> None:
     async with engine(resource_limits=ResourceLimits(memory="256MB")) as one:
         with pytest.raises(MemoryLimitExceeded):
             await one.execute(sample_flows.reserve, 2**60)
+
+
+@pytest.mark.parametrize("fails", [False, True])
+async def test_processor_time_counts_however_the_flow_ends(fails: bool) -> None:
+    @flow
+    def busy() -> None:
+        end = time.process_time() + 0.15
+        while time.process_time() < end:
+            pass
+        if fails:
+            raise ValueError
+
+    async with engine(resource_limits=ResourceLimits(cpu_time=0.1)) as one:
+        with pytest.raises(CpuTimeExceeded):
+            await one.execute(busy)
+        assert not one.stats().worker_pids  # so no thread of the flow goes on
+
+
+async def test_memory_that_an_earlier_flow_has_left_does_not_count() -> None:
+    @flow
+    def keep(size: int) -> None:
+        vars(time)["kept"] = b"x" * size
+
+    async with engine(resource_limits=ResourceLimits(memory="100MB")) as one:
+        await one.execute(keep, 25 * 10**6)
+        assert await one.execute(sample_flows.use_shortly, 85 * 10**6) == 85 * 10**6

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import random
 import signal
 import threading
@@ -14,7 +15,7 @@ from typing import Any
 import psutil
 import pytest
 
-from holon_actors.flows import flow, load_flow, needs
+from holon_actors.flows import flow, load_flow, needs, resource
 from holon_actors.interprocess.processes import framed
 from holon_actors.runtime import (
     Engine,
@@ -392,3 +393,39 @@ async def test_a_process_that_is_still_starting_is_reaped_before_its_engine_has_
         execution.cancel()
         await engine.shutdown(0.0)
         assert not any(process.is_running() for process in started)  # a zombie would count
+
+
+async def test_an_input_that_the_worker_cannot_load_is_an_error_of_the_input() -> None:
+    class Broken:
+        def __reduce__(self) -> Any:
+            return int, ("no number",)
+
+    async with engine() as one:
+        with pytest.raises(UnpicklableInput, match=r"input.*Broken.*no number"):
+            await one.execute(echo, Broken())
+        assert await one.execute(echo, 1) == 1
+
+
+async def test_an_arrow_table_without_columns_keeps_its_rows() -> None:
+    arrow = pytest.importorskip("pyarrow")
+    async with engine() as one:
+        for make in (arrow.table, arrow.record_batch):
+            sent = make({"a": [1, 2, 3]}, metadata={"k": "v"}).select([])
+            back = await one.execute(echo, sent)
+            assert (type(back), back.shape) == (type(sent), (3, 0))
+            assert back.schema.metadata == {b"k": b"v"}
+
+
+async def test_a_death_while_resources_close_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+    @resource
+    def fatal() -> Any:
+        yield 1
+        os._exit(5)
+
+    @flow
+    def use(*, value: int = needs(fatal)) -> int:
+        return value
+
+    async with engine() as one:
+        assert await one.execute(use) == 1
+    assert "died before its resources were closed" in caplog.text
