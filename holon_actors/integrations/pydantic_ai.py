@@ -8,7 +8,7 @@ from copy import deepcopy
 from datetime import timedelta
 from typing import Any
 
-from pydantic import TypeAdapter
+from pydantic import ConfigDict, TypeAdapter
 
 from holon_actors import flows
 from holon_actors.errors import MissingExtra
@@ -27,6 +27,23 @@ _USAGE = "holon_usage_1"  # in the stored result or error of a tool
 _RUN_USAGE = TypeAdapter(RunUsage)
 
 _model_of_run: ContextVar[object] = ContextVar("holon_model_of_run", default=None)
+
+
+class _Codec:
+    """Writes what the `JSON_CODEC` of pydantic-ai does, but keeps infinity and NaN."""
+
+    def __init__(self) -> None:
+        self._adapters: dict[Any, TypeAdapter[Any]] = {}
+
+    def dump(self, tp: Any, value: Any) -> Any:
+        if tp not in self._adapters:
+            # In a list, as the adapter of a dataclass takes no config.
+            config = ConfigDict(ser_json_inf_nan="constants")
+            self._adapters[tp] = TypeAdapter(list[tp], config=config)
+        return self._adapters[tp].dump_python([value], mode="json")[0]
+
+    def load(self, tp: Any, payload: Any) -> Any:
+        return durable_exec.JSON_CODEC.load(tp, payload)
 
 
 class HolonDurability(durable_exec.BaseDurabilityCapability[Any]):
@@ -49,7 +66,7 @@ class HolonDurability(durable_exec.BaseDurabilityCapability[Any]):
         engine_name="Holon",
         durable_unit_noun="step",
         durable_container_noun="job",
-        codec=durable_exec.JSON_CODEC,
+        codec=_Codec(),
         # Each step opens its own MCP session, as a job may leave memory between two steps.
         toolset_lifecycles={
             "function": "enter-always",

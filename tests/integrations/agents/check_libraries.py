@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import math
 import uuid
 from collections import Counter
 from contextlib import suppress
@@ -26,6 +27,7 @@ from pydantic_ai import (
     RunUsage,
     TextPart,
     Tool,
+    ToolReturn,
 )
 from pydantic_ai.capabilities import HandleDeferredToolCalls
 from pydantic_ai.mcp import MCPToolset
@@ -351,3 +353,21 @@ def test_a_replay_of_a_graph_has_the_same_messages_and_repeats_no_node(nodes, ex
     assert len(seen) > 1
     assert seen == [expected] * len(seen)
     assert calls == {"greet": 1}
+
+
+@pytest.mark.parametrize("value", [math.inf, [-math.inf, {"mean": math.nan}, None]])
+def test_infinity_and_nan_in_the_result_of_a_tool_are_kept(value):
+    def measure():
+        return ToolReturn(value, metadata=value)
+
+    agent = Agent("test", name="meter", tools=[measure], capabilities=[HolonDurability()])
+
+    @flow(durable=True)
+    async def job():
+        result = await agent.run("measure")
+        await flows.sleep("1d")
+        (part,) = result.all_messages()[2].parts
+        return repr([part.content, part.metadata])
+
+    with testing.TestEngine([job]) as engine:
+        assert engine.execute(job) == repr([value, value])
