@@ -95,7 +95,7 @@ async def read_files(request: Request, binding: Binding, files: ExitStack) -> An
     """
     content_type = request.headers.get("content-type", "")
     if is_multipart(content_type):
-        form = MultipartForm(content_type, binding.uploads, files)
+        form = MultipartForm(content_type, binding.file_fields, files)
         await request.pass_body(form.take)
         return form.fields(binding.form_schemas)
     name = binding.uploads[0]

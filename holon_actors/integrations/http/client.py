@@ -75,6 +75,7 @@ class _Request:
         self.target = quote(self.path)  # errors and spans show `path`, which has no arguments
         self.query: list[tuple[str, str]] = []
         self.body: bytes | None = None
+        self.content_type = "application/json"
         self.timeout_s = timeout_s
         self.ends_at = asyncio.get_running_loop().time() + timeout_s
         self.key = key
@@ -91,6 +92,8 @@ class _Request:
             self.query = _query_of(self.path, sent or {}, operation)
         elif sent is None and operation is not None:
             self.body = served_json(operation.body_for_none()).encode()
+        elif operation is not None and (file := operation.file_in(sent)) is not None:
+            self.body, self.content_type = file, "application/octet-stream"
         else:
             self.body = served_json(sent).encode()
 
@@ -98,7 +101,7 @@ class _Request:
         """Return whether only the server's schema tells how to send these JSON values."""
         if self.method in _WITHOUT_BODY:
             return has_unset(sent) or not all(map(_is_plain_text, (sent or {}).values()))
-        return sent is None or has_unset(sent)
+        return sent is None or has_unset(sent) or _may_be_file(sent)
 
     @property
     def left_s(self) -> float:
@@ -142,6 +145,12 @@ class _Request:
         if self.body is not None and sent.method != redirect.method:
             return redirect.status == 301 or (is_moved and redirect.status == 302)
         return is_moved and redirect.status != 303 and bool(self.query) and not sent.url.query
+
+
+def _may_be_file(sent: Any) -> bool:
+    """Return whether an input is bytes, or has them as an argument."""
+    values = sent.values() if isinstance(sent, dict) else sent if isinstance(sent, list) else [sent]
+    return bytes in map(type, values)
 
 
 def _is_plain_text(value: Any) -> bool:
@@ -264,8 +273,9 @@ class HttpClient(ClosedByBlock):
             if type(data) is not Args and _PATH_FIELD.search(request.path):
                 data = await self._with_path_fields(request, data)
             if type(data) is Args:
-                request.target, request.query, body = (await self._operation(request)).place(data)
-                request.take(body)
+                operation = await self._operation(request)
+                request.target, request.query, body = operation.place(data)
+                request.take(body, None if body is None else operation)
             elif data is not NO_INPUT:
                 await self._fill_plain(request, data)
         except FlowInputError as error:
@@ -410,7 +420,7 @@ class HttpClient(ClosedByBlock):
 
     async def _attempt(self, request: _Request) -> aiohttp.ClientResponse:
         """Return a response whose body is still to be read. Raises the problem that it has."""
-        headers = {"Content-Type": "application/json", "Request-Timeout": f"{request.left_s:.3f}"}
+        headers = {"Content-Type": request.content_type, "Request-Timeout": f"{request.left_s:.3f}"}
         headers["Prefer"] = f"wait={int(min(_WAIT_MAX_S, request.left_s / 2))}"
         if request.key is not None:
             headers["Idempotency-Key"] = f'"{request.key}"'

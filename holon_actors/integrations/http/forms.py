@@ -237,6 +237,13 @@ def _by_name(
     return FormFields((name, _one_or_all(values, arrays[name])) for name, values in lists.items())
 
 
+def is_file(schema: Mapping[str, Any]) -> bool:
+    """Return whether a schema is that of an `UploadFile`, also in a list or a union."""
+    inner = [*schema.get("anyOf", ()), schema.get("items")]
+    is_own = schema.get("contentMediaType") == BINARY and schema.get("format") == "binary"
+    return is_own or any(is_file(each) for each in inner if isinstance(each, dict))
+
+
 def _is_nullable(schema: Mapping[str, Any]) -> bool:
     return any(kind.get("type") == "null" for kind in schema.get("anyOf", ()))
 

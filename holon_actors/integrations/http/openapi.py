@@ -219,7 +219,7 @@ def _operation(endpoint: Endpoint, method: str) -> Schema:
         "parameters": [
             *(_parameter(binding, name, "path") for name in binding.in_path),
             *(_parameter(binding, name, "query") for name in in_query),
-            *(_HEADERS[:1] if method in ("GET", "HEAD") else _HEADERS),
+            *(_HEADERS[:1] if method in ("GET", "HEAD") or served.streams else _HEADERS),
             *([_PREFER] if is_durable(served.flow) else ()),
         ],
         "responses": _responses(endpoint),
@@ -262,7 +262,9 @@ def _request_body(endpoint: Endpoint) -> Schema | None:
             fields["properties"][name] = _without_null(fields["properties"][name])
         content = {"multipart/form-data": {"schema": fields}}
     elif binding.whole is not None:
-        content = {"application/json": {"schema": fields["properties"][binding.whole]}}
+        kinds = ["multipart/form-data"] if binding.file_fields else []
+        described = {"schema": fields["properties"][binding.whole]}
+        content = dict.fromkeys([*kinds, "application/json"], described)
     elif names or binding.is_named:
         content = {"application/json": {"schema": fields}}
     else:
@@ -344,7 +346,8 @@ def _parameter_schema(binding: Binding, name: str) -> Schema:
     schema = _generated(_InputSchema(), None if hint is Any else core_schema_of(hint), "validation")
     default = binding.defaults.get(name)
     is_simple = isinstance(default, str | int | float | Enum) and "$ref" not in schema
-    return schema | {"default": to_jsonable_python(default)} if is_simple else schema
+    shown = to_jsonable_python(default) if is_simple else None
+    return schema | {"default": shown} if is_simple and _is_json(shown) else schema
 
 
 def _generated(generator: GenerateJsonSchema, core_schema: Any, mode: Any) -> Schema:

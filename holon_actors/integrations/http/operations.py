@@ -16,7 +16,7 @@ from urllib.parse import quote, urlencode
 
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.inputs import NO_INPUT, Args, Parameters
-from holon_actors.integrations.http.forms import read_path, read_query, resolved
+from holon_actors.integrations.http.forms import is_file, read_path, read_query, resolved
 from holon_actors.integrations.http.messages import ContentError
 from holon_actors.serving.parameters import (
     arguments_for,
@@ -89,6 +89,8 @@ class Operation:
         self._definitions = definitions
         self._has_body = "requestBody" in described
         self._body = _schema_in(described.get("requestBody", {}))
+        kinds = described.get("requestBody", {}).get("content", {})
+        self._is_form = [*kinds] == ["multipart/form-data"]
         self._needs_body = described.get("requestBody", {}).get("required", False)
         self._own = described.get(PARAMETERS_KEY)
         self._whole: str | None = None  # the parameter that is the whole body
@@ -107,6 +109,24 @@ class Operation:
         has_names = self._own is not None and self._own["has_route"] and self._whole is None
         first = next(iter(self._body.get("properties", ())), None)
         return {first: None} if has_names and first is not None else None
+
+    def file_in(self, sent: Any) -> bytes | None:
+        """Return the content of an upload, if the JSON values of a body stand for one. The server
+        would take their JSON text for the file. Raises `FlowInputError` if there are further ones.
+        """
+        members = self._body.get("properties", {})
+        files = [name for name in members if self._is_form and is_file(members[name])]
+        if not files:
+            return None
+        named = sent if isinstance(sent, dict) else {files[0]: sent}
+        content = named.get(files[0])
+        if len(named) == 1 and content and isinstance(content, bytes | str):
+            return content.encode() if isinstance(content, str) else content
+        takes_fields = files[0] not in self._body.get("required", ()) and len(members) > 1
+        if (takes_fields and isinstance(sent, dict)) or named.keys().isdisjoint(files):
+            return None
+        reason = "HttpClient sends one file that is not empty, and no other field; post a form"
+        raise FlowInputError(self._path, files[0], reason)
 
     def query_for(self, name: str, value: Any) -> list[tuple[str, str]]:
         """Return the query for a field of a plain input. For None it is empty if the field takes no

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import gzip
 import hashlib
+import json
+import math
 import os
 import tempfile
 import tracemalloc
@@ -14,10 +16,18 @@ from typing import Any
 import aiohttp
 import httpx
 import pytest
+from pydantic import BaseModel
 
-from holon_actors import flow
+from holon_actors import Args, flow
 from holon_actors.integrations.grpc import GrpcClient, GrpcServer
-from holon_actors.integrations.http import FileResponse, HttpClient, HttpServer, Route, UploadFile
+from holon_actors.integrations.http import (
+    FileResponse,
+    HttpCallError,
+    HttpClient,
+    HttpServer,
+    Route,
+    UploadFile,
+)
 from tests.integrations.http.kit import serving
 from tests.support.waiting import until
 
@@ -259,3 +269,52 @@ async def test_a_compressed_upload_arrives_whole_or_is_rejected_quietly(caplog) 
         for damaged in (packed[:2_000], b"junk"):
             assert (await send("POST /files/x", data=damaged, headers=headers)).status == 400
     assert not caplog.text
+
+
+async def test_the_client_sends_the_content_of_a_file_and_not_its_json() -> None:
+    @flow(http="POST /hex")
+    def as_hex(file: UploadFile) -> str:
+        return file.read().hex()
+
+    async with HttpServer(flows=[as_hex, store]) as server, HttpClient(server.address) as client:
+        for data in (b"\xff\x00", {"file": b"\xff\x00"}, Args(b"\xff\x00")):
+            assert await client.call("/hex", data) == "ff00"
+        stored = await client.call("/files/{folder}", Args("x", "text"))
+        assert stored[4:] == [4, digest(b"text")]
+        with pytest.raises(HttpCallError, match="post a form"):
+            await client.call("/files/x", {"file": b"text", "note": "n"})
+
+
+class Letter(BaseModel):
+    title: str
+    pages: list[UploadFile]
+
+
+async def test_a_file_in_a_model_keeps_its_name() -> None:
+    @flow(http="POST /letters")
+    def post(letter: Letter) -> list[str]:
+        return [f"{page.filename}:{page.read().decode()}" for page in letter.pages]
+
+    def letter(text: bytes) -> bytes:
+        return form(('name="title"', b"t"), ('name="pages"; filename="a.txt"', text))
+
+    keyed = FORM | {"Idempotency-Key": "k"}
+    async with serving([post]) as send:
+        sent = [
+            await send("POST /letters", data=letter(b), headers=keyed) for b in (b"1", b"1", b"2")
+        ]
+        as_json = await send("POST /letters", json={"title": "t", "pages": ["1"]})
+        described = (await send("GET /openapi.json")).body["paths"]["/letters"]["post"]
+    assert [sent[0].body, sent[1].body, sent[2].status] == [["a.txt:1"], ["a.txt:1"], 422]
+    assert as_json.body == [":1"]
+    assert "multipart/form-data" in described["requestBody"]["content"]
+
+
+async def test_the_document_is_strict_json_and_offers_no_key_for_a_stream() -> None:
+    @flow(http="POST /lines")
+    def lines(file: UploadFile, *, limit: float = math.inf) -> Iterator[bytes]:
+        yield from file.file
+
+    async with serving([lines]) as send:
+        text = json.dumps((await send("GET /openapi.json")).body, allow_nan=False)
+    assert "Idempotency-Key" not in text
