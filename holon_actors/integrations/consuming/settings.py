@@ -82,6 +82,9 @@ class ConsumerSettings:
         level_of(priority)
         if format not in _FORMATS:
             raise ConfigError(f"format={format!r}: must be json, msgpack or bytes")
+        for name, target in (("output", output), ("dlq", letters)):
+            if target == "":
+                raise ConfigError(f"{owner}({name}=''): must be a name, or None for no {name}")
         made: Flow[Any, Any] = flow if isinstance(flow, Flow) else make_flow(flow)
         is_job = is_durable(made)
         if is_job and output is not None:

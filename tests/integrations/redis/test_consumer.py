@@ -432,6 +432,12 @@ def test_a_length_limit_that_cannot_be_used_is_rejected(options: dict[str, Any])
         consumer("redis://127.0.0.1:1", "in", **options)
 
 
+@pytest.mark.parametrize("name", ["output", "dlq"])
+def test_an_empty_name_of_a_stream_to_write_is_rejected(name: str) -> None:
+    with pytest.raises(ConfigError, match=f"{name}=''.*must be a name"):
+        consumer("redis://127.0.0.1:1", "in", **{name: ""})
+
+
 async def test_a_short_socket_timeout_does_not_end_the_wait_for_entries(
     client: Redis, redis_url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
