@@ -60,19 +60,19 @@ class RedisPubSub(ClosedByBlock):
 
     def __init__(self, *, url: str) -> None:
         self._client = connect(url, "RedisPubSub")
-        self._listening: dict[str, asyncio.Task[None]] = {}
+        self._listening: dict[str, tuple[asyncio.Task[None], asyncio.Future[None]]] = {}
 
     async def subscribe(self, channel: str, actor: ActorRef[Any]) -> None:
         """Send each new message of a channel to an actor, as a `ChannelMessage`. Raises the error
         of Redis if it rejects the subscription, and `ConfigError` if it rejects the login.
         """
         name = f"{channel}\0{actor.address}"
-        if name in self._listening:
-            return
-        loop = asyncio.get_running_loop()
-        subscribed = loop.create_future()
-        task = self._listening[name] = loop.create_task(self._listen(channel, actor, subscribed))
-        task.add_done_callback(lambda _: self._listening.pop(name, None))
+        if name not in self._listening:
+            subscribed = asyncio.get_running_loop().create_future()
+            task = asyncio.create_task(self._listen(channel, actor, subscribed))
+            task.add_done_callback(lambda _: self._listening.pop(name, None))
+            self._listening[name] = task, subscribed
+        task, subscribed = self._listening[name]  # an earlier call may not have its response yet
         await asyncio.wait([task, subscribed], return_when=asyncio.FIRST_COMPLETED)
         if task.done() and not task.cancelled():
             task.result()
@@ -142,7 +142,7 @@ class RedisPubSub(ClosedByBlock):
 
     async def close(self) -> None:
         """Cancel all subscriptions."""
-        await end_tasks(*self._listening.values())
+        await end_tasks(*(task for task, _ in self._listening.values()))
         await disconnect(self._client)
 
 

@@ -226,6 +226,15 @@ async def test_an_actor_that_subscribes_twice_hears_each_message_once(redis_url:
         assert await channels.publish("twice", 1) == 1
 
 
+async def test_a_repeated_subscription_waits_for_redis_like_the_first() -> None:
+    async with ActorSystem("radio") as system, RedisPubSub(url="redis://127.0.0.1:1") as channels:
+        listener = system.spawn(Listener, [])
+        for _ in range(2):
+            with pytest.raises(TimeoutError):
+                async with asyncio.timeout(0):
+                    await channels.subscribe("unreachable", listener)
+
+
 async def test_a_channel_that_may_not_be_read_is_an_error(redis_url: str, client: Redis) -> None:
     await client.acl_setuser("deaf", enabled=True, nopass=True, commands=["+@all"], channels=[])
     async with ActorSystem("radio") as system:
