@@ -55,6 +55,10 @@ class _Done:
     """A member has finished its work."""
 
 
+class _Leaving:
+    """A member exits between two pieces of work."""
+
+
 class _Manager:
     """Gives the messages for `actor` to the members of its troupe."""
 
@@ -69,9 +73,15 @@ class _Manager:
     def receive(self, message: Any, sender: ActorAddress) -> None:
         if isinstance(message, _Done):
             self._free(sender)
+        elif isinstance(message, _Leaving):
+            if sender in self._busy:  # with work that it will never see
+                self._waiting.appendleft(self._busy.pop(sender))
+            self._lose(sender)
         elif isinstance(message, PoisonMessage) and isinstance(message.poisonMessage, _Work):
             work = message.poisonMessage
-            self._actor.send(work.sender, PoisonMessage(work.message, message.details))
+            self._actor.send(
+                work.sender, PoisonMessage(work.message, message.details, message.error)
+            )
             self._free(sender)
         elif isinstance(message, ChildActorExited):
             self._lose(message.childAddress)
@@ -159,10 +169,18 @@ def troupe(max_count: int = 10, idle_count: int = 2) -> Callable[[C], C]:
             if isinstance(msg, _Work):
                 own["_troupe_manager"] = sender
                 own["_troupe_working"] = True
-                result = handle(self, msg.message, msg.sender)
+                try:
+                    result = handle(self, msg.message, msg.sender)
+                except Exception:  # it is attempted again, or the manager frees this member
+                    own["_troupe_working"] = own["troupe_work_in_progress"] = False
+                    raise
             elif "_troupe_manager" in own:
+                if isinstance(msg, ActorExitRequest) and not own["_troupe_working"]:
+                    self.send(own["_troupe_manager"], _Leaving())
                 result = handle(self, msg, sender)
-            elif "_troupe" in own or not isinstance(msg, ActorSystemMessage):
+            elif "_troupe" in own or not (
+                isinstance(msg, ActorSystemMessage) or sender == self.myAddress
+            ):
                 if "_troupe" not in own:
                     own["_troupe"] = _Manager(self, max_count, idle_count)
                 return own["_troupe"].receive(msg, sender)

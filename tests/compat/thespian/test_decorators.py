@@ -166,3 +166,55 @@ def test_an_actor_whose_initdone_fails_returns_the_message_and_waits(simple: Act
     assert simple.ask(actor, 0).poisonMessage == 0
     assert simple.ask(actor, 2.0) is None
     assert [simple.ask(actor, 2), simple.listen(), simple.listen()] == [0.5, 0.25, None]
+
+
+@troupe(max_count=1, idle_count=1)
+class Clumsy(ActorTypeDispatcher):
+    def receiveMsg_str(self, msg: str, sender: ActorAddress) -> None:
+        self.troupe_work_in_progress = True
+        raise ValueError(msg)
+
+    def receiveMsg_int(self, msg: int, sender: ActorAddress) -> None:
+        self.send(sender, msg)
+
+
+def test_work_that_has_failed_is_no_longer_in_progress(simple: ActorSystem) -> None:
+    clumsy = simple.createActor(Clumsy)
+    assert isinstance(simple.ask(clumsy, "oops").error, ValueError)
+    assert [simple.ask(clumsy, number) for number in range(3)] == [0, 1, 2]
+
+
+def test_a_message_of_the_constructor_makes_no_member_a_manager(simple: ActorSystem) -> None:
+    made = []
+
+    @troupe()
+    class Eager(ActorTypeDispatcher):
+        def __init__(self) -> None:
+            made.append(self)
+            if len(made) < 10:
+                self.send(self.myAddress, "prepare")
+
+        def receiveMsg_int(self, msg: int, sender: ActorAddress) -> None:
+            self.send(sender, msg)
+
+    assert simple.ask(simple.createActor(Eager), 1) == 1
+    assert len(made) == 2
+
+
+@troupe(max_count=1, idle_count=1)
+class Temp(ActorTypeDispatcher):
+    def receiveMsg_int(self, msg: int, sender: ActorAddress) -> None:
+        self.send(sender, msg)
+        self.send(self.myAddress, ActorExitRequest())
+
+
+@pytest.mark.system
+def test_work_does_not_fail_because_members_exit_before_they_get_it() -> None:
+    system = ActorSystem("multiprocTCPBase", transientUnique=True)
+    try:
+        temps = system.createActor(Temp)
+        for number in range(4):
+            system.tell(temps, number)
+        assert sorted((system.listen(50) for _ in range(4)), key=str) == [0, 1, 2, 3]
+    finally:
+        system.shutdown()
