@@ -12,6 +12,7 @@ import sys
 import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from types import FrameType
 from typing import Any
 
 from holon_actors.testing.errors import RealWorldRefused
@@ -78,9 +79,20 @@ def _is_expected(error: BaseException) -> bool:
     is_refusal = isinstance(error, RealWorldRefused)
     return any(
         each.argval == type(error).__name__
+        or _stands_for(type(error), each, frame)
         or (not is_refusal and (each.opname, each.argval) == ("LOAD_ATTR", "Exception"))
         for frame in frames
         if not frame.f_globals.get("__name__", "").startswith(("holon_actors.", "_pytest."))
         for each in dis.get_instructions(frame.f_code)
         if each.opname != "LOAD_CONST"
     )
+
+
+def _stands_for(kind: type, instruction: dis.Instruction, frame: FrameType) -> bool:
+    """Return True if it loads a global or an argument that is the class, or a tuple with it."""
+    code, value = frame.f_code, None
+    if instruction.opname == "LOAD_GLOBAL":
+        value = frame.f_globals.get(instruction.argval)
+    elif instruction.argval in (*code.co_varnames[: code.co_argcount], *code.co_freevars):
+        value = frame.f_locals.get(instruction.argval)
+    return any(each is kind for each in (value if type(value) is tuple else (value,)))
