@@ -19,7 +19,13 @@ from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.content import UNTYPED
 from holon_actors.integrations.http.binding import NO_BODY, Binding
 from holon_actors.integrations.http.conditions import READS, unmet_condition
-from holon_actors.integrations.http.content import JSON, Format, format_of, wanted_format
+from holon_actors.integrations.http.content import (
+    JSON,
+    JSON_STRING,
+    Format,
+    format_of,
+    wanted_format,
+)
 from holon_actors.integrations.http.downloads import download, from_stored, to_stored
 from holon_actors.integrations.http.events import event_stream
 from holon_actors.integrations.http.flow_headers import has_body, with_settings_of
@@ -102,6 +108,8 @@ async def read_files(request: Request, binding: Binding, files: ExitStack) -> An
     has_fields = bool(content_type) and format_of(content_type) is JSON
     if has_fields and name in binding.defaults and len(binding.in_body) > 1:
         return value_of(await request.read(), content_type, JSON, binding)
+    if content_type == JSON_STRING:
+        return FormFields({name: value_of(await request.read(), content_type, JSON, binding)})
     filename = filename_in(request.headers.get("content-disposition", ""))
     upload = UploadFile(filename=filename or "", content_type=content_type or BINARY)
     files.callback(upload.close)

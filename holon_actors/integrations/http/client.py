@@ -17,6 +17,7 @@ from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.inputs import NO_INPUT, Args
 from holon_actors.flows.route import METHODS
 from holon_actors.integrations.closing import ClosedByBlock
+from holon_actors.integrations.http.content import JSON_STRING
 from holon_actors.integrations.http.errors import (
     HttpCallError,
     HttpCallTimeout,
@@ -96,6 +97,8 @@ class _Request:
             self.body, self.content_type = file, "application/octet-stream"
         else:
             self.body = served_json(sent).encode()
+            if isinstance(sent, str):
+                self.content_type = JSON_STRING
 
     def depends_on_schema(self, sent: Any) -> bool:
         """Return whether only the server's schema tells how to send these JSON values."""

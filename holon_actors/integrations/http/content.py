@@ -12,6 +12,8 @@ __all__ = ["JSON", "MSGPACK", "Format", "format_of", "text_value", "wanted_forma
 
 # What a file is sent as. Its answer is JSON.
 _FILE = Format(JSON.content_type, BYTES.read, JSON.write)
+# From `HttpClient`. For an upload, the string is the content, and its JSON is not.
+JSON_STRING = "application/json; value=string"
 _FORMATS = {
     "": JSON,  # callers that say nothing send JSON
     "application/json": JSON,

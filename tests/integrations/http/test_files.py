@@ -279,6 +279,7 @@ async def test_the_client_sends_the_content_of_a_file_and_not_its_json() -> None
     async with HttpServer(flows=[as_hex, store]) as server, HttpClient(server.address) as client:
         for data in (b"\xff\x00", {"file": b"\xff\x00"}, Args(b"\xff\x00")):
             assert await client.call("/hex", data) == "ff00"
+        assert await client.call("/hex", "é") == "c3a9"
         stored = await client.call("/files/{folder}", Args("x", "text"))
         assert stored[4:] == [4, digest(b"text")]
         with pytest.raises(HttpCallError, match="post a form"):
