@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import dataclasses
+import typing
 from typing import Any
 
 import pytest
@@ -63,7 +64,7 @@ FIELDS = {
     "tuple[tuple[int, int, int], ...]": st.lists(st.tuples(NUMBERS, NUMBERS, NUMBERS)).map(tuple),
     "tuple[tuple[int, str], ...]": st.lists(st.tuples(NUMBERS, st.text(max_size=9))).map(tuple),
 }
-CLASSES = [getattr(core, name) for name in core.__all__ if name != "Message"]
+CLASSES = list(typing.get_args(core.Message))
 
 
 def messages(cls: type[Any]) -> st.SearchStrategy[Any]:
