@@ -15,7 +15,7 @@ from holon_actors.durable import Entity
 from holon_actors.durable.admin import plain_value
 from holon_actors.durable.codec import OutputCodec, values
 from holon_actors.durable.entities.states import EntityType, plain_state
-from holon_actors.durable.rows import Name
+from holon_actors.durable.rows import Name, pack, unpack
 from holon_actors.mesh.plain_results import without_classes
 from holon_actors.runtime.call_log import input_text
 from holon_actors.typed_values.results import ResultEncoder
@@ -149,4 +149,18 @@ def test_the_state_of_an_entity_is_shown_with_masks_and_loaded_whole() -> None:
     kind = EntityType(Session)
     data = kind.dump(Login(key="k3y"), {})
     assert plain_state(data) == {"name": "ada", "key": "*" * 10}
+    assert kind.load(Name(kind.name, "1"), data, kind.version).state == Login(key="k3y")
+
+
+def test_hiding_a_field_keeps_the_checksum_by_which_earlier_releases_skip_its_validation() -> None:
+    kind = EntityType(Session)
+    _, shown, _, _, hidden, _ = unpack(kind.dump(Login(key="k3y"), {}))
+    assert hidden == shown
+
+
+def test_a_field_with_a_negative_checksum_is_hidden_and_loaded() -> None:
+    kind = EntityType(Session)
+    _, checksum, *_ = unpack(kind.dump(Login(), {}))
+    data = pack("key", -checksum, "k3y")
+    assert plain_state(data) == {"key": "*" * 10}
     assert kind.load(Name(kind.name, "1"), data, kind.version).state == Login(key="k3y")

@@ -3,7 +3,8 @@
 A stored state is a row (see `layouts.pack`) with three items for each field: its name, a checksum
 of its type hint, and its value. A number, a string, a bool and None stand for themselves, and any
 other value is the bytes of `values.dump`. The name of the state's class is not stored. The checksum
-of a field that the class hides is negative.
+of a field that the class hides is a float, which 0.3.0 takes for the same checksum. A negative one
+is read as hidden too.
 
 A field is validated only if its hint or an upgrade has changed it, so the code that wrote a
 state can read it. A stored field is never dropped: an unknown one at the top is written back as it
@@ -51,7 +52,7 @@ _DICTS = frozenset({dict, defaultdict, Counter, OrderedDict})
 _UNSET = object()
 _NO_HINT = 0  # the checksum of a field that its next reader has to validate
 
-Fields = dict[str, tuple[int, Any]]  # by name: the checksum and the stored value
+Fields = dict[str, tuple[float, Any]]  # by name: the checksum and the stored value
 Digests = dict[str, bytes | None]  # by attribute; None for one without content, such as a lock
 
 
@@ -67,7 +68,7 @@ def plain_state(data: bytes) -> Any:
     infinities stay. Raises `CodecError`.
     """
     return {
-        name: MASK if checksum < 0 else _value(stored, values.load_for_operator)
+        name: MASK if _is_hidden(checksum) else _value(stored, values.load_for_operator)
         for name, (checksum, stored) in _fields_in(data).items()
     }
 
@@ -91,14 +92,14 @@ class EntityType:
         # A state of the model `Page[Item]` may be replaced by a `Page`.
         generic = getattr(self._state_class, "__pydantic_generic_metadata__", {})
         self._accepted = (self._state_class, generic.get("origin"))
-        self._checksums = {name: _checksum(hint) for name, hint in self._hints.items()}
+        self._checksums: dict[str, float] = {n: _checksum(hint) for n, hint in self._hints.items()}
         if hidden := hidden_fields(self._state_class):
             for name in {
                 *hidden.excluded,
                 *hidden.not_in_repr,
                 *hidden.serialized,
             } & self._hints.keys():
-                self._checksums[name] *= -1
+                self._checksums[name] = float(self._checksums[name])
         self._classes = {name: hinted_classes([hint]) for name, hint in self._hints.items()}
         self._checks: dict[str, Callable[[Any], Any]] = {}
         self._attributes = {*self._hints}  # and those that a constructor has derived from them
@@ -259,10 +260,10 @@ class EntityType:
         return upgraded
 
     def _field(
-        self, entity: Name, name: str, checksum: int, stored: Any, *, is_upgraded: bool
+        self, entity: Name, name: str, checksum: float, stored: Any, *, is_upgraded: bool
     ) -> Any:
         """Return the value of a field, with the stored classes or else with those of its hint."""
-        is_same = abs(checksum) == abs(self._checksums[name])
+        is_same = abs(checksum) == self._checksums[name]
         failure = None
         try:
             typed = _value(stored, values.load_exact)
@@ -374,6 +375,10 @@ def _parts_of(value: Any, fields: Iterable[Any] = ()) -> dict[Any, Any]:
 def _is_same(value: Any, other: Any) -> bool:
     first, second = _stored(value, any_class=True), _stored(other, any_class=True)
     return type(first) is type(second) and first == second
+
+
+def _is_hidden(checksum: float) -> bool:
+    return type(checksum) is float or checksum < 0
 
 
 def _fields_in(data: bytes) -> Fields:
