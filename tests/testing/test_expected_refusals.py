@@ -37,3 +37,14 @@ def test_a_parameter_that_catches_everything_expects_no_refusal(kind: type[BaseE
 
     with pytest.raises(RealWorldRefused):
         Simulation().run(scenario)
+
+
+def test_a_refusal_may_be_expected_through_a_keyword_parameter_beside_another() -> None:
+    def check(*, kind: type[BaseException], text: str) -> None:
+        with pytest.raises(kind, match=text):
+            time.sleep(1)
+
+    async def scenario(sim: Simulation) -> None:
+        check(kind=EXPECTED[1], text="sleep")
+
+    Simulation().run(scenario)

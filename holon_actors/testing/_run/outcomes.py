@@ -90,9 +90,14 @@ def _is_expected(error: BaseException) -> bool:
 
 def _stands_for(kind: type, instruction: dis.Instruction, frame: FrameType) -> bool:
     """Return True if it loads a global or an argument that is the class, or a tuple with it."""
-    code, value = frame.f_code, None
+    code = frame.f_code
     if instruction.opname == "LOAD_GLOBAL":
-        value = frame.f_globals.get(instruction.argval)
-    elif instruction.argval in (*code.co_varnames[: code.co_argcount], *code.co_freevars):
-        value = frame.f_locals.get(instruction.argval)
-    return any(each is kind for each in (value if type(value) is tuple else (value,)))
+        loaded = [frame.f_globals.get(instruction.argval)]
+    else:  # from Python 3.13, one instruction may load two names
+        given = (*code.co_varnames[: code.co_argcount + code.co_kwonlyargcount], *code.co_freevars)
+        loaded = [frame.f_locals.get(name) for name in _items(instruction.argval) if name in given]
+    return any(each is kind for value in loaded for each in _items(value))
+
+
+def _items(value: Any) -> tuple[Any, ...]:
+    return value if type(value) is tuple else (value,)
