@@ -89,6 +89,22 @@ class ActorSystem(SystemBase):
     - `slow_handler`: a handler that blocks the event loop for more seconds is logged in a warning.
     - `max_actors`: limits the number of user actors, to guard against runaway spawning.
     - `rng`: the source of random decisions, such as jitter.
+
+    Example:
+        from holon_actors import Actor, ActorSystem
+
+        class Account(Actor):
+            def __init__(self, cents):
+                self.cents = cents
+
+            def receive(self, cents, sender):
+                self.cents += cents
+                return self.cents
+
+        async with ActorSystem("bank") as system:
+            account = system.spawn(Account, 100, name="ada")
+            account.tell(20)
+            assert await account.ask(3) == 123
     """
 
     def __init__(

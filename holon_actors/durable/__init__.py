@@ -1,7 +1,4 @@
-"""Durable flows and entities: jobs and actors whose progress and state are in a store.
-
-The names in `__all__` are public. Those imported with `as` are for `blocking` and the servers.
-"""
+"""Durable flows and entities: jobs and actors whose progress and state are in a store."""
 
 from typing import TYPE_CHECKING
 

@@ -73,6 +73,21 @@ class DurableEngine(ScheduleClient):
     its flows, and shares the work with all other engines of the store. An engine without flows and
     entities is only a client: it needs no `with`, and any thread may use it, also after a fork.
 
+    Example:
+        from holon_actors import DurableEngine, flow
+
+        @flow
+        async def charge(item: str) -> str:
+            return f"paid for {item}"
+
+        @flow(durable=True)
+        async def order(item: str) -> str:
+            return await charge(item)  # a step: its result is recorded
+
+        async with DurableEngine("shop.db", flows=[order]) as engine:
+            job = await engine.submit(order, "tea", id="order-1")
+            assert await job == "paid for tea"
+
     Args:
         store: the path of a SQLite file, "sqlite:///PATH", "postgresql://..." or ":memory:".
         flows: the flows that this engine runs jobs of. A name may have several versions.

@@ -53,9 +53,10 @@ class FlowOutputError(HolonError, ValueError):
 
 @wire_named("holon_actors.flows.errors.FlowTimeout")
 class FlowTimeout(HolonError, TimeoutError):
-    """A flow took longer than its `timeout` combinator allows.
+    """A flow took longer than `flows.timeout` or `@flow(timeout=...)` allows, or no event came
+    within the `timeout` of `flows.wait_for_event` or `flows.wait_for_any`.
 
-    Attributes: `flow` (its name) and `seconds` (the limit).
+    Attributes: `flow` (the name of the flow or wait) and `seconds` (the limit).
     """
 
     def __init__(self, flow: str, seconds: float) -> None:

@@ -70,6 +70,12 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
     """A function from `In` to `Out` that composes with `|` and the combinators.
 
     Flows are created by `flow(...)` and by the combinators, not by this constructor.
+
+    Example:
+        from holon_actors import flow, flows
+
+        lengths = flow(str.split) | flows.map(len)
+        assert lengths("green tea") == [5, 3]
     """
 
     body: Body

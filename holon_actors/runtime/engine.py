@@ -221,6 +221,12 @@ class Engine:
     submitted flows, or cancels them if the block raised an error. Each time, here and in the
     methods, is a number of seconds, a string such as "5s", or a `timedelta`.
 
+    Example:
+        from holon_actors import Engine, flow
+
+        async with Engine(max_concurrency=4) as engine:
+            assert await engine.execute(flow(str.upper), "tea", timeout="30s") == "TEA"
+
     Args:
         max_concurrency: the number of slots; each running flow occupies one.
         queue_size: the number of executions that may wait for a slot; further submissions are

@@ -39,6 +39,18 @@ class TestEngine(DrivenEngine):
     client. An exception that leaves its block gets the `timeline` as a note. `pytest.fail`
     and the like in a job, step or entity end the test, at the latest when the block ends.
 
+    Example:
+        from holon_actors import flow, flows
+        from holon_actors.testing import TestEngine
+
+        @flow(durable=True)
+        async def trial(user: str) -> str:
+            await flows.sleep("30d")  # the test does not wait
+            return f"{user} has to pay"
+
+        async with TestEngine([trial]) as engine:
+            assert await engine.execute(trial, "ada") == "ada has to pay"
+
     Args:
         flows, schedules, entities: as for `DurableEngine`. Without flows and entities, it has those
             of a Django project that uses Holon's app.

@@ -162,6 +162,16 @@ class Actor:
     When the actor restarts, or stops with its parent, its current handler and its last hook are
     each cancelled after 10 seconds. `stop()` waits for them. `class Uploader(Actor, shutdown=60)`
     sets a limit for all of these, and `math.inf` none.
+
+    Example:
+        from holon_actors import Actor, ActorSystem
+
+        class Greeter(Actor):
+            def receive(self, message, sender):
+                return f"Hello, {message}"  # the reply to an ask
+
+        async with ActorSystem("hotel") as system:
+            assert await system.spawn(Greeter).ask("Ada") == "Hello, Ada"
     """
 
     __slots__ = ("_cell",)

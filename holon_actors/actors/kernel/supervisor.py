@@ -112,6 +112,13 @@ class Supervisor(Actor):
 
     An error of a child's constructor is a failure of that child. A "permanent" child that stops or
     is killed restarts with the backoff and the limit of the strategy, without a call of `decide`.
+
+    Example:
+        from holon_actors import Actor, ActorSystem, Child, OneForAll, Supervisor
+
+        async with ActorSystem("files") as system:  # if one child fails, both restart
+            children = [Child(Actor, name="reader"), Child(Actor, name="writer")]
+            system.spawn(Supervisor, children=children, strategy=OneForAll())
     """
 
     _orders_children = True

@@ -39,6 +39,22 @@ class Entity(Generic[S]):
     The options of a subclass are `name` (in the store; by default that of the class), `version` (of
     the state, see `upgrade`) and `idle_timeout` (after which it is passivated, by default
     "2min"): `class Account(Entity[Balance], version=2)`.
+
+    Example:
+        from dataclasses import dataclass
+        from holon_actors import DurableEngine, Entity
+
+        @dataclass
+        class Balance:
+            cents: int = 0
+
+        class Account(Entity[Balance]):
+            def receive(self, cents, sender):
+                self.state.cents += cents
+                return self.state.cents
+
+        async with DurableEngine("bank.db", entities=[Account]) as engine:
+            assert await engine.ref(Account, "ada").ask(500) == 500
     """
 
     state: S  # change it in place, or assign to it

@@ -46,6 +46,12 @@ class Schedule:
     Each time has one job, with the id `NAME@2026-03-29T01:00:00Z`, however many engines run. There
     is none for a time before the schedule was first started or stored.
 
+    Example:
+        from holon_actors import DurableEngine, Schedule
+
+        mornings = Schedule("report", cron="0 7 * * mon-fri", tz="Europe/Lisbon")
+        await DurableEngine("shop.db").put_schedule(mornings)
+
     Args:
         flow: a flow or function, or the name of a flow. An engine that declares the schedule
             registers the flow, or needs one with that name in `flows`. A `@task` of Django stands

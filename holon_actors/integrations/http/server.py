@@ -267,6 +267,17 @@ class HttpServer(FlowServing):
 
     `server.asgi` is the same server as an ASGI application, and `server.application()` as an
     aiohttp application. Neither needs `start`.
+
+    Example:
+        from holon_actors import HttpClient, HttpServer, flow
+
+        @flow
+        def add(a: int, b: int) -> int:
+            return a + b
+
+        async with HttpServer(flows=[add], port=0) as server:
+            async with HttpClient(f"http://127.0.0.1:{server.port}") as client:
+                assert await client.call("/add", {"a": 1, "b": 2}) == 3
     """
 
     def __init__(
