@@ -2,18 +2,24 @@
 
 The README becomes the home page. A file or directory of the repository that a page links to becomes
 a page below `repository/`. The old address of a page that has moved leads to the new one.
+
+For language models, each page is also published as Markdown, and `llms.txt` lists these files.
 """
 
 from __future__ import annotations
 
 import posixpath
 import re
+from collections.abc import Iterator
 from pathlib import Path
 
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.exceptions import PluginError
+from mkdocs.structure import StructureItem
 from mkdocs.structure.files import File, Files
+from mkdocs.structure.nav import Navigation, Section
 from mkdocs.structure.pages import Page
+from mkdocs.utils import write_file
 from pymdownx.slugs import slugify
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -70,6 +76,32 @@ def on_page_markdown(markdown: str, page: Page, files: Files, **_: object) -> st
         return path[0] if image is None else image.url_relative_to(page.file)
 
     return _IMAGE.sub(relink, markdown)
+
+
+def on_page_context(_context: object, page: Page, config: MkDocsConfig, nav: Navigation) -> None:
+    """Publish a page as Markdown, at the path to which the links of other pages lead."""
+    site = Path(config.site_dir)
+    write_file(page.file.content_string.encode(), str(site / page.file.src_uri))
+    if page.file.src_uri == "index.md":
+        write_file(_llms_txt(nav, config).encode(), str(site / "llms.txt"))
+
+
+def _llms_txt(nav: Navigation, config: MkDocsConfig) -> str:
+    """Return the navigation in the format of https://llmstxt.org."""
+    parts = [f"# {config.site_name}", f"> {config.site_description}"]
+    for item in nav:
+        parts += [f"## {item.title}", "\n".join(_listed(item, config.site_url or ""))]
+    return "\n\n".join(parts) + "\n"
+
+
+def _listed(item: StructureItem, site_url: str) -> Iterator[str]:
+    """Yield a line for each page in an item of the navigation, with its subsection as a note."""
+    if isinstance(item, Section):
+        for child in item.children:
+            yield from _listed(child, site_url)
+    elif isinstance(item, Page):
+        note = f": {item.ancestors[0].title}" if len(item.ancestors) > 1 else ""
+        yield f"- [{item.title}]({site_url}{item.file.src_uri}){note}"
 
 
 def _redirect(old: str, new: str, files: Files, config: MkDocsConfig) -> File:
