@@ -6,22 +6,25 @@ annotations of the source, and nothing is taken from classes of the standard lib
 
 from __future__ import annotations
 
+import ast
+import builtins
 import enum
 import inspect
 import re
+import sys
 import textwrap
 from collections.abc import Iterator
 from functools import cache, cached_property
 from importlib import import_module
 from pathlib import Path
 from types import UnionType
-from typing import Any, Union, get_args, get_origin
+from typing import Any, NamedTuple, Protocol, Union, get_args, get_origin
 
 from holon_actors.flows import Flow
 from tests.examples import command_reference
 from tests.examples.metrics_table import metrics_page
 
-__all__ = ["DIRECTORY", "PACKAGES", "written"]
+__all__ = ["DIRECTORY", "PACKAGES", "examples", "written"]
 
 DIRECTORY = Path(__file__).parents[2] / "docs" / "reference"
 
@@ -67,6 +70,64 @@ PACKAGES = {
     for page, (_, *names) in PAGES.items()
 }
 
+# By page: its guides below `docs/`, and the names that come first, before those of `MAIN_NAMES`.
+GUIDES = {
+    "flows": ("flows.md resources.md retries.md", ""),
+    "actors": ("actors-tutorial.md actors.md nodes.md", ""),
+    "runtime": ("engine.md", "Engine Execution"),
+    "jobs": ("how-to/managing-jobs.md cluster.md", "JobHandle JobInfo"),
+    "durable": ("durable.md entities.md", "DurableEngine DurableJob Entity EntityRef"),
+    "serving": ("serving.md", "FlowServer"),
+    "http": ("how-to/add-routes.md serving.md", ""),
+    "grpc": ("serving.md", "GrpcServer GrpcClient"),
+    "kafka": ("kafka.md", ""),
+    "redis": ("redis.md", ""),
+    "django": ("how-to/django.md django-tasks.md", ""),
+    "agents": ("how-to/agents.md", ""),
+    "mesh": ("mesh.md", ""),
+    "distributed": ("cluster.md", ""),
+    "consensus": ("raft.md raft-operation.md", "RaftGroup StateMachine RaftClient"),
+    "machines": ("raft.md", "KeyValue Counter"),
+    "testing": (
+        "how-to/testing-jobs.md how-to/crash-testing.md simulation.md",
+        "TestEngine crash_test check_replay Simulation explore simulated",
+    ),
+    "blocking": ("how-to/enqueue.md actors.md", "DurableEngine Engine ActorSystem"),
+    "viz": ("debugging.md dashboard.md observability.md", "visualize Debugger Dashboard"),
+    "storage": ("raft-operation.md", "Disk"),
+    "errors": ("concepts/retries.md", ""),
+    "transports": ("nodes.md values.md", ""),
+    "thespian": ("migration.md", "ActorSystem Actor"),
+}
+
+# The aliases that signatures use: the module of each below `holon_actors`, and what it means.
+ALIASES = {
+    "Duration": ("flows.durations", 'Seconds, a string such as "1.5s" or "3d", or a `timedelta`.'),
+    "Flows": ("serving.catalog", "One flow or function, several, or a mapping from names to them."),
+    "Tags": ("durable.client.new_jobs", "One tag of a job, or several."),
+    "IfQueued": (
+        "durable.client.new_jobs",
+        "Whether `DurableEngine.submit` adds a job, or returns or replaces a queued one.",
+    ),
+    "Catchup": ("durable.schedules.schedule", "Which missed times of a `Schedule` get a job."),
+    "Resources": ("flows.resources", "One `Resource`, or several."),
+    "Scope": ("flows.resources", "Whether a resource is opened for an engine, or for each call."),
+    "RetryOn": ("flows.retrying", "The classes of the errors to retry, or a test of an error."),
+    "Growth": ("util.backoff", "How the delay grows from one retry to the next."),
+    "Overflow": ("actors.kernel.mailbox", "What a full mailbox does with another message."),
+    "RestartType": ("actors.kernel.supervisor", "When a `Supervisor` restarts a `Child`."),
+    "Routing": ("actors.kernel.routing", "How a pool chooses the member for a message."),
+    "Listener": ("actors.kernel.events", "A function or an actor that receives events."),
+    "StrategyName": ("mesh.balancing.pool", "How calls are spread over instances."),
+    "FormatName": ("integrations.consuming.settings", "How the messages of a broker are encoded."),
+    "Guarantee": ("integrations.kafka.runner", "The delivery guarantee of a `KafkaRunner`."),
+    "Reduce": ("distributed.client.reducers", "A function that combines the results of tasks."),
+    "Scenario": ("testing.simulation", "The async function that a `Simulation` runs."),
+    "Liveness": ("testing.explore", "A check that the simulated system makes progress."),
+}
+# What signatures show in place of private names.
+PRIVATE_TYPES = {"_Options": "Mapping[str, Any]", "_Task": "django.tasks.Task"}
+
 # The names that most programs need: the page of each, and what it is for.
 MAIN_NAMES = {
     "flow": ("flows", "Turn a function into a flow."),
@@ -101,7 +162,7 @@ MAIN_NAMES = {
 INTRODUCTION = """# API reference
 
 These pages have the signatures and docstrings of all public names, by package.
-Times are in seconds.
+Times are in seconds, and a [`Duration`](#duration) may also be a string such as "5s".
 
 ## Main names
 
@@ -112,6 +173,27 @@ GENERATED = "<!-- `make reference` writes this page from the docstrings. Do not 
 WIDTH = 120
 _SECTION = re.compile(r"(Args|Returns|Raises|Yields|Attributes):")
 _ENTRY = re.compile(r" {4}(\S.*?): (.*)")
+_EXAMPLE = re.compile(r"^Example:\n((?:(?: {4}.*)?(?:\n|\Z))+)", re.MULTILINE)
+_CODE_SPAN = re.compile(r"`([^`]+)`")
+_NAME = re.compile(r"@?([A-Za-z][\w.]*)(\(.*\))?")
+# Pages whose names mean something else on other pages, such as `Engine` or the header `Range`.
+_VARIANTS = ("blocking", "machines", "thespian")
+
+
+class _Target(NamedTuple):
+    """An entry that a name can link to."""
+
+    page: str
+    heading: str
+    value: Any
+
+
+class _Place(NamedTuple):
+    """Where a text is, which decides what the names in it mean."""
+
+    page: str
+    heading: str = ""
+    module: str = ""
 
 
 def written() -> dict[str, str]:
@@ -123,6 +205,16 @@ def written() -> dict[str, str]:
     return {
         f"{name}.md": re.sub(r"\n{3,}", "\n\n", f"{text}\n\n{GENERATED}\n")
         for name, text in texts.items()
+    }
+
+
+def examples() -> dict[str, str]:
+    """Return the code below `Example:` in the docstring of each public name that has any."""
+    return {
+        f"{target.page}.{name}": textwrap.dedent(found[1])
+        for name, targets in _targets().items()
+        for target in targets
+        if (found := _EXAMPLE.search(inspect.cleandoc(target.value.__doc__ or "")))
     }
 
 
@@ -139,25 +231,57 @@ def _index() -> Iterator[str]:
         _wrapped(f"- [{title}]({page}.md): {', '.join(f'`{name}`' for name in PACKAGES[page])}")
         for page, (title, *_) in PAGES.items()
     )
+    yield "## Type aliases"
+    yield "Signatures use these names for the following types. You do not need to import them."
+    for name, (module, meaning) in ALIASES.items():
+        yield f"### {name}"
+        yield f"```python\n{_definition(name, f'holon_actors.{module}')}\n```"
+        yield _markdown(meaning, _Place("index", name))
+
+
+def _definition(name: str, module: str) -> str:
+    """Return the assignment of an alias, as the source has it."""
+    source = inspect.getsource(import_module(module))
+    for node in ast.parse(source).body:
+        match node:
+            case ast.Assign([ast.Name(found)], value) | ast.AnnAssign(ast.Name(found), _, value):
+                if found == name and value is not None:
+                    text = ast.get_source_segment(source, value) or ""
+                    return f"{name} = " + text.strip('"')
+    raise LookupError(f"{module} does not define {name}")
 
 
 def _page(page: str) -> Iterator[str]:
     yield f"# {PAGES[page][0]} API"
+    guides = ", ".join(f"[{_title(file)}](../{file})" for file in GUIDES[page][0].split())
+    yield _wrapped(f"In the manual: {guides}.")
     for package in PACKAGES[page]:
         module = import_module(package)
         own = {name: text for (home, name), text in _headings(page).items() if home == package}
         yield f"## {package}"
-        yield _markdown((inspect.getdoc(module) or "").partition("\n\nPYTEST_DONT_REWRITE")[0])
+        yield _markdown(_introduction(module), _Place(page, module=package))
         yield _wrapped(", ".join(f"[{name}](#{_anchor(text)})" for name, text in own.items()))
         for name, heading in own.items():
             yield f"### {heading}"
-            yield from _entry(name, getattr(module, name))
+            value = getattr(module, name)
+            yield from _entry(name, value, _Place(page, heading, getattr(value, "__module__", "")))
+
+
+def _title(guide: str) -> str:
+    return (DIRECTORY.parent / guide).read_text().partition("\n")[0].removeprefix("# ")
+
+
+def _introduction(package: Any) -> str:
+    """Return the docstring of a package, without what is only for contributors and for pytest."""
+    notes = r"\s+(?:The subpackages:|PYTEST_DONT_REWRITE|Names are loaded on|The most common names)"
+    return re.split(notes, inspect.getdoc(package) or "")[0]
 
 
 @cache
 def _headings(page: str) -> dict[tuple[str, str], str]:
-    """Return the heading of each name of a page, by package and name. No two have the same anchor,
-    as GitHub and MkDocs would number them differently.
+    """Return the heading of each name of a page, by package and name: the main names first,
+    and errors last. No two have the same anchor, as GitHub and MkDocs would number them
+    differently.
     """
     headings: dict[tuple[str, str], str] = {}
     shown = set()
@@ -171,7 +295,90 @@ def _headings(page: str) -> dict[tuple[str, str], str]:
             is_taken = _anchor(name) in map(_anchor, headings.values())
             kind = "function" if inspect.isroutine(value) else package.rpartition(".")[2]
             headings[package, name] = f"{name} ({kind})" if is_taken else name
-    return headings
+    first = GUIDES[page][1].split() + [name for name in MAIN_NAMES if MAIN_NAMES[name][0] == page]
+
+    def rank(key: tuple[str, str]) -> tuple[int, bool]:
+        value = getattr(import_module(key[0]), key[1])
+        is_error = isinstance(value, type) and issubclass(value, BaseException)
+        return first.index(key[1]) if key[1] in first else len(first), is_error
+
+    return {key: headings[key] for key in sorted(headings, key=rank)}
+
+
+@cache
+def _targets() -> dict[str, list[_Target]]:
+    """Return the entries that have each name."""
+    targets: dict[str, list[_Target]] = {}
+    for page in PAGES:
+        for (package, name), heading in _headings(page).items():
+            value = getattr(import_module(package), name)
+            targets.setdefault(name, []).append(_Target(page, heading, value))
+    for name, (module, _) in ALIASES.items():
+        value = getattr(import_module(f"holon_actors.{module}"), name)
+        targets.setdefault(name, []).append(_Target("index", name, value))
+    return targets
+
+
+def _find(name: str, place: _Place) -> _Target | None:
+    """Return the entry that a name means in a place, or None if there is none or it is unclear."""
+    head, _, rest = name.partition(".")
+    if rest and head in PAGES:  # such as `flows.retry`
+        found = _find(rest, _Place(head))
+        return found if found and found.page == head else None
+    if rest:
+        owner = _find("Flow" if head == "flow" else head, place)
+        if owner is None or not isinstance(owner.value, type):
+            return None
+        if rest in dict(_members(owner.value)):
+            return _Target(owner.page, f"{owner.value.__name__}.{rest}", None)
+        return None if head == "flow" else owner
+    found = sorted(_targets().get(name, []), key=_is_exported_again)
+    own = [each for each in found if each.page == place.page]
+    if own and place.page in _VARIANTS:
+        return own[0]
+    found = own + [each for each in found if each.page not in _VARIANTS]
+    known = vars(builtins) | vars(sys.modules.get(place.module, builtins))
+    if place.module and name in known:
+        return next((each for each in found if each.value is known[name]), None)
+    return found[0] if own or len({id(each.value) for each in found}) == 1 else None
+
+
+def _is_exported_again(target: _Target) -> bool:
+    """Return whether an entry is defined in another package than those of its page."""
+    return not getattr(target.value, "__module__", "").startswith(PACKAGES.get(target.page, ()))
+
+
+def _link(text: str, name: str, place: _Place) -> str | None:
+    """Return `text` as a link to the entry of a name, unless it stands in that entry."""
+    target = _find(name, place)
+    if target is None:
+        return None
+    if target.page != place.page:
+        return f"[`{text}`]({target.page}.md#{_anchor(target.heading)})"
+    is_here = target.heading in (place.heading, place.heading.partition(".")[0])
+    return None if is_here else f"[`{text}`](#{_anchor(target.heading)})"
+
+
+def _linked(prose: str, place: _Place) -> str:
+    """Link the names in a text. In an entry, a lowercase word such as `timeout` may be a parameter,
+    so it needs its package or parentheses.
+    """
+
+    def link(span: re.Match[str]) -> str:
+        name = _NAME.fullmatch(span[1])
+        if name is None or (place.heading and span[1].islower() and span[1].isidentifier()):
+            return span[0]
+        return _link(span[1], name[1], place) or span[0]
+
+    return _CODE_SPAN.sub(link, prose)
+
+
+def _declared(text: str, place: _Place, kind: str = "") -> Iterator[str]:
+    """Yield a signature, and links to the types in it, as a code block cannot have any."""
+    yield _code(text, kind)
+    names = dict.fromkeys(re.findall(r"(?<![\w.'])[A-Z]\w+", text + kind))
+    if links := [link for name in names if (link := _link(name, name, place))]:
+        yield _wrapped(f"Types: {', '.join(links)}")
 
 
 def _anchor(heading: str) -> str:
@@ -185,15 +392,15 @@ def _wrapped(line: str, indent: str = "") -> str:
     )
 
 
-def _entry(name: str, value: Any) -> Iterator[str]:
+def _entry(name: str, value: Any, place: _Place) -> Iterator[str]:
     if isinstance(value, type):
-        yield from _class(name, value)
+        yield from _class(name, value, place)
     elif inspect.isroutine(value):
-        yield _code(_signature(name, value))
-        yield _markdown(inspect.getdoc(value) or "")
+        yield from _declared(_signature(name, value), place)
+        yield _markdown(inspect.getdoc(value) or "", place)
     elif isinstance(value, Flow):
         yield _code(re.sub(r"^<flow (.*)>$", r"\1", repr(value)))
-        yield _markdown(value.meta.description or "")
+        yield _markdown(value.meta.description or "", place)
     else:
         members = get_args(value) if get_origin(value) in (Union, UnionType) else [value]
         shown = " | ".join(
@@ -202,20 +409,21 @@ def _entry(name: str, value: Any) -> Iterator[str]:
         if isinstance(value, frozenset):  # its order differs between processes
             shown = f"frozenset({sorted(value)})"
         text = f"{name}: {type(value).__name__}" if " at 0x" in shown else f"{name} = {shown}"
-        yield _code(_wrapped(text, "    "))
+        yield from _declared(_wrapped(text, "    "), place)
 
 
-def _class(name: str, cls: type) -> Iterator[str]:
+def _class(name: str, cls: type, place: _Place) -> Iterator[str]:
     if issubclass(cls, enum.Enum):
         yield _code(_wrapped(f"{name}: {', '.join(cls.__members__)}", "    "))
     else:
         constructor = _constructor(cls)
         bases = [base.__name__ for base in cls.__bases__ if base in _exported() or base in _ERRORS]
         kind = f"  # {' and '.join(bases)}" if bases else ""
-        yield _code(f"{_signature(name, constructor) if constructor else f'class {name}'}", kind)
-    yield _markdown(_documented(cls))
+        text = _signature(name, constructor) if constructor else f"class {name}"
+        yield from _declared(text, place, kind)
+    yield _markdown(_documented(cls), place)
     for member, value in _members(cls):
-        yield from _member(name, member, value)
+        yield from _member(name, member, value, place.page)
 
 
 _WRAPPERS = (property, cached_property, classmethod, staticmethod)
@@ -236,8 +444,21 @@ def _constructor(cls: type) -> Any:
         for name in ("__init__", "__new__"):
             function = vars(each).get(name)
             if inspect.isfunction(function) and function.__module__.startswith("holon_"):
-                return function
+                return None if _needs_internals(function) else function
     return None
+
+
+def _needs_internals(constructor: Any) -> bool:
+    """Return whether only Holon can call a constructor, as it requires something internal."""
+    module = sys.modules[constructor.__module__]
+    for each in list(inspect.signature(constructor).parameters.values())[1:]:
+        name = _annotation(each.annotation)
+        cls = getattr(module, name, None)
+        is_ours = isinstance(cls, type) and cls.__module__.startswith("holon_")
+        is_internal = is_ours and name not in _targets() and Protocol not in cls.__bases__
+        if each.default is each.empty and (each.name.startswith("_") or is_internal):
+            return True
+    return False
 
 
 def _documented(cls: type) -> str:
@@ -263,14 +484,15 @@ def _members(cls: type) -> Iterator[tuple[str, Any]]:
                 yield name, value
 
 
-def _member(owner: str, name: str, value: Any) -> Iterator[str]:
+def _member(owner: str, name: str, value: Any, page: str) -> Iterator[str]:
     read = isinstance(value, property | cached_property)
     wrapped = (getattr(value, place, None) for place in ("fget", "func", "__func__"))
     function = next((each for each in wrapped if each is not None), value)
     yield f"#### {owner}.{name}"
+    place = _Place(page, f"{owner}.{name}", getattr(function, "__module__", ""))
     if not read:
-        yield _code(_signature(name, function))
-    yield _markdown(inspect.getdoc(function) or "")
+        yield from _declared(_signature(name, function), place)
+    yield _markdown(inspect.getdoc(function) or "", place)
 
 
 _RECEIVERS = ("self", "cls", "_cls")
@@ -283,6 +505,7 @@ def _signature(name: str, function: Any) -> str:
     parameters = list(signature.parameters.values())
     if "." in function.__qualname__ and parameters and parameters[0].name in _RECEIVERS:
         parameters.pop(0)
+    parameters = [each for each in parameters if not each.name.startswith("_")]
     for number, parameter in enumerate(parameters):
         if parameter.kind is parameter.KEYWORD_ONLY and not star:
             shown.append("*")
@@ -294,8 +517,10 @@ def _signature(name: str, function: Any) -> str:
         ):
             shown.append("/")
     returned = _annotation(signature.return_annotation)
+    coroutine = re.fullmatch(r"Coroutine\[Any, Any, (.*)\]", returned)
+    returned = coroutine[1] if coroutine else returned
     arrow = "" if returned in ("", "None", "Any") or name[:1].isupper() else f" -> {returned}"
-    awaited = "async " if inspect.iscoroutinefunction(function) else ""
+    awaited = "async " if coroutine or inspect.iscoroutinefunction(function) else ""
     return f"{awaited}{name}({', '.join(shown)}){arrow}"
 
 
@@ -309,7 +534,7 @@ def _parameter(parameter: inspect.Parameter) -> str:
     text = getattr(default, "__name__", None) or repr(default)
     if isinstance(default, enum.Enum):
         text = f"{type(default).__name__}.{default.name}"
-    elif text.startswith(("_", "<")):
+    if text.startswith(("_", "<")):
         text = "..."
     return f"{typed} = {text}" if annotation else f"{typed}={text}"
 
@@ -318,7 +543,8 @@ def _annotation(annotation: Any) -> str:
     if annotation is inspect.Signature.empty:
         return ""
     text = annotation if isinstance(annotation, str) else inspect.formatannotation(annotation)
-    return re.sub(r"\b(?:[a-z_]+\.)+(?=[A-Z])", "", text)
+    text = re.sub(r"\b(?:[a-z_]+\.)+(?=[A-Z])", "", text)
+    return re.sub(r"\b_[A-Z]\w+", lambda private: PRIVATE_TYPES[private[0]], text)
 
 
 def _code(text: str, kind: str = "") -> str:
@@ -331,8 +557,27 @@ def _code(text: str, kind: str = "") -> str:
     return f"```python\n{text}{kind}\n```"
 
 
-def _markdown(text: str) -> str:
-    """Convert a docstring to Markdown: sections such as `Raises:` become lists."""
+def _markdown(text: str, place: _Place) -> str:
+    """Convert a docstring to Markdown with links. An example follows the first paragraph."""
+    paragraphs = _with_lists(_EXAMPLE.sub("", text)).split("\n\n")
+    parts = [each if each.startswith(" ") else _filled(each, place) for each in paragraphs]
+    if example := _EXAMPLE.search(text):
+        parts.insert(1, f"```python\n{textwrap.dedent(example[1]).strip()}\n```")
+    return "\n\n".join(parts)
+
+
+def _filled(paragraph: str, place: _Place) -> str:
+    """Link the names in a paragraph or list, and wrap again what has grown by that."""
+    items = []
+    for item in re.split(r"\n(?= *- |\d+\. |\|)", paragraph):
+        line = re.sub(r"\n *", " ", item)
+        linked = _linked(line, place)
+        items.append(item if linked == line else _wrapped(linked))
+    return "\n".join(items)
+
+
+def _with_lists(text: str) -> str:
+    """Turn the sections of a docstring, such as `Raises:`, into lists."""
     lines: list[str] = []
     section = False
     for line in text.splitlines():
