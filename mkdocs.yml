@@ -59,6 +59,8 @@ validation:
 extra:
   # Pages that have moved, as `old.md: how-to/new.md`. The old address leads to the new one.
   redirects:
+    api.md: http-routes.md
+    responses.md: http-headers.md
     every-call.md: how-to/every-call.md
     ordering.md: how-to/ordering.md
     tenants.md: how-to/tenants.md
@@ -143,15 +145,18 @@ nav:
           - Debugging: debugging.md
           - Simulation: simulation.md
       - Jobs and entities:
-          - Durable flows: durable.md
+          - Durable jobs: durable.md
+          - Limits and keys: job-limits.md
+          - Cancellation: cancellation.md
+          - Code changes: code-changes.md
           - Entities: entities.md
           - Transactions: transactions.md
           - Django's tasks: django-tasks.md
           - Operating the store: store.md
       - Serving:
           - HTTP and gRPC: serving.md
-          - Routes, results and callers: api.md
-          - Headers and cookies: responses.md
+          - HTTP routes, results and callers: http-routes.md
+          - HTTP status, headers and cookies: http-headers.md
           - Kafka: kafka.md
           - Redis: redis.md
       - Actors and clusters:
