@@ -140,6 +140,13 @@ def test_every_class_of_holon_that_the_manual_names_is_in_the_reference():
     assert named & classes - public - headers - of_others == set()
 
 
+def test_each_alert_links_to_a_section_on_troubleshooting():
+    alerts = (REPOSITORY / "docs/deploy/alerts.yaml").read_text()
+    linked = re.findall(r"runbook: docs/troubleshooting\.md#(.+)", alerts)
+    assert len(linked) == alerts.count("- alert:")
+    assert set(linked) <= anchors(REPOSITORY / "docs/troubleshooting.md")
+
+
 def test_the_image_in_the_deployment_files_has_the_version_of_the_package():
     docs, version = REPOSITORY / "docs", holon_actors.__version__
     assert set(re.findall(r"/holon:(\S+)", (docs / "deploy.md").read_text())) == {version}
