@@ -70,6 +70,7 @@ extra:
 nav:
   - Home: index.md
   - Tutorials:
+      - installation.md
       - tutorial.md
       - actors-tutorial.md
   - How-to:
@@ -80,6 +81,7 @@ nav:
           - how-to/set-headers-and-cookies.md
           - how-to/mount-in-fastapi.md
           - how-to/every-call.md
+          - how-to/several-files.md
       - Jobs:
           - how-to/enqueue.md
           - how-to/django.md
@@ -113,6 +115,7 @@ nav:
           - how-to/replicate-coordinators.md
           - how-to/consume-kafka-or-redis.md
       - Test:
+          - how-to/testing-routes.md
           - how-to/testing-jobs.md
           - how-to/crash-testing.md
           - how-to/simulate-faults.md
@@ -126,6 +129,7 @@ nav:
           - how-to/recover-raft.md
           - how-to/back-up.md
           - how-to/postgres.md
+  - troubleshooting.md
   - Concepts:
       - concepts/overview.md
       - concepts/replay.md
