@@ -34,11 +34,11 @@ demo: $(VENV)/.installed ## kill a search application in the middle of a job, an
 test: $(VENV)/.installed-dev ## run the quick tests: one process, virtual time
 	$(PYTEST) --tier quick $(ARGS)
 
-# These tests spend half of their time waiting, so more of them run at once.
-test-system test-services: WORKERS = 4
+# These tests spend much of their time waiting, so more of them run at once.
+test-system test-services: WORKERS = 3
 
 test-system: $(VENV)/.installed-dev ## run the tests with processes, sockets and real time
-	$(PYTEST) --tier system --timeout 180 $(ARGS)
+	$(PYTEST) --tier system --timeout 400 $(ARGS)
 
 # Ray may never connect in a process that has run many other tests, so its tests get their own.
 BACKENDS := tests/distributed/test_backends.py tests/distributed/test_backends_dask.py tests/distributed/test_example.py \

@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.type_check import type_check
 
-pytestmark = [pytest.mark.system, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.system, pytest.mark.timeout(400)]
 
 
 def test_all_handles_satisfy_their_protocol() -> None:

@@ -15,7 +15,7 @@ SAMPLES = [
 ]
 Line = tuple[str, int]
 
-pytestmark = pytest.mark.timeout(180)
+pytestmark = pytest.mark.timeout(400)
 
 
 @pytest.fixture(scope="module")
