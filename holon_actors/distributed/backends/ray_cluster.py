@@ -13,12 +13,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import count
-from threading import Lock
 from typing import Any, TypeVar
 from uuid import uuid4
-
-import ray
-from ray.util.client import ray as ray_client
 
 from holon_actors.distributed.backends.cluster import (
     Capacity,
@@ -31,7 +27,6 @@ from holon_actors.distributed.backends.cluster import (
     in_thread,
     reply_of,
 )
-from holon_actors.distributed.backends.ray_private import client_address
 from holon_actors.distributed.packed import Packed
 from holon_actors.util.asyncio_private import quiet_shield
 
@@ -40,77 +35,6 @@ T = TypeVar("T")
 _NO_LABELS = ("CPU", "memory", "object_store_memory")
 _ORPHAN_POLLS = 10  # that find no node with the labels of a task, before it counts as lost
 _KEYED_THREADS = 4  # of an actor: a batch, cancelled ones that are ending, and `cancel`
-
-
-# The connection to Ray. Ray has one for the whole process, so all coordinators share it.
-#
-# If the program has called `ray.init`, the connection is the program's. Otherwise the first
-# coordinator opens it, and the last one closes it. All functions block.
-
-
-@dataclass(slots=True)
-class _Shared:
-    lock: Lock = field(default_factory=Lock)
-    users: set[object] = field(default_factory=set)
-    opened: object = None  # the identity of the connection, if a coordinator has opened it
-
-
-_shared = _Shared()
-
-
-def acquire(user: object, place: str) -> None:
-    """Connect to "auto" or to the HOST:PORT of Ray Client, unless that is done. Raises
-    `ConnectionError`, also if the program is connected to another address.
-    """
-    with _shared.lock:
-        if not ray.is_initialized():
-            if _shared.opened is not None:
-                _shared.opened = None
-                _forget_broken_client()
-            ray.init(address=place if place == "auto" else f"ray://{place}")
-            _shared.opened = _identity()
-        elif place not in ("auto", client_address()):
-            present = f"ray://{client_address()}" if is_client() else "a Ray cluster directly"
-            raise ConnectionError(
-                f"this program is already connected to {present}, and Ray has one connection for"
-                " each process; pass 'ray://auto' to use that one"
-            )
-        _shared.users.add(user)
-
-
-def release(user: object) -> None:
-    """Disconnect, if nothing else needs the connection."""
-    with _shared.lock:
-        _shared.users.discard(user)
-        if _shared.users or _shared.opened is None:
-            return
-        opened, _shared.opened = _shared.opened, None
-        if not ray.is_initialized():
-            _forget_broken_client()
-        elif _identity() == opened:  # else the program has replaced it
-            ray.shutdown()
-
-
-def check_connected() -> None:
-    """Raise `ConnectionError` without a connection. Ray's functions would start a new cluster."""
-    if not ray.is_initialized():
-        raise ConnectionError("the connection to Ray was closed")
-
-
-def is_client() -> bool:
-    """Return whether the connection is one of Ray Client."""
-    return bool(ray_client.is_connected())
-
-
-def _forget_broken_client() -> None:
-    if ray_client.get_context().client_worker is not None:
-        ray_client.disconnect()
-
-
-def _identity() -> object:
-    if is_client():
-        return ray_client.get_context().client_worker
-    return ray.get_runtime_context().get_job_id()
 
 
 @dataclass(slots=True)
@@ -230,13 +154,13 @@ class _Ray:
     def __init__(self, user: object, place: str) -> None:
         import ray  # noqa: PLC0415  # slow to import
 
-        from holon_actors.distributed.backends import ray_task  # noqa: PLC0415
+        from holon_actors.distributed.backends import ray_connection, ray_task  # noqa: PLC0415
 
-        acquire(user, place)
+        ray_connection.acquire(user, place)
         self._ray: Any = ray
-        self._release = partial(release, user)
-        self._check = check_connected
-        self._is_client = is_client()
+        self._release = partial(ray_connection.release, user)
+        self._check = ray_connection.check_connected
+        self._is_client = ray_connection.is_client()
         self._read_statuses = ray_task.read_statuses
         self._drop_status = ray_task.drop_status
         self._in_flight = ray_task.IN_FLIGHT

@@ -14,7 +14,7 @@ import numpy as np
 import pandas as pd
 
 from holon_transports.codec._numpy import object_array
-from holon_transports.codec._pandas_columns import (
+from holon_transports.codec._pandas_times import (
     lift_frequency,
     lift_zone,
     lower_frequency,
