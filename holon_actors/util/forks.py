@@ -7,17 +7,20 @@ handler that starts a graceful shutdown, it would wait forever.
 from __future__ import annotations
 
 import os
-import random
 import signal
 import threading
 from abc import ABC, abstractmethod
 from types import FrameType
+from typing import TYPE_CHECKING
 from weakref import WeakSet
+
+if TYPE_CHECKING:
+    from random import Random
 
 _TERM = {signal.SIGTERM}
 _forking = threading.local()  # `mask`: the thread's signal mask, if it was changed for a fork
 _PROGRAM = os.urandom(8).hex()
-_rngs = WeakSet[random.Random]()
+_rngs: WeakSet[Random] = WeakSet()
 
 
 def this_process() -> str:
@@ -25,8 +28,10 @@ def this_process() -> str:
     return f"{os.getpid()}-{_PROGRAM}"
 
 
-def new_rng() -> random.Random:
+def new_rng() -> Random:
     """Return a generator that draws other numbers in a forked child."""
+    import random  # noqa: PLC0415  # every flow imports this module
+
     rng = random.Random()  # noqa: S311  # not for secrets
     _rngs.add(rng)
     return rng
