@@ -28,7 +28,7 @@ from holon_actors.typed_values.json_values import BytesText
 from holon_actors.typed_values.to_json import plain
 
 AnyFlow = Flow[Any, Any]
-Show = Callable[[Any, int], Awaitable[None]]  # takes an item and the number of the attempt
+Show = Callable[[Any], Awaitable[None]]
 
 _LENGTH = struct.Struct("!Q")
 
@@ -41,12 +41,14 @@ class StreamedRun:
         self._show = show
         self._items: list[Any] = []
         self._attempt = 1  # that has made `_items`
+        self._may_retry = False
         self._execution: Execution[Any]
 
     async def submit(
         self, engine: Engine, streamed: AnyFlow, value: Any, stack: AsyncExitStack, **options: Any
     ) -> Execution[Any]:
         """Queue the flow, with the options and errors of `Engine.submit`."""
+        self._may_retry = engine._retries
         placement = engine._isolations.placement_of(streamed, options.get("isolation"), True)
         if not is_in_process(streamed, placement):
             self._execution = submit_stream(engine, streamed, value, self._put, **options)
@@ -71,11 +73,12 @@ class StreamedRun:
         attempt = self._execution.attempts
         if attempt != self._attempt:
             self._attempt, self._items = attempt, []
+        self._execution.may_retry = self._may_retry and self._show is None  # a list starts again
         try:
             if self._show is None:
                 self._items.append(_copy_of(item))
             else:
-                await self._show(item, attempt)
+                await self._show(item)
         except Exception as error:  # noqa: BLE001  # not the flow's, so it must not be retried
             self.output_error = error
             self._execution.cancel()

@@ -195,8 +195,8 @@ async def test_a_server_shuts_down_gracefully_when_its_terminal_closes(start) ->
 
 THREADS = """
 import asyncio, threading
-from holon_actors.cli.servers import exit_limit
-exit_limit._SILENT_S = exit_limit._GRACE_MIN_S = 0.2
+from holon_actors.cli.servers import serving
+serving._SILENT_S = serving._GRACE_MIN_S = 0.2
 
 @flow
 async def poll(in_pool: bool) -> None:

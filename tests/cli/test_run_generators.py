@@ -111,11 +111,10 @@ def test_a_file_and_each_get_lists_of_the_generators_that_finish(holon, tmp_path
 
 
 @pytest.mark.parametrize("isolation", ["thread", "process"])
-def test_a_retry_is_announced_and_leaves_no_repeated_item_in_a_list(holon, tmp_path, isolation):
+def test_a_retry_repeats_no_item_on_stdout_or_in_a_list(holon, tmp_path, isolation):
     run = ("run", "items.py:flaky", "--retries=1", "--json", "--isolation", isolation)
     ended = holon(*run)
-    assert lines(ended.out) == ["first", "first", "second"]
-    assert '{"attempt":2}' in ended.err.replace(" ", "")
+    assert (ended.code, lines(ended.out)) == (1, ["first"])
     (tmp_path / "tried").unlink()
     holon(*run, "--output=out.json")
     assert json.loads((tmp_path / "out.json").read_text()) == ["first", "second"]

@@ -93,9 +93,8 @@ and `failed` with `index`, `input`, `type`, `message`. On a cluster, a task that
 or has a result that cannot be serialized still fails the whole job.
 
 The items of a generator are printed as they come, with --json one on each line. If it fails, the
-items so far remain. After a retry they start again, with a note on stderr, which is
-`{"attempt": 2}` with --json. With --output, --each or --format table, the result is the list of
-the items, and a generator that fails has none.
+items so far remain, and it is not retried after the first. With --output, --each or --format table,
+the result is the list of the items, and a generator that fails has none.
 
 You cannot combine --on with the options for isolation, resource limits, retries and traces.
 
@@ -222,14 +221,8 @@ class _ItemPrinter:
     def __init__(self, form: OutputFormat, *, compact: bool) -> None:
         self.stdout = click.get_current_context().with_resource(kept_stdout())
         self._render = partial(render, form=form, compact=compact, terminal_width=terminal_width())
-        self._compact = compact
-        self._attempt: int | None = None
 
-    async def show(self, item: Any, attempt: int) -> None:
-        if self._attempt not in (None, attempt):
-            text = f"the flow starts again, with attempt {attempt}"
-            note(json_line({"attempt": attempt}) if self._compact else text)
-        self._attempt = attempt
+    async def show(self, item: Any) -> None:
         await write_stdout(f"{self._render(item)}\n", self.stdout)
 
 
