@@ -14,8 +14,7 @@ from typing import Any
 from holon_actors.blocking._loop import Loop
 from holon_actors.blocking.durable import DurableEngine
 from holon_actors.durable import Entity, Schedule
-from holon_actors.durable.testing import Call, DrivenEngine, WaitingThread
-from holon_actors.durable.testing.attempts import current_attempt
+from holon_actors.durable.testing import Call, DrivenEngine, WaitingThread, current_attempt
 from holon_actors.flows.durations import Duration
 from holon_actors.serving.catalog import Flows
 from holon_actors.testing._run.outcomes import Outcomes

@@ -1,6 +1,6 @@
 """The real engine on a store in memory and a virtual clock, for tests of applications."""
 
-from holon_actors.durable.testing.attempts import WaitingThread
+from holon_actors.durable.testing.attempts import WaitingThread, current_attempt
 from holon_actors.durable.testing.case_engine import CaseEngine, Crash
 from holon_actors.durable.testing.engine import DrivenEngine
 from holon_actors.durable.testing.errors import InjectedError, JobStuck
@@ -20,4 +20,5 @@ __all__ = [
     "Reached",
     "Timeline",
     "WaitingThread",
+    "current_attempt",
 ]

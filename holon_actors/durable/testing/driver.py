@@ -28,8 +28,7 @@ from holon_actors.durable.connection import Idle, PeriodicTask
 from holon_actors.durable.entities import Entities, EntityHost, asking_entity
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.host import JobRunner
-from holon_actors.durable.rows import Head, keys
-from holon_actors.durable.rows.schedule_times import schedule_of
+from holon_actors.durable.rows import Head, keys, schedule_of
 from holon_actors.durable.testing.attempts import current_attempt
 from holon_actors.durable.testing.clock import VirtualClock
 from holon_actors.durable.testing.errors import JobStuck
