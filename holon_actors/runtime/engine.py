@@ -470,6 +470,7 @@ class Engine:
         await self._ended.wait()
         last_resort.cancel()
         errors = [] if self._releasing is None else await self._releasing
+        self._engine_state.exiting_threads.join()
         self.system.remove_metrics(self._read_metrics)
         if self._given_system is None:
             await self.system.shutdown()

@@ -18,7 +18,7 @@ from holon_actors.runtime.hops import Hops
 from holon_actors.runtime.messages import AnyLease, Wake
 from holon_actors.runtime.process_pool import ProcessPools, ProcessSettings
 from holon_actors.runtime.resources import ResourceGate, ResourceLimits
-from holon_actors.runtime.threads import Completions, WorkerThread
+from holon_actors.runtime.threads import Completions, ExitingThreads, WorkerThread
 from holon_actors.runtime.workload import Workload
 from holon_actors.util.loop_clock import precise_clock
 
@@ -151,7 +151,8 @@ class EngineState:
         self.worker_pids: dict[int, None] = {}
         self.flow_codes: FlowCodes | None = None  # made by the first worker slot
         self.processes = ProcessPools(executors_max + _STAGE_PROCESSES, self._new_worker_slot)
-        self.hops = Hops(workload, self.processes, executors_max)
+        self.exiting_threads = ExitingThreads()
+        self.hops = Hops(workload, self.processes, executors_max, self.exiting_threads)
         self._thread_count = 0
 
     def wake(self) -> None:
@@ -175,7 +176,7 @@ class EngineState:
 
     def end_thread(self, thread: WorkerThread) -> None:
         """Let a worker thread end. A thread that is stuck in a flow ends when the flow does."""
-        thread.close()
+        thread.close(self.exiting_threads)
         del self.threads[thread]
 
     def executor_ready(self, executor: ActorRef[Any]) -> None:

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any
 
-from holon_actors.runtime.threads import Completions
+from holon_actors.runtime.threads import Completions, ExitingThreads
 
 
 class CancelScope:
@@ -56,11 +56,15 @@ class HopThreads:
     event loop only.
     """
 
-    def __init__(self, name: str, loop: asyncio.AbstractEventLoop, idle_max: int) -> None:
+    def __init__(
+        self, name: str, loop: asyncio.AbstractEventLoop, idle_max: int, exiting: ExitingThreads
+    ) -> None:
         self._name = name
         self._loop = loop
         self._idle_max = idle_max
         self._idle: list[_Inbox] = []
+        self._threads: dict[_Inbox, threading.Thread] = {}
+        self._exiting = exiting
         self._completions = Completions(loop, self._on_done)
 
     def run(self, work: Callable[[], Any]) -> asyncio.Future[Any]:
@@ -74,12 +78,18 @@ class HopThreads:
         """Let the idle threads end, and the others after their work."""
         self._idle_max = 0
         while self._idle:
-            self._idle.pop().put(None)
+            self._end_thread(self._idle.pop())
 
     def _start_thread(self) -> _Inbox:
         inbox: _Inbox = queue.SimpleQueue()
-        threading.Thread(target=self._serve, args=(inbox,), name=self._name, daemon=True).start()
+        thread = threading.Thread(target=self._serve, args=(inbox,), name=self._name, daemon=True)
+        thread.start()
+        self._threads[inbox] = thread
         return inbox
+
+    def _end_thread(self, inbox: _Inbox) -> None:
+        inbox.put(None)
+        self._exiting.add(self._threads.pop(inbox))
 
     def _serve(self, inbox: _Inbox) -> None:
         while (order := inbox.get()) is not None:
@@ -93,6 +103,6 @@ class HopThreads:
         if len(self._idle) < self._idle_max:
             self._idle.append(inbox)
         else:
-            inbox.put(None)
+            self._end_thread(inbox)
         if not done.done():
             done.set_result(result)

@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from holon_actors.flows.stages import Limit
     from holon_actors.runtime.execution import Execution
     from holon_actors.runtime.process_pool import ProcessPools
+    from holon_actors.runtime.threads import ExitingThreads
     from holon_actors.runtime.workload import Workload
 
 
@@ -54,13 +55,15 @@ _process_quota: ContextVar[tuple[Hops, asyncio.Semaphore] | None] = ContextVar(
 class Hops:
     """The hops of one engine."""
 
-    def __init__(self, workload: Workload, processes: ProcessPools, slots: int) -> None:
+    def __init__(
+        self, workload: Workload, processes: ProcessPools, slots: int, exiting: ExitingThreads
+    ) -> None:
         self._workload = workload
         self._loop = workload.loop
         self._loop_thread = threading.get_ident()
         self._processes = processes
         name = f"holon-{workload.name}-stage"
-        self._threads = HopThreads(name, self._loop, max(slots, _IDLE_THREADS_MIN))
+        self._threads = HopThreads(name, self._loop, max(slots, _IDLE_THREADS_MIN), exiting)
         self._running: dict[asyncio.Future[Outcome], Callable[[], object]] = {}  # how to stop each
         self._is_closed = False
         self.was_used = False

@@ -23,6 +23,30 @@ from holon_actors.util.green_threads import threads_are_green
 
 AnyLease = SlotLease[Execution[Any]]
 
+_EXIT_S = 2.0
+
+
+class ExitingThreads:
+    """Idle threads that were told to end. All that they still run is the finalizers of their
+    thread-local values, so a shutdown can wait for them.
+    """
+
+    def __init__(self) -> None:
+        self._threads: deque[threading.Thread] = deque()
+
+    def add(self, thread: threading.Thread) -> None:
+        """Remember a thread until it has ended."""
+        while self._threads and not self._threads[0].is_alive():
+            self._threads.popleft()
+        self._threads.append(thread)
+
+    def join(self) -> None:
+        """Wait until all have ended, but not long for a finalizer that blocks."""
+        if self._threads:
+            deadline = time.monotonic() + _EXIT_S
+            while self._threads:
+                self._threads.popleft().join(max(0.0, deadline - time.monotonic()))
+
 
 class Completions:
     """Passes items from worker threads to the event loop, where `settle(*item)` is called for each
@@ -105,13 +129,11 @@ class WorkerThread:
         assert on_free is not None
         on_free(ended)
 
-    def close(self) -> None:
+    def close(self, exiting: ExitingThreads) -> None:
         """Let the thread end after its current lease."""
         self._inbox.put(None)
-
-    def join(self, timeout_s: float) -> None:
-        """Wait for the thread to end."""
-        self._thread.join(timeout_s)
+        if not self.is_busy:
+            exiting.add(self._thread)
 
     def _serve(self) -> None:
         if not threads_are_green():  # the id of a greenlet would crash the process

@@ -576,6 +576,29 @@ async def test_shutdown_cancels_what_its_timeout_leaves_and_reports_stuck_thread
     gate.let_go.set()
 
 
+@pytest.mark.parametrize("as_stage", [False, True])
+async def test_a_shutdown_waits_until_its_idle_threads_have_ended(as_stage, monkeypatch) -> None:
+    local, is_joined, real_join = threading.local(), threading.Event(), threading.Thread.join
+
+    class SlowToClose:
+        def __del__(self) -> None:
+            is_joined.wait(30)
+
+    def join(thread: threading.Thread, _timeout: float | None = None) -> None:
+        is_joined.set()
+        real_join(thread)
+
+    @flow(isolation="thread")
+    def connect(_: object) -> threading.Thread:
+        local.connection = SlowToClose()
+        return threading.current_thread()
+
+    monkeypatch.setattr(threading.Thread, "join", join)
+    async with Engine() as engine:
+        thread = await engine.execute(flow(add_async) | connect if as_stage else connect, (1, 2))
+    assert not thread.is_alive()
+
+
 async def test_an_engine_takes_no_work_before_it_starts_or_after_it_ended() -> None:
     engine = Engine()
     with pytest.raises(EngineClosed, match="new"):
