@@ -585,7 +585,8 @@ async def test_a_shutdown_waits_until_its_idle_threads_have_ended(as_stage, monk
             is_joined.wait(30)
 
     def join(thread: threading.Thread, _timeout: float | None = None) -> None:
-        is_joined.set()
+        if thread.name.startswith("holon-pool"):
+            is_joined.set()
         real_join(thread)
 
     @flow(isolation="thread")
@@ -594,7 +595,7 @@ async def test_a_shutdown_waits_until_its_idle_threads_have_ended(as_stage, monk
         return threading.current_thread()
 
     monkeypatch.setattr(threading.Thread, "join", join)
-    async with Engine() as engine:
+    async with Engine(name="pool") as engine:
         thread = await engine.execute(flow(add_async) | connect if as_stage else connect, (1, 2))
     assert not thread.is_alive()
 
