@@ -14,7 +14,6 @@ from __future__ import annotations
 import asyncio
 import re
 import time
-import warnings
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -29,7 +28,12 @@ from holon_actors.testing.conditions import assert_not_false, call_check
 from holon_actors.testing.errors import LivenessFailed, NotDeterministic
 from holon_actors.testing.failure import Run, SimulationFailure
 from holon_actors.testing.faults import FaultPlan
-from holon_actors.testing.simulation import Scenario, Simulation, refuse_running_loop
+from holon_actors.testing.simulation import (
+    Scenario,
+    Simulation,
+    refuse_running_loop,
+    warn_of_unused_faults,
+)
 from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Exploration", "Liveness", "explore", "lively"]
@@ -97,7 +101,7 @@ def explore(
         **options: Further options of `Simulation`.
 
     Raises `ConfigError` for invalid options, and if an event loop is running in this thread.
-    Warns if no run had a crash, pause, busy phase or partition that a `FaultPlan` asks for.
+    Warns of faults in a `FaultPlan` that no run had.
     """
     refuse_running_loop()
     name = getattr(scenario, "__name__", "scenario")
@@ -117,12 +121,7 @@ def explore(
         raise
     if not found.runs:
         raise ConfigError(f"seeds={seeds!r}: expected at least one seed")
-    if explorer.missing_faults:
-        warnings.warn(
-            f"no run of {name} had the faults {explorer.missing_faults} of its plan: it needs more"
-            " virtual time, more nodes, or nodes with a `start`",
-            stacklevel=2,
-        )
+    warn_of_unused_faults(name, explorer.missing_faults)
     return found
 
 
@@ -167,7 +166,7 @@ class _Explorer:
         self._runs = 0
         self._virtual_s = 0.0
         asked = faults.active if isinstance(faults, FaultPlan) else ()
-        self.missing_faults = [fault for fault in asked if fault in _EVENTS]  # in all runs so far
+        self.missing_faults = dict.fromkeys(asked, "more virtual time")  # with what each one needs
 
     # --- strategies ---
 
@@ -211,6 +210,7 @@ class _Explorer:
     def _run(self, simulation: Simulation) -> Run | None:
         """Run a simulation. Returns the run if it failed, else None."""
         self._runs += 1
+        simulation._is_one_of_many = True
         try:
             simulation.run(self._scenario)
         except _EXITS:
@@ -226,10 +226,18 @@ class _Explorer:
             return Run(error, simulation.trace, tape, simulation.faults)
         finally:
             self._virtual_s += simulation.ended_at
-        if self.missing_faults:
-            kinds = {event.kind for event in simulation.trace}
-            self.missing_faults = [f for f in self.missing_faults if _EVENTS[f] not in kinds]
+        self._note_faults(simulation)
         return None
+
+    def _note_faults(self, simulation: Simulation) -> None:
+        """Keep only those faults as missing that this run did not have either."""
+        unusable = simulation._unusable_faults
+        kinds = {event.kind for event in simulation.trace} if self.missing_faults else ()
+        self.missing_faults = {
+            fault: unusable.get(fault, need)
+            for fault, need in self.missing_faults.items()
+            if (_EVENTS[fault] not in kinds if fault in _EVENTS else fault in unusable)
+        }
 
     def _length(self) -> int:
         """Return the number of steps over which "pct" spreads its priority changes. It is always

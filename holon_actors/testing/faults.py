@@ -53,6 +53,16 @@ _FAULTS: dict[str, tuple[str, ...]] = {
 }
 _OF_STORE = tuple(fault for fault in _FAULTS if fault.startswith("store_"))
 
+_WITH_START, _TWO_NODES = "a node with a `start`", "two nodes"
+_DISK, _STORE = "`sim.disk()`", "`sim.store()`"
+# What a fault acts on. Those that a swarm draws for any disk or link are harmless without one.
+_TARGETS = {
+    **dict.fromkeys(("crash", "pause", "busy"), _WITH_START),
+    **dict.fromkeys(("partition", "reset", "slow", "clog"), _TWO_NODES),
+    **dict.fromkeys(("disk_error", "disk_full", "disk_rot", "disk_lies"), _DISK),
+    **dict.fromkeys(_OF_STORE, _STORE),
+}
+
 _PROBABILITIES = (
     "loss",
     "duplicate",
@@ -220,6 +230,14 @@ class FaultPlan:
         if fault not in _FAULTS:
             raise ConfigError(f"{fault!r} is not a fault; expected one of {', '.join(_FAULTS)}")
         return replace(self, **{name: _DEFAULTS[name] for name in _FAULTS[fault]})
+
+    def _without_target(
+        self, *, starts: int, nodes: int, disks: int, stores: int
+    ) -> dict[str, str]:
+        """Return the faults that a run with these parts cannot have, with what each one needs."""
+        has = {_WITH_START: starts, _TWO_NODES: nodes + stores > 1, _DISK: disks, _STORE: stores}
+        needs = {fault: _TARGETS[fault] for fault in self.active if fault in _TARGETS}
+        return {fault: target for fault, target in needs.items() if not has[target]}
 
     # For the network, the disks and the store
 

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import hashlib
 import random
+import warnings
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Literal, Self, TypeAlias, TypeVar
 
@@ -101,6 +102,8 @@ class Simulation:
         self._trace = Trace(())  # set at the end of the run
         self._tape: Tape | None = None
         self._ended = False
+        self._is_one_of_many = False  # then the caller reports the faults that no run had
+        self._unusable_faults: dict[str, str] = {}  # with what each one needs; set at the end
         self.ended_at = 0.0  # virtual seconds, set at the end
         self.steps = 0  # callbacks that have run, set at the end
 
@@ -117,7 +120,7 @@ class Simulation:
         `Simulation`.
         """
         simulation = cls(**options)
-        simulation._choices = choices
+        simulation._choices, simulation._is_one_of_many = choices, True
         return simulation
 
     # --- a run ---
@@ -134,6 +137,9 @@ class Simulation:
           terminate;
         - `ConfigError` if the simulation has run before, or if an event loop is running in this
           thread.
+
+        Warns of faults in a `FaultPlan` that the run could not have, such as a crash without a node
+        that has a `start`.
         """
         self.begin()
         error: BaseException | None = None
@@ -173,6 +179,8 @@ class Simulation:
         """
         session = self._running
         self.ended_at, self.steps = session.loop.now_ns / 1e9, session.loop.steps
+        if isinstance(self._given_faults, FaultPlan):
+            self._unusable_faults = session.unusable_faults(self._given_faults)
         try:
             session.finish(error)  # crashed nodes are started once more, and may use their disks
         finally:
@@ -180,6 +188,8 @@ class Simulation:
             self._keep_results(session)
         if isinstance(self._choices, ReplayedChoices) and error is None:
             self._choices.finish()
+        if error is None and not self._is_one_of_many:
+            warn_of_unused_faults("the run", self._unusable_faults)
 
     def _keep_results(self, session: SimulationRun) -> None:
         """Keep trace and tape, and free the rest. The parts of a run refer to one another, and stay
@@ -377,6 +387,14 @@ class Simulation:
 
 async def _main(scenario: Scenario[T], simulation: Simulation) -> T:
     return await scenario(simulation)
+
+
+def warn_of_unused_faults(subject: str, needs: dict[str, str]) -> None:
+    """Warn that faults were asked for and never injected. `needs` says what each one lacked."""
+    if needs:
+        lacks = " and ".join(dict.fromkeys(needs.values()))
+        text = f"the faults {list(needs)} were never injected: {subject} needs {lacks}"
+        warnings.warn(text, stacklevel=3)
 
 
 def refuse_running_loop() -> None:

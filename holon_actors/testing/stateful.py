@@ -22,14 +22,14 @@ from __future__ import annotations
 import asyncio
 import functools
 import inspect
-import warnings
 from collections.abc import Callable
 from typing import Any, ClassVar, TypeAlias
 
 from holon_actors.errors import ConfigError, MissingExtra
 from holon_actors.testing._choices.stepped import SteppedChoices
 from holon_actors.testing.conditions import assert_not_false, call_check
-from holon_actors.testing.simulation import Simulation
+from holon_actors.testing.faults import FaultPlan
+from holon_actors.testing.simulation import Simulation, warn_of_unused_faults
 from holon_actors.typed_values.setting_checks import check_one_of
 
 try:
@@ -44,7 +44,8 @@ Function: TypeAlias = Callable[..., Any]
 
 _ORDERS = st.integers(0, 2**16)
 _PLACES = st.integers(0, 7)
-_FAULTS = ("crash", "pause", "busy", "partition")
+_OF_NODES = ("crash", "pause", "busy")
+_FAULTS = (*_OF_NODES, "partition")
 
 
 class SimulationMachine(stateful.RuleBasedStateMachine):
@@ -164,9 +165,13 @@ class SimulationMachine(stateful.RuleBasedStateMachine):
         self._choices.turn(0)
         is_void = bool(self.sim.nodes) and not self.sim.restartable
         self.sim.end(self._failed)
-        missing = [fault for fault in _FAULTS if fault in self.faults and fault != "partition"]
-        if is_void and missing and self._failed is None:
-            warnings.warn(f"the faults {missing} need a node with a `start`", stacklevel=1)
+        # One example is short and may have few nodes, so it cannot tell about the other faults.
+        plan = self.options.get("faults")
+        planned = plan.active if isinstance(plan, FaultPlan) else ()
+        missing = [fault for fault in _OF_NODES if fault in self.faults or fault in planned]
+        if is_void and self._failed is None:
+            needs = dict.fromkeys(missing, "a node with a `start`")
+            warn_of_unused_faults(type(self).__name__, needs)
 
 
 def _stepping(function: Callable[..., Any]) -> Callable[..., Any]:

@@ -207,10 +207,53 @@ def test_a_fault_that_was_never_injected_is_reported():
     with pytest.warns(UserWarning, match=r"\['crash'\]"):
         explore(idles, seeds=2, faults=FaultPlan(crash_every_s=0.1))
 
-    machine = type("Machine", (SimulationMachine,), {"faults": ("crash",)})()
+
+@pytest.mark.parametrize(
+    "attributes", [{"faults": ("crash",)}, {"options": {"faults": FaultPlan(crash_every_s=1)}}]
+)
+def test_a_machine_reports_that_it_had_no_node_to_crash(attributes):
+    machine = type("Machine", (SimulationMachine,), attributes)()
     machine.run_step(lambda self: self.sim.node("a"), 0)
-    with pytest.warns(UserWarning, match="need a node with a `start`"):
+    with pytest.warns(UserWarning, match="needs a node with a `start`"):
         machine.teardown()
+
+
+@pytest.mark.parametrize("is_explored", [False, True])
+@pytest.mark.parametrize(
+    ("plan", "need"),
+    [
+        (FaultPlan(pause_every_s=0.1), "a node with a `start`"),
+        (FaultPlan(partition_every_s=0.1), "two nodes"),
+        (FaultPlan(clog_every_s=0.1), "two nodes"),
+        (FaultPlan(disk_error=0.5), "sim.disk"),
+        (FaultPlan(store_loss=0.5), "sim.store"),
+        (FaultPlan(skew_every_s=3600), "more virtual time"),
+    ],
+)
+def test_a_run_reports_a_fault_that_it_could_not_have(plan, need, is_explored):
+    async def one_node(sim):
+        sim.node("a")
+        await asyncio.sleep(1)
+
+    def run():
+        if is_explored:
+            explore(one_node, seeds=3, faults=plan)
+        else:
+            Simulation(faults=plan).run(one_node)
+
+    with pytest.warns(UserWarning, match=f"{plan.active[0]}.* never injected.*{need}") as caught:
+        run()
+    assert len(caught) == 1
+
+
+def test_a_single_run_that_had_no_fault_by_chance_is_not_reported():
+    async def short(sim):
+        sim.node("a", start=lambda _: None)
+        await asyncio.sleep(0.1)
+
+    simulation = Simulation(faults=FaultPlan(crash_every_s=5))
+    simulation.run(short)
+    assert "crashed" not in {event.kind for event in simulation.trace}
 
 
 def test_a_schedule_does_not_use_up_the_skips_of_a_sleeping_job(monkeypatch):

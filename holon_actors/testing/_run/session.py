@@ -40,6 +40,8 @@ T = TypeVar("T")
 
 # The virtual seconds that each actor system has to shut down at the end of a run.
 _SHUTDOWN_S = 10.0
+# A run that is shorter than this part of the mean time between two faults hardly ever has one.
+_LEAST_CHANCE = 0.01
 
 
 class Choices(Protocol):
@@ -151,6 +153,20 @@ class SimulationRun:
             is_reachable = getattr(store, "_is_reachable", lambda life: not loop._skewed)
             loop.idlers[store] = Idlers(loop, store.table, store._clock, is_reachable)
         return loop.idlers[store]
+
+    def unusable_faults(self, plan: FaultPlan) -> dict[str, str]:
+        """Return the faults of `plan` that had no chance in this run, with what each one needs."""
+        unusable = plan._without_target(
+            starts=len(self.cluster.restartable()),
+            nodes=len(self.cluster.states()),
+            disks=len(self._disks),
+            stores=self.store is not None,
+        )
+        for fault in plan.without("reset").active:  # `FaultPlan.lossy` suits short runs too
+            every_s = getattr(plan, f"{fault}_every_s", None)
+            if every_s is not None and self.loop.now_ns / 1e9 < every_s * _LEAST_CHANCE:
+                unusable.setdefault(fault, "more virtual time")
+        return unusable
 
     def calm(self) -> None:
         """Stop the fault plan, make all disks and the store reliable, and heal the network."""
