@@ -34,7 +34,7 @@ from holon_actors.durable.rows import Head, Outcome, keys, output_rows
 from holon_actors.errors import ConfigError, OutcomeUnknown
 from holon_actors.flows import Flow, FlowInputError
 from holon_actors.flows.flow import goes_by_kind
-from holon_actors.flows.secret_input import takes_secrets
+from holon_actors.flows.schema import takes_secrets
 from holon_actors.flows.stages import is_durable
 from holon_actors.jobs import FINISHED, JobNotFound, JobTimeout
 from holon_actors.runtime import Engine

@@ -15,8 +15,7 @@ from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.flow import AnyFlow, build
-from holon_actors.flows.schema import coerce_input
-from holon_actors.flows.secret_input import masked_input
+from holon_actors.flows.schema import coerce_input, masked_input
 from holon_actors.flows.shape import outcome_of
 from holon_actors.util.secret_errors import without_secrets
 

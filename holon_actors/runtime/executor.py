@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import Actor, ActorRef
 from holon_actors.actors.kernel.reasons import KILLED
-from holon_actors.runtime.attempt import begin, context_of, drive, perform
+from holon_actors.runtime.execution import begin, context_of, drive, perform
 from holon_actors.runtime.messages import AnyLease, RunLease
 from holon_actors.runtime.planner import SLICE_S
 from holon_actors.runtime.threads import WorkerThread

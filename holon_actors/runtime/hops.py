@@ -22,12 +22,12 @@ from holon_actors.flows import FlowTimeout
 from holon_actors.flows.function_calls import thread_work
 from holon_actors.flows.stages import StageCancelled
 from holon_actors.flows.stopping import Stop, stops
-from holon_actors.runtime.attempt import Outcome
 from holon_actors.runtime.errors import EngineClosed
+from holon_actors.runtime.execution import Outcome
 from holon_actors.runtime.hop_threads import CancelScope, HopThreads, current_scope
 from holon_actors.runtime.nesting import current_execution, held_permits
+from holon_actors.runtime.planner import Permit
 from holon_actors.runtime.process_hop import ProcessHop, Stage
-from holon_actors.runtime.queues import Permit
 from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.interrupts import is_from_user
 

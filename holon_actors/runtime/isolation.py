@@ -24,9 +24,8 @@ from holon_actors.flows.wiring import rooted
 from holon_actors.runtime.errors import WrongIsolation
 from holon_actors.runtime.hop_threads import CancelScope, current_scope
 from holon_actors.runtime.nesting import current_execution
-from holon_actors.runtime.planner import Pace
+from holon_actors.runtime.planner import Limits, Pace
 from holon_actors.runtime.process_hop import Stage, place_of_whole
-from holon_actors.runtime.queues import Limits
 from holon_actors.typed_values.setting_checks import check_one_of
 
 if TYPE_CHECKING:

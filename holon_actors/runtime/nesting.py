@@ -22,7 +22,7 @@ from holon_actors.flows import running
 
 if TYPE_CHECKING:
     from holon_actors.runtime.execution import Execution
-    from holon_actors.runtime.queues import Permit
+    from holon_actors.runtime.planner import Permit
 
 
 # The execution whose flow is running in this context.

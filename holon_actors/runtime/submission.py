@@ -18,9 +18,16 @@ from holon_actors.actors.kernel._tasks import steps_in
 from holon_actors.flows import Flow, Isolation, coerce_input
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.read_once import readers_of
-from holon_actors.runtime.attempt import Outcome, begin, drive, perform
 from holon_actors.runtime.errors import EngineOverloaded
-from holon_actors.runtime.execution import Execution, PriorityLevel, level_of
+from holon_actors.runtime.execution import (
+    Execution,
+    Outcome,
+    PriorityLevel,
+    begin,
+    drive,
+    level_of,
+    perform,
+)
 from holon_actors.runtime.flow_spans import trace_execution
 from holon_actors.runtime.messages import AnyLease, RunLease
 from holon_actors.runtime.nesting import (

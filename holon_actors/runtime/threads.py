@@ -16,8 +16,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from holon_actors.runtime.attempt import begin, perform
-from holon_actors.runtime.execution import Execution
+from holon_actors.runtime.execution import Execution, begin, perform
 from holon_actors.runtime.planner import SLICE_S, SlotLease
 from holon_actors.util.green_threads import threads_are_green
 

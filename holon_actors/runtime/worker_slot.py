@@ -42,7 +42,6 @@ from holon_actors.runtime._worker_codec import (
     unpack,
 )
 from holon_actors.runtime._worker_resources import packed_overrides
-from holon_actors.runtime.attempt import Outcome
 from holon_actors.runtime.django_calls import databases_for_workers
 from holon_actors.runtime.errors import (
     CpuTimeExceeded,
@@ -56,7 +55,7 @@ from holon_actors.runtime.errors import (
     WorkerCrashed,
     annotate,
 )
-from holon_actors.runtime.execution import Execution
+from holon_actors.runtime.execution import Execution, Outcome
 from holon_actors.runtime.node_timings import NodeTimings
 from holon_actors.runtime.process_hop import ProcessHop, Stage
 from holon_actors.runtime.process_pool import FlowCodes

@@ -22,8 +22,7 @@ from holon_actors.flows.combinators.group import gather_all
 from holon_actors.flows.combinators.pacing import BatchBody
 from holon_actors.flows.function_calls import internal
 from holon_actors.flows.running import Origin, current_origin
-from holon_actors.flows.schema import ExternalInput
-from holon_actors.flows.secret_input import note_item_flow
+from holon_actors.flows.schema import ExternalInput, note_item_flow
 from holon_actors.interprocess.error_parts import error_text, pack_error, type_name, unpack_error
 from holon_actors.runtime.call_log import BatchResult
 from holon_actors.runtime.errors import RemoteFlowError

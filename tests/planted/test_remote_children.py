@@ -8,7 +8,7 @@ import pytest
 from holon_actors import Directive, OneForAll, OneForOne, PerNode, Remote
 from holon_actors.actors.cluster.groups import ClusterGroups
 from holon_actors.actors.kernel import _lifecycle, _node_pool
-from holon_actors.actors.kernel._enqueue import spill
+from holon_actors.actors.kernel._cell_base import spill
 from holon_actors.actors.kernel._forwarding_cell import ForwardingCell
 from holon_actors.actors.kernel._guest_cell import GuestCell
 from holon_actors.actors.kernel._node_pool import NodePoolCell

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from holon_actors.runtime.queues import ExecutionQueue
+from holon_actors.runtime.planner import ExecutionQueue
 from tests.support.soak import runs
 
 

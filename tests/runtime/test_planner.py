@@ -12,8 +12,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 
 from holon_actors.flows.stages import Limit
 from holon_actors.runtime.errors import EngineOverloaded
-from holon_actors.runtime.planner import SLICE_S, Pace, Planner, SlotLease
-from holon_actors.runtime.queues import Limits, Permit
+from holon_actors.runtime.planner import SLICE_S, Limits, Pace, Permit, Planner, SlotLease
 from holon_actors.runtime.rate_limit import RateLimit, TokenBucket
 from tests.support.soak import runs
 

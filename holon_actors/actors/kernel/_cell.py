@@ -24,8 +24,7 @@ from typing import Any
 
 from holon_actors.actors.errors import AskDeadlock
 from holon_actors.actors.kernel import _lifecycle
-from holon_actors.actors.kernel._cell_base import CellBase
-from holon_actors.actors.kernel._enqueue import first_queue, refuse, spill
+from holon_actors.actors.kernel._cell_base import CellBase, first_queue, refuse, spill
 from holon_actors.actors.kernel._gate import BUSY, CLOSED, CONTROL, SIGNALS, WAITING
 from holon_actors.actors.kernel._handling import deliver
 from holon_actors.actors.kernel._inspect import doing, note_backlog, watch_depth

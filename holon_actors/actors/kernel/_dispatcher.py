@@ -22,7 +22,7 @@ from contextvars import Context
 from itertools import cycle
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from holon_actors.actors.kernel._enqueue import take_first
+from holon_actors.actors.kernel._cell_base import take_first
 from holon_actors.actors.kernel._gate import BATCH, BUSY, EXITS
 from holon_actors.actors.kernel._handling import conclude, deliver, failed
 from holon_actors.actors.kernel.mailbox import Envelope, opened

@@ -14,8 +14,7 @@ from typing import Any
 
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel import _lifecycle, _steps
-from holon_actors.actors.kernel._cell_base import CellBase
-from holon_actors.actors.kernel._enqueue import spill
+from holon_actors.actors.kernel._cell_base import CellBase, spill
 from holon_actors.actors.kernel._gate import BUSY, CLOSED, CONTROL, ELSEWHERE, SIGNALS
 from holon_actors.actors.kernel._proxy_cell import ProxyCell
 from holon_actors.actors.kernel._rare import Phase

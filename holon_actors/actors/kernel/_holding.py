@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any
 
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._enqueue import spill
+from holon_actors.actors.kernel._cell_base import spill
 from holon_actors.actors.kernel._gate import BUSY, CONTROL, HELD, PAUSED, SIGNALS, WAITING
 from holon_actors.actors.kernel._threads import ThreadCell
 from holon_actors.actors.kernel.mailbox import is_marker, is_own_message, is_pooled, opened

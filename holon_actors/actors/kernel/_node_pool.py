@@ -24,7 +24,7 @@ from typing import Any, Protocol
 from holon_actors.actors.errors import NodeUnreachable
 from holon_actors.actors.kernel import _lifecycle, _steps
 from holon_actors.actors.kernel._cell import Cell, admit_senders, wait_for_room
-from holon_actors.actors.kernel._enqueue import spill
+from holon_actors.actors.kernel._cell_base import spill
 from holon_actors.actors.kernel._forwarding_cell import ForwardingCell
 from holon_actors.actors.kernel._gate import BUSY, CLOSED, CONTROL, ELSEWHERE, SIGNALS
 from holon_actors.actors.kernel._thread_asks import AskFuture, gathered, reject_anywhere

@@ -15,7 +15,7 @@ from typing import Any
 
 from holon_actors.actors.kernel import _lifecycle, _steps
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._enqueue import refuse, spill
+from holon_actors.actors.kernel._cell_base import refuse, spill
 from holon_actors.actors.kernel._gate import BUSY, SIGNALS, WAITING
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.mailbox import Envelope, is_own_message, opened

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._enqueue import take_first
+from holon_actors.actors.kernel._cell_base import take_first
 from holon_actors.actors.kernel._gate import BUSY
 from holon_actors.actors.kernel._handling import call_handler, open_item
 from holon_actors.actors.kernel._state import State

@@ -7,7 +7,7 @@ from collections import deque
 from typing import TYPE_CHECKING
 
 from holon_actors.actors.errors import ActorStopped
-from holon_actors.actors.kernel._enqueue import take_unread
+from holon_actors.actors.kernel._cell_base import take_unread
 from holon_actors.actors.kernel._gate import ELSEWHERE, SIGNALS
 from holon_actors.actors.kernel._ordering import leave_order
 from holon_actors.actors.kernel._shutdown_limit import clear_limit

@@ -16,7 +16,7 @@ from functools import partial
 from typing import Any, ClassVar, TypeVar
 
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._enqueue import first_queue, refuse, spill
+from holon_actors.actors.kernel._cell_base import first_queue, refuse, spill
 from holon_actors.actors.kernel._gate import BATCH
 from holon_actors.actors.kernel._handling import call_handler, open_item
 from holon_actors.actors.kernel._state import State

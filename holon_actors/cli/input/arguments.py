@@ -25,7 +25,7 @@ from holon_actors.cli.output.reporting import shortened
 from holon_actors.flows import Flow, FlowInputError, coerce_input
 from holon_actors.flows.inputs import parameters_of
 from holon_actors.flows.json_input import FittedInput, InputTypes
-from holon_actors.flows.secret_input import takes_secrets
+from holon_actors.flows.schema import takes_secrets
 
 _ABSENT = object()  # in place of a cell that is left out
 _INLINE = "inline input"

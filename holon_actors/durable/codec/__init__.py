@@ -9,14 +9,15 @@ from holon_actors.durable.codec.digests import (
     wire_digest,
 )
 from holon_actors.durable.codec.histories import Histories
-from holon_actors.durable.codec.job_input import encode_input, plain_form
 from holon_actors.durable.codec.output_values import OutputCodec
 from holon_actors.durable.codec.values import (
     ValueTooLarge,
     dump_error,
+    encode_input,
     error_text,
     error_traceback,
     load_error,
+    plain_form,
 )
 
 __all__ = [

@@ -10,10 +10,11 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import lru_cache
 from textwrap import indent
-from typing import Any
+from typing import Any, NamedTuple
 
 from holon_transports import CodecError
 from holon_transports.codec import dumps, loads
+from holon_transports.codec.django_values import without_django_values
 from holon_transports.codec.registry import allowed_classes
 from holon_transports.codec.stored import (
     Classes,
@@ -26,10 +27,19 @@ from holon_transports.codec.stored import (
 )
 
 from holon_actors.actors.remote.error_records import Record, record_of, restored
+from holon_actors.durable.codec.digests import input_digest, value_digest
 from holon_actors.flows import Err, Flow, FlowInputError
-from holon_actors.flows.inputs import NO_INPUT, Args, CallArguments, NamedInput, without_flow
+from holon_actors.flows.inputs import (
+    NO_INPUT,
+    Args,
+    CallArguments,
+    NamedInput,
+    NoInput,
+    without_flow,
+)
 from holon_actors.flows.json_input import InputTypes
 from holon_actors.flows.named_texts import read_named_texts
+from holon_actors.flows.plain_input import plain_input
 from holon_actors.flows.schema import ExternalInput, coerce_input, invalid_input
 from holon_actors.serving.catalog import allow_classes, allow_hinted_classes
 from holon_actors.typed_values.adapters import adapter_of, check_of, has_secrets
@@ -473,3 +483,60 @@ def _coerced(flow: Flow[Any, Any], value: Any) -> Any:
     except ContentError as error:
         raise FlowInputError(flow.label, None, str(error)) from error
     return coerce_input(flow, fitted)
+
+
+# Converts the input of a job to its stored bytes and digests. Every new job passes through here.
+#
+# Two submits are the same if they share a digest. A flow's job has that of its validated input, and
+# that of the input as it was given: validation may add what differs each time, and a job that is
+# submitted by name is not validated yet.
+
+
+class EncodedInput(NamedTuple):
+    """The input of a job, as it is stored."""
+
+    data: bytes
+    digests: list[bytes]
+
+
+def encode_input(
+    flow: Flow[Any, Any] | None, given: Any, *, is_valid: bool = False
+) -> EncodedInput:
+    """Validate an input unless it `is_valid`, and encode it. Without a flow, the engine that claims
+    the job validates it.
+
+    Raises `FlowInputError` and `CodecError`.
+    """
+    given = given if is_valid else without_django_values(given)
+    if flow is None:
+        data = dump_input(given, validated=False)
+        plain = without_flow(given)
+        return EncodedInput(
+            data, [value_digest(plain if plain is None else plain_of_dumped(plain, data))]
+        )
+    allow_flow(flow)
+    valid = given if is_valid else coerce_input(flow, given)
+    data = dump_input(valid, validated=True)
+    digests = [input_digest(flow, valid)]
+    if isinstance(given, ExternalInput):
+        given = given.value
+    forms = (
+        [given]
+        if type(given) not in (Args, NoInput)
+        else [without_flow(given), plain_form(flow, given)]
+    )
+    for form in forms:
+        with suppress(CodecError):  # such as an iterator that validation has turned into a list
+            as_given = value_digest(form)
+            if as_given not in digests:
+                digests.append(as_given)
+    return EncodedInput(data, digests)
+
+
+def plain_form(flow: Flow[Any, Any] | None, given: Any) -> Any:
+    """Return what stands for an input in the digest of a submit. No input counts as None, which
+    earlier releases have made of it. Raises `FlowInputError`.
+    """
+    if type(given) is Args and flow is not None:
+        given = plain_input(flow, given)
+    return without_flow(given)

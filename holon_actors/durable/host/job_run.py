@@ -17,8 +17,13 @@ from holon_transports.errors import CodecError
 from holon_actors.durable.client import read_job
 from holon_actors.durable.connection import Cancellable
 from holon_actors.durable.host.crash_guard import CrashGuard
-from holon_actors.durable.host.final_states import finish_job, pause_job, report_unread_events
-from holon_actors.durable.host.journal import Journal, LargeResults
+from holon_actors.durable.host.journal import (
+    Journal,
+    LargeResults,
+    finish_job,
+    pause_job,
+    report_unread_events,
+)
 from holon_actors.durable.host.operations import Operations
 from holon_actors.durable.host.services import JobServices, Runner
 from holon_actors.durable.host.step_run import (

@@ -14,10 +14,9 @@ from typing import Any, Literal, TypeVar
 
 from holon_actors.durable.claiming import Release
 from holon_actors.durable.codec import values
-from holon_actors.durable.host.final_states import count_job
 from holon_actors.durable.host.job_output import JobOutput, StepOutput
 from holon_actors.durable.host.job_run import JobRun
-from holon_actors.durable.host.journal import record_of
+from holon_actors.durable.host.journal import count_job, record_of
 from holon_actors.durable.host.services import JobServices, Runner
 from holon_actors.durable.host.step_run import StartedStep
 from holon_actors.durable.replay import Call

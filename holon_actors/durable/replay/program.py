@@ -14,8 +14,7 @@ from holon_transports.errors import CodecError
 from holon_actors.durable.codec import Histories, input_digest, load_error, values
 from holon_actors.durable.replay.calls import Call, Key, Permit, Place, Step, current_place
 from holon_actors.durable.replay.compiling import compiled, only_step_of, reject_key_limits
-from holon_actors.durable.replay.failures import Causes, Failures
-from holon_actors.durable.replay.job_code import JobCode, LostEvents, Unawaited
+from holon_actors.durable.replay.job_code import Causes, Failures, JobCode, LostEvents, Unawaited
 from holon_actors.durable.replay.job_loop import Unwind
 from holon_actors.durable.replay.matching import Pause, Replay, Start
 from holon_actors.durable.replay.submissions import Submission, submit_as_step
