@@ -35,7 +35,7 @@ def _name_of(life: Life | None) -> str:
 
 
 @dataclass(slots=True)
-class _Call:
+class _StoreCall:
     node: str
     kind: str  # "read" or "commit"
     run: Callable[[], Any]
@@ -140,7 +140,7 @@ class SimStore:
 
     async def _call(self, kind: str, run: Callable[[], Any]) -> Any:
         node = _name_of(NODE.get())
-        call = _Call(node, kind, run, self._loop.create_future(), self._timing.now_ns)
+        call = _StoreCall(node, kind, run, self._loop.create_future(), self._timing.now_ns)
         if self._is_cut(node, self.name):
             self._lose(call, "cut off")
         elif chance(self._stream, "store loss", self.profile.loss):
@@ -156,7 +156,7 @@ class SimStore:
         finally:
             timeout.cancel()
 
-    def _arrive(self, call: _Call) -> None:
+    def _arrive(self, call: _StoreCall) -> None:
         if self._passes(call, call.node, self.name, self._arrive):
             result = call.run()
             if chance(self._stream, "store no response", self.profile.no_response):
@@ -164,17 +164,17 @@ class SimStore:
             else:
                 self._after(self._delay_ns(self.name, call.node), self._respond, call, result)
 
-    def _apply(self, call: _Call) -> None:
+    def _apply(self, call: _StoreCall) -> None:
         call.run()
         self._network._report("applied", call.node, self.name, "a late commit")
 
-    def _respond(self, call: _Call, result: Any) -> None:
+    def _respond(self, call: _StoreCall, result: Any) -> None:
         passes = self._passes(call, self.name, call.node, self._respond, result)
         if passes and not call.future.done():
             call.future.set_result(result)
 
     def _passes(
-        self, call: _Call, from_: str, to: str, again: Callable[..., None], *args: Any
+        self, call: _StoreCall, from_: str, to: str, again: Callable[..., None], *args: Any
     ) -> bool:
         """Return True if the link delivers now. If it is held, `again` is called later."""
         now_ns = self._timing.now_ns
@@ -194,14 +194,14 @@ class SimStore:
         delay_ns = self.profile.delay.draw_ns(self._stream, "store delay")
         return round(delay_ns * link.factor) + link.extra_ns
 
-    def _lose(self, call: _Call, reason: str) -> int:
+    def _lose(self, call: _StoreCall, reason: str) -> int:
         """Let a call fail after a random time, and return that time."""
         self._network._report("dropped", call.node, self.name, f"{call.kind}: {reason}")
         noticed_ns = _NOTICED.draw_ns(self._stream, "store failure")
         self._after(noticed_ns, self._fail, call, "the connection is broken")
         return noticed_ns
 
-    def _fail(self, call: _Call, reason: str) -> None:
+    def _fail(self, call: _StoreCall, reason: str) -> None:
         if not call.future.done():
             call.future.set_exception(StoreFailure(f"the simulated store failed: {reason}"))
             call.future.exception()  # retrieved, as the caller may have crashed

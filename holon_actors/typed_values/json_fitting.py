@@ -13,7 +13,7 @@ from decimal import Decimal, InvalidOperation
 from itertools import count, repeat
 from typing import Any
 
-from holon_actors.typed_values.json_records import ANY, RECORDS, Record, record_of
+from holon_actors.typed_values.json_records import ANY, RECORDS, RecordSchema, record_of
 from holon_actors.typed_values.json_values import MARK, JsonFloat, bytes_of, without_marks
 from holon_actors.util.core_schemas import choices_of
 
@@ -56,7 +56,7 @@ class Fitting:
         self._in_model = False
         self._changes = 0
         self._definitions: dict[str, Schema] = {}
-        self._records: dict[tuple[int, int], tuple[Record, Schema]] = {}
+        self._records: dict[tuple[int, int], tuple[RecordSchema, Schema]] = {}
 
     def fit(self, schema: Schema, value: Any, path: Path = (), config: Schema = _NO_CONFIG) -> Any:
         """Return the value for `schema`, or `MISFIT`."""
@@ -130,7 +130,7 @@ class Fitting:
         )
         return self._list(schemas, value, path, config)
 
-    def _record(self, record: Record, config: Schema, value: Any, path: Path) -> Any:
+    def _record(self, record: RecordSchema, config: Schema, value: Any, path: Path) -> Any:
         fields = record.fields
         if type(value) is not dict:
             if type(value) is not list:

@@ -13,7 +13,7 @@ RECORDS = frozenset({"typed-dict", "model-fields", "dataclass-args", "named-tupl
 
 
 @dataclass(frozen=True, slots=True)
-class Record:
+class RecordSchema:
     """A type with named fields. A key may be an alias."""
 
     fields: Mapping[str, Any]  # the schema of each key
@@ -24,7 +24,7 @@ class Record:
     is_open: bool = False  # an engine keeps the other keys, outside of models
 
 
-def record_of(schema: Mapping[str, Any], config: Mapping[str, Any]) -> Record:
+def record_of(schema: Mapping[str, Any], config: Mapping[str, Any]) -> RecordSchema:
     """Return the fields of a record: a schema whose type is in `RECORDS`."""
     match schema["type"]:
         case "typed-dict" | "model-fields":
@@ -41,7 +41,7 @@ def record_of(schema: Mapping[str, Any], config: Mapping[str, Any]) -> Record:
         for setting in ("populate_by_name", "validate_by_name")
     )
     keys = [(field, list(_keys_of(field, by_name))) for field in fields]
-    return Record(
+    return RecordSchema(
         fields={key: field["schema"] for field, names in keys for key in names},
         required=frozenset(
             names[0] for field, names in keys if len(names) == 1 and is_required(field, total)

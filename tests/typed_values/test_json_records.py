@@ -9,7 +9,7 @@ from typing_extensions import TypedDict
 
 from holon_actors.typed_values.adapters import adapter_of
 from holon_actors.typed_values.json_fitting import _innermost
-from holon_actors.typed_values.json_records import Record, record_of
+from holon_actors.typed_values.json_records import RecordSchema, record_of
 
 
 @dataclass
@@ -36,7 +36,7 @@ class AliasOrName(Alias):
     model_config = ConfigDict(populate_by_name=True, extra="allow")
 
 
-def record(hint: Any) -> Record:
+def record(hint: Any) -> RecordSchema:
     adapter = adapter_of(hint)
     assert adapter is not None
     return record_of(*_innermost(adapter.core_schema, {}))

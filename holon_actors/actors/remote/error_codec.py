@@ -23,7 +23,7 @@ from holon_transports.codec import dumps, loads
 from holon_actors.actors.errors import InvalidAddress, RemoteError
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.remote.error_classes import STAND_IN, identity_of
-from holon_actors.actors.remote.error_records import RECORD, Reader, Record, Writer
+from holon_actors.actors.remote.error_records import RECORD, ErrorRecord, Reader, Writer
 from holon_actors.errors import ConfigError, HolonError, Rejected, builtin_base, rejection_class
 from holon_actors.util.secret_errors import without_secrets
 from holon_actors.util.tracebacks import application_frames
@@ -93,17 +93,17 @@ class _Writer(Writer):
     attributes. The summary has the traceback.
     """
 
-    def _details(self, error: BaseException) -> list[Callable[[Any, Record], Record]]:
+    def _details(self, error: BaseException) -> list[Callable[[Any, ErrorRecord], ErrorRecord]]:
         if _wire_name(_sent_class(error)) is not None:
             return [self._names, self._notes, self._arguments, self._attributes]
         return [self._names, self._notes]
 
-    def _names(self, error: BaseException, before: Record) -> Record:
+    def _names(self, error: BaseException, before: ErrorRecord) -> ErrorRecord:
         cls = _sent_class(error)
         rejection = stable_name(rejection_class(error)) if isinstance(error, Rejected) else None
         return {"name": _wire_name(cls), "type": stable_name(cls), "rejection": rejection}
 
-    def _notes(self, error: BaseException, before: Record) -> Record:
+    def _notes(self, error: BaseException, before: ErrorRecord) -> ErrorRecord:
         notes = map(str, getattr(error, "__notes__", ()))
         own = [note for note in notes if not _is_traceback(note)]
         return {"notes": [self._text(note) for note in self._within_limits(own)]}
@@ -125,7 +125,7 @@ def _is_traceback(note: str) -> bool:
 class _Reader(Reader):
     """Makes only exceptions of the classes that have a wire name."""
 
-    def _of_best_class(self, record: Record, members: list[Exception]) -> Exception:
+    def _of_best_class(self, record: ErrorRecord, members: list[Exception]) -> Exception:
         error, text = None, str(record["text"])
         if (cls := _find(record.get("name", ""))) is not None:
             error = self._of_class(cls, record, members, is_own=True)

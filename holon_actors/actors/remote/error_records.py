@@ -31,7 +31,7 @@ from holon_actors.errors import builtin_base
 from holon_actors.interprocess import error_parts
 from holon_actors.util.secret_errors import without_secrets
 
-Record = dict[str, Any]
+ErrorRecord = dict[str, Any]
 
 _DETAILS_BYTES_MAX = 1024 * 1024  # for an exception and all that it contains
 _PART_BYTES_MAX = 256 * 1024
@@ -51,12 +51,12 @@ _BUILT_IN_SKIPPED = frozenset({"obj", "message", "exceptions"})
 _BASE: Any = BaseException  # its descriptors also set the attributes of frozen exceptions
 
 
-def record_of(error: BaseException) -> Record:
+def record_of(error: BaseException) -> ErrorRecord:
     """Return the record of any exception. Details beyond about 1 MB are left out."""
     return Writer().record(without_secrets(error), 0)
 
 
-def restored(record: Record) -> Exception:
+def restored(record: ErrorRecord) -> Exception:
     """Return the exception of a stored record, with its traceback as a note."""
     return _READER.restored(record)
 
@@ -73,13 +73,13 @@ class Writer:
         self._open: list[BaseException] = []  # from the outermost to the current one
         self._extensions = Extensions(extension(BaseException, "error", self._inner, restored))
 
-    def record(self, error: BaseException, depth: int) -> Record:
+    def record(self, error: BaseException, depth: int) -> ErrorRecord:
         """Return the record of an exception. A detail that raises an error is left out."""
         self._count += 1
         self._open.append(error)
-        before: Record = vars(error).get(RECORD, {})
+        before: ErrorRecord = vars(error).get(RECORD, {})
         is_stand_in = STAND_IN in vars(type(error)) and before
-        record: Record = {
+        record: ErrorRecord = {
             "classes": before["classes"] if is_stand_in else identity_of(type(error)),
             "text": self._text(error_parts.error_text(error)),
         }
@@ -91,7 +91,7 @@ class Writer:
         self._open.pop()
         return {key: item for key, item in record.items() if item or key == "text"}
 
-    def _details(self, error: BaseException) -> list[Callable[[Any, Record], Record]]:
+    def _details(self, error: BaseException) -> list[Callable[[Any, ErrorRecord], ErrorRecord]]:
         return [self._arguments, self._attributes, self._notes, self._problems]
 
     def _text(self, text: str, max_chars: int = _TEXT_CHARS_MAX) -> str:
@@ -126,7 +126,7 @@ class Writer:
                 return
             yield item
 
-    def _inner(self, error: BaseException) -> Record:
+    def _inner(self, error: BaseException) -> ErrorRecord:
         if error is self._open[-1]:  # as in the `error_list` of Django's `ValidationError`
             return {"classes": identity_of(type(error)), "text": "", _SELF: True}
         if not self._may_add(error, len(self._open)):
@@ -137,7 +137,7 @@ class Writer:
         is_open = any(error is each for each in self._open)
         return not is_open and depth < _DEPTH_MAX and self._count < _ERRORS_MAX
 
-    def _arguments(self, error: BaseException, before: Record) -> Record:
+    def _arguments(self, error: BaseException, before: ErrorRecord) -> ErrorRecord:
         allow_attribute_types(type(error))
         if isinstance(error, BaseExceptionGroup):
             return {"title": self._text(error.message)}
@@ -149,7 +149,7 @@ class Writer:
         ]
         return {"args": parts}
 
-    def _attributes(self, error: BaseException, before: Record) -> Record:
+    def _attributes(self, error: BaseException, before: ErrorRecord) -> ErrorRecord:
         values = dict(vars(error))
         cls: type = type(error)
         for name, slot in _slots_of(cls).items():
@@ -187,7 +187,7 @@ class Writer:
     def _or_text(self, value: Any) -> Any:
         return value if self._encoded(value) else self._text(error_parts.error_text(value))
 
-    def _notes(self, error: BaseException, before: Record) -> Record:
+    def _notes(self, error: BaseException, before: ErrorRecord) -> ErrorRecord:
         notes = [str(note) for note in getattr(error, "__notes__", ())]
         own = [note for note in notes if not note.startswith(_TRACE_NOTE)]
         frames = ""
@@ -198,7 +198,7 @@ class Writer:
             "notes": [self._text(note) for note in self._within_limits(own)],
         }
 
-    def _problems(self, error: Any, before: Record) -> Record:
+    def _problems(self, error: Any, before: ErrorRecord) -> ErrorRecord:
         """Return the content of pydantic's `ValidationError`, which has no attributes."""
         if "problems" in before:
             return {"title": before.get("title"), "problems": before["problems"]}
@@ -217,8 +217,8 @@ class Writer:
         ]
         return {"title": self._text(error.title), "problems": problems}
 
-    def _others(self, error: BaseException, depth: int) -> Record:
-        found: Record = {}
+    def _others(self, error: BaseException, depth: int) -> ErrorRecord:
+        found: ErrorRecord = {}
         if isinstance(error, BaseExceptionGroup):
             found["members"] = [
                 self.record(member, depth + 1)
@@ -299,7 +299,7 @@ class Reader:
         self._classes = classes
         self._extensions = Extensions(extension(BaseException, "error", record_of, self.restored))
 
-    def restored(self, record: Record) -> Exception:
+    def restored(self, record: ErrorRecord) -> Exception:
         """Return the exception of a record, with its notes, members and causes."""
         members = [self.restored(member) for member in record.get("members", ())]
         error = self._of_best_class(record, members)
@@ -312,7 +312,7 @@ class Reader:
             getattr(_BASE, f"__{link}__").__set__(error, self.restored(record[link]))
         return error
 
-    def _of_best_class(self, record: Record, members: list[Exception]) -> Exception:
+    def _of_best_class(self, record: ErrorRecord, members: list[Exception]) -> Exception:
         """Return the exception as one of its own class, or of the nearest base that is loaded."""
         for at, base in enumerate(map(find_class, record["classes"])):
             if base is not None and Exception in base.__mro__:
@@ -323,7 +323,7 @@ class Reader:
         return self._made(_stand_in_for(record, last), record, members)
 
     def _of_class(
-        self, cls: type, record: Record, members: list[Exception], *, is_own: bool
+        self, cls: type, record: ErrorRecord, members: list[Exception], *, is_own: bool
     ) -> Exception | None:
         """Return an exception of its own class if that keeps its message, or else a stand-in."""
         error = None
@@ -334,7 +334,7 @@ class Reader:
                 error = self._made(_stand_in_for(record, cls), record, members)
         return error
 
-    def _made(self, cls: Any, record: Record, members: list[Exception]) -> Exception:
+    def _made(self, cls: Any, record: ErrorRecord, members: list[Exception]) -> Exception:
         allow_attribute_types(cls)
         error = self._with_arguments(cls, record, members)
         slots = _slots_of(cls)
@@ -352,7 +352,7 @@ class Reader:
         vars(error)[RECORD] = {**record, "unread": unread}
         return error
 
-    def _with_arguments(self, cls: Any, record: Record, members: list[Exception]) -> Exception:
+    def _with_arguments(self, cls: Any, record: ErrorRecord, members: list[Exception]) -> Exception:
         error: Exception
         if issubclass(cls, BaseExceptionGroup):
             error = BaseExceptionGroup.__new__(cls, record.get("title", ""), members)
@@ -377,12 +377,12 @@ class Reader:
             return _described(["<unreadable>", "<unreadable>", "object"])
 
     def _within(self, error: Exception) -> Extensions:
-        def inner(record: Record) -> Exception:
+        def inner(record: ErrorRecord) -> Exception:
             return error if _SELF in record else self.restored(record)
 
         return Extensions(extension(BaseException, "error", record_of, inner))
 
-    def _validation_error(self, cls: Any, record: Record) -> Exception:
+    def _validation_error(self, cls: Any, record: ErrorRecord) -> Exception:
         problems = record.get("problems", ())
         hide_input = any(given is None for _, _, _, given, _ in problems)
         lines = [self._line(cls, problem) for problem in problems]
@@ -406,12 +406,12 @@ class Reader:
 _READER = Reader()
 
 
-def _stand_in_for(record: Record, base: type) -> type:
+def _stand_in_for(record: ErrorRecord, base: type) -> type:
     name, qualified, _ = record["classes"][0]
     return _stand_in(base, name.removesuffix(f".{qualified}").partition("(")[0], qualified)
 
 
-def _is_intact(error: Exception, record: Record) -> bool:
+def _is_intact(error: Exception, record: ErrorRecord) -> bool:
     """Return whether an exception works without the attributes that it has lost."""
     try:
         hasattr(error, "__notes__")  # urllib's `HTTPError` looks it up in its response

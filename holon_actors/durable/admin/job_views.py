@@ -22,10 +22,10 @@ from holon_actors.durable.rows import (
     SCHEDULING,
     Event,
     Head,
+    JobRecord,
     Lease,
     Outcome,
     Peers,
-    Record,
     keys,
     output_rows,
     unpack,
@@ -69,7 +69,7 @@ class Window:
         """True if it leaves records out."""
         return bool(self.only or self.name)
 
-    def shows(self, record: Record) -> bool:
+    def shows(self, record: JobRecord) -> bool:
         """Return whether a record passes the filters."""
         has_status = self.only is None or record.status in FILTERS[self.only]
         return has_status and self.name.casefold() in record.name.casefold()
@@ -100,17 +100,17 @@ async def read_timeline(connection: StoreConnection, job_id: str, window: Window
 
 async def _read_window(
     connection: StoreConnection, prefix: bytes, window: Window
-) -> tuple[list[Record], bool]:
+) -> tuple[list[JobRecord], bool]:
     """Return the records in order, and whether there are more in the direction of reading."""
     is_reverse = window.start is None
     size = _SCAN if window.is_filtered else window.limit + 1
     start = prefix + keys.number(window.start or 0)
     has_end = is_reverse and window.end is not None
     end = prefix + keys.number(window.end or 0) if has_end else keys.after(prefix)
-    found: list[Record] = []
+    found: list[JobRecord] = []
     while len(found) <= window.limit:
         (rows,) = (await connection.read([Range(start, end, size, is_reverse)])).rows
-        found += filter(window.shows, (Record.of(row.value) for row in rows))
+        found += filter(window.shows, (JobRecord.of(row.value) for row in rows))
         if len(rows) < size:
             break
         start, end = (start, rows[-1].key) if is_reverse else (rows[-1].key + b"\x00", end)
@@ -118,7 +118,7 @@ async def _read_window(
 
 
 async def _attempts(
-    connection: StoreConnection, prefix: bytes, records: Sequence[Record], *, is_whole: bool
+    connection: StoreConnection, prefix: bytes, records: Sequence[JobRecord], *, is_whole: bool
 ) -> dict[int, int]:
     """Return the number of each record's last attempt. The attempts of a `retry` are records with
     one key, so the others are read only if a record repeats a call.
@@ -132,7 +132,7 @@ async def _attempts(
     ]
     wanted = {each.key for each in repeated}
 
-    def count(record: Record) -> None:
+    def count(record: JobRecord) -> None:
         if record.key in wanted:
             counted[record.key] += record.attempts
             found[record.seq] = counted[record.key]
@@ -145,11 +145,11 @@ async def _attempts(
         earlier = Range(prefix, prefix + keys.number(repeated[-1].seq + 1))
         async for rows in connection.scan(earlier):
             for row in rows:
-                count(Record.of(row.value))
+                count(JobRecord.of(row.value))
     return found
 
 
-def _entry(record: Record, attempt: int) -> dict[str, Any]:
+def _entry(record: JobRecord, attempt: int) -> dict[str, Any]:
     return {
         "seq": record.seq,
         "kind": record.kind,
@@ -381,7 +381,7 @@ async def step_details(
     row, large = await jobs.connection.get(wanted)
     if row is None:
         return {"is_gone": True}
-    record = Record.of(row.value)
+    record = JobRecord.of(row.value)
     data = record.inline if large is None else large.value
     found: dict[str, Any] = {"key": record.key} if record.kind == "step" else {}
     if data and record.status == "failed":

@@ -14,7 +14,7 @@ from contextlib import AbstractAsyncContextManager, nullcontext
 
 from holon_actors.durable.client.job_lists import Unreadable
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import Head, JobRows, Record, child_nonce, expiry_of, keys, unpack
+from holon_actors.durable.rows import Head, JobRecord, JobRows, child_nonce, expiry_of, keys, unpack
 from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import Range, Row, Snapshot, Write
 
@@ -43,7 +43,7 @@ class Deletion:
         ranges = [keys.under(keys.records(head.id), _FEW_RECORDS) for head in unsure]
         found = (await self._read(ranges)).rows if ranges else ()
         for head, rows in zip(unsure, found, strict=True):  # 0.2.0 does not set `has_children`
-            has_child = any(Record.of(row.value).child for row in rows)
+            has_child = any(JobRecord.of(row.value).child for row in rows)
             head.has_children = has_child or len(rows) == _FEW_RECORDS
         for job in jobs:
             job.head.deletes_descendants = True
@@ -117,7 +117,7 @@ class Deletion:
         async for rows in self._scan(keys.children(head.id, head.nonce)):
             yield dict(unpack(row.value)[:2] for row in rows)
         async for rows in self._scan(keys.records(head.id)):
-            ids = (Record.of(row.value).child for row in rows)
+            ids = (JobRecord.of(row.value).child for row in rows)
             yield {each: child_nonce(head, each) for each in ids if each is not None}
 
     async def _delete_children(self, nonces: dict[str, bytes]) -> None:

@@ -18,7 +18,7 @@ from holon_actors.durable.client.reports import STEP_KINDS, step_id
 from holon_actors.durable.client.saved_histories import read_history
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.replay import is_submission
-from holon_actors.durable.rows import Head, JobInput, Record, keys, only_with_force, pack
+from holon_actors.durable.rows import Head, JobInput, JobRecord, keys, only_with_force, pack
 from holon_actors.errors import ConfigError
 from holon_actors.typed_values.setting_checks import require
 
@@ -47,7 +47,7 @@ async def fork_job(
             job.check_same_as(stored)
             return stored
         prefix = keys.records(job_id)
-        records = [Record.of(value) for key, value in rows.items() if key.startswith(prefix)]
+        records = [JobRecord.of(value) for key, value in rows.items() if key.startswith(prefix)]
         start = _start_of(job_id, records, before)
         repeated = [each for each in records if not _is_kept(each, start)]
         if not force and (risk := await _risk_in(connection, original, repeated)):
@@ -82,7 +82,7 @@ def _new_head(original: Head, before: str | int, new_id: str, nonce: bytes) -> H
     )
 
 
-def _continue_behind(head: Head, original: Head, kept: Sequence[Record]) -> None:
+def _continue_behind(head: Head, original: Head, kept: Sequence[JobRecord]) -> None:
     """Put a fork with records into the state of a resumed job, or of one in its cleanup."""
     if kept:
         head.started_at = original.started_at or original.created_at  # for `flows.now`
@@ -93,11 +93,11 @@ def _continue_behind(head: Head, original: Head, kept: Sequence[Record]) -> None
         head.steps_done = sum(each.kind in ("step", "event", "child") for each in done)
 
 
-def _start_of(job_id: str, records: Sequence[Record], before: str | int) -> Record:
+def _start_of(job_id: str, records: Sequence[JobRecord], before: str | int) -> JobRecord:
     """Return the first record of a step. For a name, a loop stands for its finished iterations."""
-    steps: dict[str, Record] = {}
-    named: dict[str, Record] = {}
-    loops: dict[int, Record] = {}  # for a record, the outermost such loop around it
+    steps: dict[str, JobRecord] = {}
+    named: dict[str, JobRecord] = {}
+    loops: dict[int, JobRecord] = {}  # for a record, the outermost such loop around it
     for record in records:
         if record.loop in loops or _has_iterations(record):
             loops[record.seq] = loops.get(record.loop, record)
@@ -116,11 +116,11 @@ def _start_of(job_id: str, records: Sequence[Record], before: str | int) -> Reco
     raise ConfigError(f"job {job_id!r} has no step {before!r}; its steps: {known}{more}")
 
 
-def _has_iterations(record: Record) -> bool:
+def _has_iterations(record: JobRecord) -> bool:
     return record.kind == "loop" and (record.is_large or bool(record.inline))
 
 
-def _is_kept(record: Record, start: Record) -> bool:
+def _is_kept(record: JobRecord, start: JobRecord) -> bool:
     """Return whether the code had received a result before `start`, or given up the call."""
     if record.order is not None:
         return record.order < start.seq
@@ -128,7 +128,7 @@ def _is_kept(record: Record, start: Record) -> bool:
     return is_given_up and record.finished_at is not None and record.finished_at < start.started_at
 
 
-def _with_new_keys(kept: Sequence[Record], nonce: bytes) -> list[Record]:
+def _with_new_keys(kept: Sequence[JobRecord], nonce: bytes) -> list[JobRecord]:
     """Return the records for the fork, whose further attempts and iterations derive their keys from
     these. A step that is done keeps its key, so that a `retry` around it cannot repeat its effect.
     """
@@ -146,7 +146,7 @@ def _with_new_keys(kept: Sequence[Record], nonce: bytes) -> list[Record]:
 
 
 async def _receipts(
-    connection: StoreConnection, original: Head, head: Head, kept: Sequence[Record]
+    connection: StoreConnection, original: Head, head: Head, kept: Sequence[JobRecord]
 ) -> dict[bytes, bytes]:
     """Return copies of the receipts by which such a `retry` finds what a step has committed."""
     new_keys = {
@@ -157,7 +157,7 @@ async def _receipts(
     return {new_keys[row.key]: row.value for row in await connection.get([*new_keys]) if row}
 
 
-async def _risk_in(connection: StoreConnection, head: Head, repeated: Sequence[Record]) -> str:
+async def _risk_in(connection: StoreConnection, head: Head, repeated: Sequence[JobRecord]) -> str:
     """Return why these records may be repeated only with `force`, or an empty string."""
     unsure = [each for each in repeated if each.child and each.at_most_once]
     children = await children_of(connection, head, unsure)

@@ -17,7 +17,7 @@ from hashlib import sha256
 from typing import Any
 
 from holon_actors.durable.codec import error_text, values
-from holon_actors.durable.rows import Head, JobInput, Outcome, Record, keys
+from holon_actors.durable.rows import Head, JobInput, JobRecord, Outcome, keys
 from holon_actors.errors import ConfigError
 
 _FORMAT_NAME = "holon.history"
@@ -96,7 +96,7 @@ def _input(row: bytes, *, takes_secrets: bool) -> dict[str, Any]:
 
 
 def _step(history: History, row: bytes) -> dict[str, Any]:
-    record = Record.of(row)
+    record = JobRecord.of(row)
     large = history.rows.get(_result_key(history.head, record))
     step: dict[str, Any] = {"kind": record.kind, "name": record.name, "status": record.status}
     if (attempts := record.attempts + record.dropped_attempts) > 1:
@@ -142,7 +142,7 @@ def _stored(row: bytes) -> dict[str, str]:
     return {"stored": b64encode(row).decode()}
 
 
-def _result_key(head: Head, record: Record) -> bytes:
+def _result_key(head: Head, record: JobRecord) -> bytes:
     return keys.results(head.id) + keys.number(record.seq)
 
 
@@ -197,7 +197,7 @@ def _history_in(document: dict[str, Any]) -> History:
     rows = {keys.head(head.id): head_row, keys.job_input(head.id): _row_in(document["input"])}
     for step in document.get("steps") or ():
         row = _row_in(step)
-        record = Record.of(row)
+        record = JobRecord.of(row)
         rows[keys.records(head.id) + keys.number(record.seq)] = row
         if step.get("large_result") is not None:
             rows[_result_key(head, record)] = _row_in(step["large_result"])

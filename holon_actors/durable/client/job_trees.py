@@ -12,9 +12,9 @@ from holon_actors.durable.client.records import read_records, records_to_stop
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import (
     Head,
+    JobRecord,
     JobRows,
     Peers,
-    Record,
     Resumption,
     child_nonce,
     keys,
@@ -39,8 +39,8 @@ async def find_job(connection: StoreConnection, job_id: str) -> JobRows:
 
 
 async def children_of(
-    connection: StoreConnection, parent: Head, records: Sequence[Record]
-) -> dict[Record, JobRows]:
+    connection: StoreConnection, parent: Head, records: Sequence[JobRecord]
+) -> dict[JobRecord, JobRows]:
     """Return the children that still exist. Another job may have taken the id of a deleted one."""
     rows = await connection.get([keys.head(record.child or "") for record in records])
     jobs = {record: JobRows.of(row) for record, row in zip(records, rows, strict=True) if row}
@@ -158,7 +158,7 @@ async def _places_above(connection: StoreConnection, head: Head, parent: Head | 
     return parent.places_for_children + above
 
 
-async def renew_places(connection: StoreConnection, parent: Head, record: Record) -> None:
+async def renew_places(connection: StoreConnection, parent: Head, record: JobRecord) -> None:
     """Let a stored child share the place of an ancestor that was resumed after its parent. Or the
     two would wait for each other.
     """
@@ -192,7 +192,7 @@ async def _prepare_resume(
     resumption = Resumption(job, records, force=force)
     failed = resumption.failed_children
     found = await children_of(connection, job.head, [*failed])
-    heads: dict[Record, Head | None] = {each: None for each in failed if each not in found}
+    heads: dict[JobRecord, Head | None] = {each: None for each in failed if each not in found}
     for record in heads:
         resumption.check_replacement(record, "was deleted or has expired")
     for record, child in found.items():
@@ -237,7 +237,7 @@ async def terminate_tree(connection: StoreConnection, job_id: str, retention_s: 
 
 async def _terminate(
     connection: StoreConnection, job: JobRows, retention_s: float
-) -> tuple[Head, list[Record]]:
+) -> tuple[Head, list[JobRecord]]:
     """Finish a job, unless it has finished. Returns it with the records of its open children."""
     while True:
         head = job.head
@@ -254,8 +254,8 @@ async def _terminate(
 
 
 async def _terminate_child(
-    connection: StoreConnection, parent: Head, record: Record, retention_s: float
-) -> tuple[Head, list[Record]]:
+    connection: StoreConnection, parent: Head, record: JobRecord, retention_s: float
+) -> tuple[Head, list[JobRecord]]:
     while True:
         child = cancelled_child(parent, record, connection.now(), retention_s)
         (row,) = await connection.get([keys.head(child.head.id)])

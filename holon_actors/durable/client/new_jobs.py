@@ -22,9 +22,9 @@ from holon_actors.durable.replay import Registry, compiled
 from holon_actors.durable.rows import (
     Head,
     JobInput,
+    JobRecord,
     JobRows,
     JobSpan,
-    Record,
     child_nonce,
     expiry_of,
     keys,
@@ -346,7 +346,7 @@ def child_job(parent: Head, job_id: str, flow: Flow[Any, Any], value: Any, now: 
     return job
 
 
-def cancelled_child(parent: Head, record: Record, now: float, retention_s: float) -> NewJob:
+def cancelled_child(parent: Head, record: JobRecord, now: float, retention_s: float) -> NewJob:
     """Return the child job of a record, for one that was cancelled before it was stored."""
     assert record.child is not None
     head = Head(

@@ -3,17 +3,25 @@
 from __future__ import annotations
 
 from holon_actors.durable.connection import SharedReads, StoreConnection
-from holon_actors.durable.rows import Head, JobInput, OutputState, Peers, Record, keys, output_rows
+from holon_actors.durable.rows import (
+    Head,
+    JobInput,
+    JobRecord,
+    OutputState,
+    Peers,
+    keys,
+    output_rows,
+)
 from holon_actors.storage.store import Range
 
 
-async def read_records(connection: StoreConnection, job_id: str) -> list[Record]:
+async def read_records(connection: StoreConnection, job_id: str) -> list[JobRecord]:
     """Return the records of a job. They lack the results that are large."""
     found = []
     wanted = keys.under(keys.records(job_id))
     async for rows in connection.scan(wanted):
         for row in rows:
-            record = Record.of(row.value)
+            record = JobRecord.of(row.value)
             record.data = record.inline
             found.append(record)
     return found
@@ -21,7 +29,7 @@ async def read_records(connection: StoreConnection, job_id: str) -> list[Record]
 
 async def read_job(
     connection: StoreConnection, reads: SharedReads, job_id: str
-) -> tuple[JobInput | None, list[Record], OutputState | None]:
+) -> tuple[JobInput | None, list[JobRecord], OutputState | None]:
     """Return the input and the records of a job, and the state of its output. One that has not
     started needs no read of its own, as those of many claimed jobs would delay the next poll.
     """
@@ -36,7 +44,7 @@ async def read_job(
 
 async def records_to_stop(
     connection: StoreConnection, head: Head, peers: Peers
-) -> list[Record] | None:
+) -> list[JobRecord] | None:
     """Return the records of a paused job that is cancelled, if no engine could run its cleanup."""
     if head.status != "paused" or head.stopping or peers.can_run(head.flow):
         return None

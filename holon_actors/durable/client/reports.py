@@ -11,7 +11,7 @@ from typing import Any
 
 from holon_actors.durable.client.new_jobs import is_origin_tag
 from holon_actors.durable.codec import values
-from holon_actors.durable.rows import Event, Head, Record, keys
+from holon_actors.durable.rows import Event, Head, JobRecord, keys
 from holon_actors.flows import Flow
 from holon_actors.jobs import FINISHED, JobInfo
 from holon_actors.storage.store import Range, Row
@@ -126,12 +126,12 @@ def unread_events_of(rows: Sequence[Row]) -> list[UnreadEvent]:
     ]
 
 
-def step_id(record: Record) -> str:
+def step_id(record: JobRecord) -> str:
     """Return what only the attempts of one step share. A timer of asyncio has no key."""
     return record.key or str(record.seq)
 
 
-def steps_of(records: Sequence[Record]) -> list[StepInfo]:
+def steps_of(records: Sequence[JobRecord]) -> list[StepInfo]:
     """Return the steps of a job in the order of their start. The attempts of a retry are one."""
     steps: dict[str, StepInfo] = {}
     failed: dict[tuple[int, str], str] = {}  # the key of the last failed step in each scope

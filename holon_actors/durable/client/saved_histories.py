@@ -16,7 +16,7 @@ from typing import Any
 from holon_actors.durable.client.history_format import History, history_text, parse_history
 from holon_actors.durable.client.outcomes import not_found
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import Head, Record, keys
+from holon_actors.durable.rows import Head, JobRecord, keys
 from holon_actors.errors import ConfigError
 from holon_actors.storage.store import Range, Row
 from holon_actors.typed_values.setting_checks import require
@@ -123,7 +123,7 @@ def _pages(records: Iterable[Row]) -> Iterator[list[Row]]:
     page: list[Row] = []
     size = 0
     for row in records:
-        record = Record.of(row.value)
+        record = JobRecord.of(row.value)
         if record.is_large:
             page.append(row)
             size += record.size or _UNKNOWN_SIZE

@@ -26,7 +26,7 @@ from holon_transports.codec.stored import (
     is_classless,
 )
 
-from holon_actors.actors.remote.error_records import Record, record_of, restored
+from holon_actors.actors.remote.error_records import ErrorRecord, record_of, restored
 from holon_actors.durable.codec.digests import input_digest, value_digest
 from holon_actors.flows import Err, Flow, FlowInputError
 from holon_actors.flows.inputs import (
@@ -113,11 +113,11 @@ def error_traceback(data: bytes) -> str:
     return "".join(_lines(_record_in(data)))
 
 
-def _bytes_of(record: Record) -> bytes:
+def _bytes_of(record: ErrorRecord) -> bytes:
     return bytes((FORMAT,)) + dumps(record)
 
 
-def _record_in(data: bytes) -> Record:
+def _record_in(data: bytes) -> ErrorRecord:
     check_format(data)
     record = loads(data[1:])
     if type(record) is not dict or not {"classes", "text"} <= record.keys():
@@ -125,12 +125,12 @@ def _record_in(data: bytes) -> Record:
     return record
 
 
-def _headline(record: Record) -> str:
+def _headline(record: ErrorRecord) -> str:
     name = record["classes"][0][1].rpartition(".")[2]
     return f"{name}: {record['text']}" if record["text"] else str(name)
 
 
-def _lines(record: Record) -> Iterator[str]:
+def _lines(record: ErrorRecord) -> Iterator[str]:
     for link, sentence in _LINKS.items():
         if link in record:
             yield from _lines(record[link])

@@ -16,7 +16,7 @@ from holon_actors.durable.codec import dump_error, values
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.host.journal import LargeResults
 from holon_actors.durable.replay import Call, Finished, Pause, Program, ReadResult, Start, pause_for
-from holon_actors.durable.rows import Head, JobInput, Record, keys
+from holon_actors.durable.rows import Head, JobInput, JobRecord, keys
 from holon_actors.flows import Flow, FlowInputError, active_probe
 from holon_actors.flows.running import StepInfo, current_step
 from holon_actors.runtime import Engine
@@ -99,7 +99,7 @@ class _DryRun:
         prefix = keys.records(self._head.id)
         rows = await self._read([prefix + keys.number(record.seq) for record in page])
         for record, row in zip(page, rows, strict=True):
-            if row is None or Record.of(row.value).finished_at != record.finished_at:
+            if row is None or JobRecord.of(row.value).finished_at != record.finished_at:
                 raise _Outdated
         return pause
 
@@ -116,7 +116,7 @@ class _DryRun:
                 "flow-changed", name, f"step {name!r} has run, but the code does not call it"
             )
         call = self._harmless.popleft()
-        record = Record.without_call(seq=0, kind=call.kind, name=call.name, at=0.0)
+        record = JobRecord.without_call(seq=0, kind=call.kind, name=call.name, at=0.0)
         try:
             record.data = await self._data_of(call)
         except CodecError as error:

@@ -15,7 +15,7 @@ from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.operations import Operations
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.replay import Pause
-from holon_actors.durable.rows import Record
+from holon_actors.durable.rows import JobRecord
 
 
 class CrashGuard:
@@ -25,7 +25,7 @@ class CrashGuard:
         self,
         services: JobServices,
         journal: Journal,
-        records: Iterable[Record],
+        records: Iterable[JobRecord],
         wake: Callable[[], None],
     ) -> None:
         self._services = services

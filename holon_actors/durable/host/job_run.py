@@ -35,7 +35,7 @@ from holon_actors.durable.host.step_run import (
 )
 from holon_actors.durable.host.waits import WaitResult, Waits
 from holon_actors.durable.replay import Call, Finished, Pause, Permit, Program, ReadResult, Start
-from holon_actors.durable.rows import JobInput, JobRows, Outcome, OutputState, Record
+from holon_actors.durable.rows import JobInput, JobRecord, JobRows, Outcome, OutputState
 from holon_actors.flows import Flow
 
 LINGER_S = 50.0  # for which a waiting job stays in memory
@@ -238,7 +238,7 @@ class JobRun:
     def start(
         self,
         given: JobInput,
-        records: list[Record],
+        records: list[JobRecord],
         output: OutputState | None,
         *,
         is_unread: bool = False,

@@ -20,9 +20,9 @@ from holon_actors.durable.rows import (
     CLOCKS_DIFFER_S,
     Event,
     Head,
+    JobRecord,
     JobRows,
     Outcome,
-    Record,
     keys,
     life_cycle,
 )
@@ -42,17 +42,19 @@ _RAISED_MAX = 8  # the first ones and the last; their tracebacks keep values in 
 
 
 class LargeResults:
-    """Fills in `Record.data`. Only the last page stays in memory."""
+    """Fills in `JobRecord.data`. Only the last page stays in memory."""
 
-    def __init__(self, connection: StoreConnection, job_id: str, records: Iterable[Record]) -> None:
+    def __init__(
+        self, connection: StoreConnection, job_id: str, records: Iterable[JobRecord]
+    ) -> None:
         self._connection = connection
         self._prefix = keys.results(job_id)
         large = (record for record in records if record.is_large)
         self._ahead = deque(sorted(large, key=lambda each: (each.order or inf, each.seq)))
-        self._requested: set[Record] = set()
-        self.page: list[Record] = []  # the last one
+        self._requested: set[JobRecord] = set()
+        self.page: list[JobRecord] = []  # the last one
 
-    def _plan_page(self, needed: Record) -> list[Record]:
+    def _plan_page(self, needed: JobRecord) -> list[JobRecord]:
         """Return a record, and those whose results the code will probably need after it."""
         self._requested.add(needed)
         page = [needed]
@@ -67,7 +69,7 @@ class LargeResults:
             self._ahead.popleft()
         return page
 
-    async def read_page(self, needed: Record) -> None:
+    async def read_page(self, needed: JobRecord) -> None:
         """Read a result and the next ones. Raises `CodecError` if its row is missing."""
         for record in self.page:
             if record.kind != "loop":  # which may have a new result that is not written yet
@@ -83,7 +85,7 @@ class LargeResults:
         if failed:
             await self._read(failed)
 
-    async def _read(self, records: Sequence[Record]) -> None:
+    async def _read(self, records: Sequence[JobRecord]) -> None:
         wanted = [self._prefix + keys.number(record.seq) for record in records]
         rows = await self._connection.get(wanted)
         for record, row in zip(records, rows, strict=True):
@@ -91,7 +93,7 @@ class LargeResults:
                 record.data = row.value
 
 
-def _size_of(record: Record) -> int:
+def _size_of(record: JobRecord) -> int:
     return record.size or _UNKNOWN_SIZE
 
 
@@ -231,7 +233,7 @@ class Journal:
 
     # --- records ---
 
-    def start_attempt(self, call: Call, status: str, *, at_most_once: bool = False) -> Record:
+    def start_attempt(self, call: Call, status: str, *, at_most_once: bool = False) -> JobRecord:
         """Record an attempt of a call."""
         if call.kind not in life_cycle.BOOKKEEPING:
             self._start()
@@ -249,18 +251,18 @@ class Journal:
         self.save(record)
         return record
 
-    def save(self, record: Record) -> None:
+    def save(self, record: JobRecord) -> None:
         """Write a record, unless its iteration has finished."""
         if record.seq in self.replay.records:
             self.rows.save(record)
 
-    def succeed(self, record: Record, data: bytes) -> None:
+    def succeed(self, record: JobRecord, data: bytes) -> None:
         """Record a result that the code has not received yet."""
         record.may_have_run = False
         self._finish(record, "done", data, "")
         self.rows.head.steps_done += record.kind in ("step", "event", "child")
 
-    def fail(self, record: Record, error: BaseException | bytes) -> None:
+    def fail(self, record: JobRecord, error: BaseException | bytes) -> None:
         """Record an error that the code has not received yet."""
         data = error if isinstance(error, bytes) else dump_error(error)
         text = error_text(data)
@@ -270,12 +272,12 @@ class Journal:
             self.raised[text] = error
         self._finish(record, "failed", data, text)
 
-    def take_outcome(self, record: Record, outcome: Outcome) -> None:
+    def take_outcome(self, record: JobRecord, outcome: Outcome) -> None:
         """Record the outcome of a child job."""
         record.failed_in_cleanup = outcome.is_error and outcome.in_cleanup
         (self.fail if outcome.is_error else self.succeed)(record, outcome.data)
 
-    def _finish(self, record: Record, status: str, data: bytes, error: str) -> None:
+    def _finish(self, record: JobRecord, status: str, data: bytes, error: str) -> None:
         record.status = status
         record.error = error
         record.is_stopping = False
@@ -286,7 +288,7 @@ class Journal:
             if record.is_large:
                 record.size = len(data)
 
-    def receive(self, record: Record) -> None:
+    def receive(self, record: JobRecord) -> None:
         """Record that the code receives a result now."""
         record.order = self.replay.next_number()
         record.is_inserted = not self.replay.is_complete
@@ -296,7 +298,7 @@ class Journal:
         record.protects_cleanup = True
         self.save(record)
 
-    def cancel(self, record: Record) -> None:
+    def cancel(self, record: JobRecord) -> None:
         """Record that the code no longer waits for a result."""
         if record.seq not in self.replay.records or record.order is not None:
             return
@@ -308,12 +310,14 @@ class Journal:
             record.is_exempt = True
             self.save(record)
 
-    def discard(self, record: Record) -> None:
+    def discard(self, record: JobRecord) -> None:
         """Delete a record."""
         self.replay.remove(record)
         self.rows.discard(record)
 
-    def drop_attempts(self, backoff: Record, dropped: Mapping[Record, Record | None]) -> None:
+    def drop_attempts(
+        self, backoff: JobRecord, dropped: Mapping[JobRecord, JobRecord | None]
+    ) -> None:
         """Delete the records of failed attempts, for which a backoff stands from now on. Each comes
         with the record that counts it.
         """
@@ -326,9 +330,9 @@ class Journal:
         # Or a replay could use their numbers again, and so the ids of their children.
         backoff.last_number = self.replay.next_number()
 
-    def stop(self) -> Record:
+    def stop(self) -> JobRecord:
         """Record that the function is cancelled now."""
-        record = Record.without_call(
+        record = JobRecord.without_call(
             seq=self.replay.next_number(),
             kind="stop",
             name=self.head.stopping or "",
@@ -340,7 +344,7 @@ class Journal:
         self.receive(record)
         return record
 
-    def note_interruptions(self, records: list[Record]) -> None:
+    def note_interruptions(self, records: list[JobRecord]) -> None:
         """Note which steps were in flight when the last owner lost or released the job."""
         for record in records:
             if record.kind == "step" and record.status == "running":
@@ -350,9 +354,9 @@ class Journal:
         self.head.has_crashed = False
 
 
-def record_of(call: Call, seq: int, now: float, *, at_most_once: bool) -> Record:
+def record_of(call: Call, seq: int, now: float, *, at_most_once: bool) -> JobRecord:
     """Return the record of a call that has had no attempt."""
-    return Record(
+    return JobRecord(
         seq=seq,
         kind=call.kind,
         name=call.name,
@@ -373,7 +377,7 @@ def record_of(call: Call, seq: int, now: float, *, at_most_once: bool) -> Record
 def count_job(
     engine: Engine,
     head: Head,
-    records: Iterable[Record],
+    records: Iterable[JobRecord],
     error: BaseException | None,
     now: float,
     value: Any,
@@ -383,7 +387,7 @@ def count_job(
     engine._calls.add(head.flow, now - head.created_at, value, error, spans, head.id)
 
 
-def _spans(head: Head, records: Iterable[Record], now: float) -> Iterator[Span]:
+def _spans(head: Head, records: Iterable[JobRecord], now: float) -> Iterator[Span]:
     for record in sorted(records, key=lambda record: record.seq):
         yield Span(
             id=record.seq,
@@ -459,7 +463,7 @@ async def report_unread_events(services: JobServices, head: Head) -> None:
         services.report.unread_event(head, Event.of(row.value))
 
 
-def _failed_children(records: Sequence[Record], stop: Record) -> list[Record]:
+def _failed_children(records: Sequence[JobRecord], stop: JobRecord) -> list[JobRecord]:
     """Return the children whose cleanup has failed since the job was cancelled."""
     return [
         each
@@ -469,7 +473,7 @@ def _failed_children(records: Sequence[Record], stop: Record) -> list[Record]:
     ]
 
 
-def _name_causes(head: Head, causes: Sequence[Record]) -> None:
+def _name_causes(head: Head, causes: Sequence[JobRecord]) -> None:
     if causes:
         first = causes[0]
         head.step_seq = first.seq

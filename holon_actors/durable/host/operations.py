@@ -45,9 +45,9 @@ from holon_actors.durable.replay import (
 from holon_actors.durable.rows import (
     Event,
     Head,
+    JobRecord,
     JobRows,
     Outcome,
-    Record,
     child_nonce,
     keys,
     pack,
@@ -86,10 +86,10 @@ class Children:
         self._services = services
         self._waits = waits
         self._create_job = create
-        self._creating: dict[Record, None] = {}
-        self._unchecked: dict[Record, None] = {}  # their jobs may be missing, or have finished
+        self._creating: dict[JobRecord, None] = {}
+        self._unchecked: dict[JobRecord, None] = {}  # their jobs may be missing, or have finished
         self._is_checking = False
-        self._withdrawn: dict[Record, Call] = {}  # whose jobs have not finished
+        self._withdrawn: dict[JobRecord, Call] = {}  # whose jobs have not finished
 
     @property
     def is_busy(self) -> bool:
@@ -100,13 +100,13 @@ class Children:
         """Forget the job, which starts nothing more."""
         del self._run
 
-    def _nonce_of(self, record: Record) -> bytes:
+    def _nonce_of(self, record: JobRecord) -> bytes:
         assert record.child is not None
         return child_nonce(self._journal.head, record.child)
 
     # --- starting ---
 
-    def load(self, records: Iterable[Record]) -> None:
+    def load(self, records: Iterable[JobRecord]) -> None:
         """Continue to wait for the children that an earlier owner has cancelled."""
         for record in (each for each in records if each.child is not None):
             self._journal.head.has_children = True
@@ -167,7 +167,9 @@ class Children:
         suffix = f"/{call.name[:64]}/{blake2b(unique.encode(), digest_size=6).hexdigest()}"
         return self._journal.head.id[: ID_MAX - len(suffix)] + suffix
 
-    async def _create(self, run: RunningJob, record: Record, job: NewJob, *, is_new: bool) -> None:
+    async def _create(
+        self, run: RunningJob, record: JobRecord, job: NewJob, *, is_new: bool
+    ) -> None:
         try:
             if not await self._journal.durable():
                 return
@@ -183,7 +185,7 @@ class Children:
             del self._creating[record]
             run.wake()
 
-    async def _continue(self, record: Record) -> bool:
+    async def _continue(self, record: JobRecord) -> bool:
         """Resume an earlier child if that is due. Returns whether it has to be stored."""
         assert record.child is not None
         connection = self._services.connection
@@ -196,13 +198,13 @@ class Children:
         rows = await connection.get(self._keys_of(record))
         return may_repeat and not (any(rows) or record.has_result or record.status == "cancelled")
 
-    def _keys_of(self, record: Record) -> list[bytes]:
+    def _keys_of(self, record: JobRecord) -> list[bytes]:
         """Return the keys of a child, of its outcome, and of the copy of that in the inbox."""
         head, child = self._journal.head, record.child or ""
         message = keys.messages(head.id, head.nonce) + self._nonce_of(record)
         return [keys.head(child), keys.outcome(child), message]
 
-    def _note_waiting(self, record: Record) -> None:
+    def _note_waiting(self, record: JobRecord) -> None:
         if record.status in ("running", "interrupted"):
             record.status = "waiting"
             self._journal.save(record)
@@ -220,7 +222,7 @@ class Children:
             self._withdrawn[record] = call
         return record.is_stopping
 
-    def cancel(self, record: Record) -> None:
+    def cancel(self, record: JobRecord) -> None:
         """Cancel the child of a record, unless it has finished or is cancelled."""
         if record.has_open_child and not record.is_stopping:
             record.is_stopping = True
@@ -246,7 +248,7 @@ class Children:
 
     # --- children whose state is not known ---
 
-    def _check_soon(self, run: RunningJob, record: Record) -> None:
+    def _check_soon(self, run: RunningJob, record: JobRecord) -> None:
         self._unchecked[record] = None
         if not self._is_checking:
             self._is_checking = True
@@ -270,7 +272,7 @@ class Children:
             run.wake()
 
     async def _check(
-        self, record: Record, row: Row | None, outcome: Row | None, message: Row | None
+        self, record: JobRecord, row: Row | None, outcome: Row | None, message: Row | None
     ) -> None:
         """Make sure that an outcome of a child arrives."""
         connection = self._services.connection
@@ -534,7 +536,9 @@ class Operations:
             record.order = None
         self.results.append(call)
 
-    def _drop_attempts(self, backoff: Record, dropped: Mapping[Record, Record | None]) -> None:
+    def _drop_attempts(
+        self, backoff: JobRecord, dropped: Mapping[JobRecord, JobRecord | None]
+    ) -> None:
         replay = self._journal.replay
         every = (each for record in dropped for each in replay.with_iteration(record))
         uncounted = [each for each in every if dropped.get(each) is None or each.dropped_starts]
@@ -756,5 +760,5 @@ def _must_wait(call: Call) -> bool:
     return call.is_blocked or (call.kind == "child" and record is not None and record.is_stopping)
 
 
-def _has_started_once(record: Record) -> bool:
+def _has_started_once(record: JobRecord) -> bool:
     return record.at_most_once and (record.may_have_run or record.has_result)

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 from holon_actors.durable.codec import values
 from holon_actors.durable.connection import POLL_S, StoreConnection
-from holon_actors.durable.rows import Head, Record, keys
+from holon_actors.durable.rows import Head, JobRecord, keys
 from holon_actors.errors import ConfigError
 from holon_actors.flows.errors import ResourceError
 from holon_actors.flows.running import current_step
@@ -103,7 +103,7 @@ class Receipts:
     async def run(
         self,
         head: Head,
-        record: Record,
+        record: JobRecord,
         attempt: Callable[[], Awaitable[Any]],
         is_held_back: Callable[[], bool],
     ) -> Any:
@@ -161,14 +161,14 @@ class Receipts:
             " resource of transaction= has to commit when it closes"
         )
 
-    async def close_interrupted(self, head: Head, records: Sequence[Record]) -> None:
+    async def close_interrupted(self, head: Head, records: Sequence[JobRecord]) -> None:
         """Keep the attempts of a job's earlier owner from committing, as after its cleanup."""
         for record in records if is_shared(self._connection.store) else ():
             is_open = record.has_receipt and record.may_have_run and not record.has_result
             if is_open and (await self._reset(head, record, lambda _: False)).value:
                 record.may_have_run = False  # its outcome is known
 
-    async def _reset(self, head: Head, record: Record, is_kept: Callable[[int], bool]) -> Row:
+    async def _reset(self, head: Head, record: JobRecord, is_kept: Callable[[int], bool]) -> Row:
         """Return a receipt that has a result, or else give it a new stamp, unless its stamp
         `is_kept`. Raises `ExecutionCancelled` if the engine has lost the job.
         """

@@ -23,7 +23,7 @@ from holon_actors.durable.host.receipts import Committed, RolledBack
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.waits import Waits
 from holon_actors.durable.replay import Call, Limit, Pause, Permit, Step, pause_for
-from holon_actors.durable.rows import Head, Record, life_cycle
+from holon_actors.durable.rows import Head, JobRecord, life_cycle
 from holon_actors.flows import active_probe
 from holon_actors.flows._body import AsyncCall, Wiring
 from holon_actors.flows.job_output import current_sink
@@ -152,7 +152,7 @@ class StartedStep(NamedTuple):
     """The first attempt of a step, which has been called without a `StepRun`."""
 
     call: Call
-    record: Record
+    record: JobRecord
     execution: Execution[Any]
     output: StepOutput
     free_slot: Release
@@ -217,7 +217,7 @@ class StepRun:
         self._step: Step = call.subject
         self._needs_slot = False  # it has passed its own limits
         self._release: Release | None = None  # of its slot
-        self._before: Record | None = None  # its record before the start
+        self._before: JobRecord | None = None  # its record before the start
         self._waiting: asyncio.Future[Any] | None = None  # for the limits, or for the commit
         self._task: asyncio.Task[None] | None = None
         self._execution: Execution[Any] | None = None
@@ -518,7 +518,7 @@ class StepRun:
             self._execution = steps.stand_in.submit(steps.engine, run.head, self.call)
         return self._execution
 
-    def _undo_start(self, record: Record, before: Record | None) -> None:
+    def _undo_start(self, record: JobRecord, before: JobRecord | None) -> None:
         self.has_started = False
         if before is None:
             self._run.journal.discard(record)

@@ -12,7 +12,7 @@ from heapq import heapify, heappop, heappush
 from typing import NamedTuple
 
 from holon_actors.durable.replay import Call
-from holon_actors.durable.rows import Event, Head, Outcome, Record, keys
+from holon_actors.durable.rows import Event, Head, JobRecord, Outcome, keys
 from holon_actors.storage.store import Range, Snapshot
 
 _EVENTS = 16  # of each name in one read
@@ -35,7 +35,7 @@ class Waits:
 
     def __init__(self, head: Head) -> None:
         self.calls: dict[Call, bytes | None] = {}  # with the nonce of a child
-        self.stopping: dict[bytes, Record] = {}  # the cancelled children, by their nonce
+        self.stopping: dict[bytes, JobRecord] = {}  # the cancelled children, by their nonce
         self.is_cancelled = False
         self.is_terminated = False
         self.takes_events = False  # the job has waited for one

@@ -8,7 +8,7 @@ from contextvars import Context, ContextVar
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holon_actors.durable.rows import Kind, Record
+from holon_actors.durable.rows import JobRecord, Kind
 from holon_actors.flows import Flow
 from holon_actors.flows._body import AsyncCall
 from holon_actors.flows.durations import Rate
@@ -76,7 +76,7 @@ class Attempts:
         self._outer = outer
         self._keys: dict[object, list[Key]] = {}
         self._used: dict[object, int] = {}
-        self._records: dict[Record, None] = {}
+        self._records: dict[JobRecord, None] = {}
 
     def key_for(self, identity: object, new: Key) -> Key:
         """Return the key of the next call with this identity."""
@@ -91,18 +91,18 @@ class Attempts:
         """Start the next attempt."""
         self._used.clear()
 
-    def note(self, record: Record) -> None:
+    def note(self, record: JobRecord) -> None:
         """Note the record of a call that the code no longer waits for."""
         self._records[record] = None
         if self._outer is not None:
             self._outer.note(record)
 
-    def take_records(self) -> list[Record]:
+    def take_records(self) -> list[JobRecord]:
         """Return the records that were noted since the last call."""
         records, self._records = self._records, {}
         return list(records)
 
-    def forget(self, records: list[Record]) -> None:
+    def forget(self, records: list[JobRecord]) -> None:
         """Forget deleted records, also in the retries around this one."""
         for record in records:
             self._records.pop(record, None)
@@ -165,7 +165,7 @@ async def run_at(place: Place, call: AsyncCall, value: Any) -> Any:
 
 @dataclass(slots=True, eq=False)
 class Call:
-    """Something that the code of a job waits for. The fields match those of `Record`."""
+    """Something that the code of a job waits for. The fields match those of `JobRecord`."""
 
     kind: Kind
     name: str
@@ -181,7 +181,7 @@ class Call:
     context: Context | None = None
     number: int = 0
     key: Key = field(default_factory=lambda: Key(""))
-    record: Record | None = None
+    record: JobRecord | None = None
     # Those of its place that had not lost yet. What a `finally` block calls after a loss is wanted.
     watches: tuple[Watch, ...] = ()
     task: JobTask | None = None  # while it waits for the result
@@ -194,12 +194,12 @@ class Call:
 
     @property
     def loop(self) -> int:
-        """See `Record.loop`."""
+        """See `JobRecord.loop`."""
         return self.place.loop
 
     @property
     def scope(self) -> str:
-        """See `Record.scope`."""
+        """See `JobRecord.scope`."""
         return self.place.scope + self.place.late_attempt
 
     @property

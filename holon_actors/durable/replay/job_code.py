@@ -18,7 +18,7 @@ from holon_actors.durable.replay.calls import Barrier, Call
 from holon_actors.durable.replay.cancellations import Cancellations
 from holon_actors.durable.replay.job_loop import JobLoop, is_internal, note_entry
 from holon_actors.durable.replay.tasks import JobTask, tasks_behind
-from holon_actors.durable.rows import Exhaustion, Record
+from holon_actors.durable.rows import Exhaustion, JobRecord
 from holon_actors.util.asyncio_private import error_of, gathered_by, task_group_in
 
 _RECORD_KEY = "_holon_record"
@@ -35,8 +35,8 @@ _log = logging.getLogger("holon_actors.durable")
 class Causes(NamedTuple):
     """The failed calls that have led to an error."""
 
-    failed: list[Record]  # the first one is that of the error itself
-    replaced: list[Record]  # whose errors were being handled when cleanup failed
+    failed: list[JobRecord]  # the first one is that of the error itself
+    replaced: list[JobRecord]  # whose errors were being handled when cleanup failed
 
 
 @dataclass(slots=True, eq=False)
@@ -52,7 +52,7 @@ class _Branches:
 class Failures:
     """The failures in one run of a job. `records` are its current ones, by number."""
 
-    def __init__(self, records: Mapping[int, Record], nonce: bytes) -> None:
+    def __init__(self, records: Mapping[int, JobRecord], nonce: bytes) -> None:
         # Errors of cleanup that no code has received, by id, and whether its task was cancelled.
         self.hidden: dict[int, tuple[BaseException, bool]] = {}
         self._records = records
@@ -61,10 +61,10 @@ class Failures:
         self._interrupted: dict[JobTask, _Branches] = {}  # by the cancellation of their creator
         self._part_of: dict[JobTask, _Branches] = {}
         self._with_record: dict[int, list[_Branches]] = {}
-        self._exhausted: dict[int, list[tuple[Record, Exhaustion]]] = {}  # by their causes
-        self.last_received: Record | None = None
+        self._exhausted: dict[int, list[tuple[JobRecord, Exhaustion]]] = {}  # by their causes
+        self.last_received: JobRecord | None = None
 
-    def mark(self, record: Record, error: Exception) -> Exception:
+    def mark(self, record: JobRecord, error: Exception) -> Exception:
         """Return an error, marked as the failure of a record."""
         vars(error)[_RECORD_KEY] = self._nonce, record.seq
         return error
@@ -97,7 +97,7 @@ class Failures:
         if (branches := self._started_by.pop(task, None)) is not None:
             self._interrupted.setdefault(task, branches)
 
-    def task_finished(self, task: JobTask, error: BaseException | None) -> list[Record]:
+    def task_finished(self, task: JobTask, error: BaseException | None) -> list[JobRecord]:
         """Note a finished task. Returns the records that its error comes from."""
         own = self._started_by.pop(task, None)
         failed, replaced = self._named_by([] if error is None else [error])
@@ -115,7 +115,7 @@ class Failures:
         return _without_backoffs(failed)
 
     def retry_exhausted(
-        self, task: JobTask, error: Exception, backoff: Record, failed: int
+        self, task: JobTask, error: Exception, backoff: JobRecord, failed: int
     ) -> None:
         """Note that a `retry` raises an error after its last attempt. If no call has failed, as a
         durable function has raised the error itself, the backoff stands for its cause.
@@ -134,12 +134,12 @@ class Failures:
             known = self._exhausted
             self._exhausted = {seq: each for seq, each in known.items() if seq in self._records}
 
-    def timed_out(self, task: JobTask, timer: Record) -> None:
+    def timed_out(self, task: JobTask, timer: JobRecord) -> None:
         """Note that a timeout has cancelled the branch that a task has started last."""
         if (branches := self._started_by.get(task)) is not None:
             self._add(branches, [timer])
 
-    def _add(self, branches: _Branches, records: Iterable[Record]) -> None:
+    def _add(self, branches: _Branches, records: Iterable[JobRecord]) -> None:
         for record in records:
             branches.failed.append(record.seq)
             self._with_record.setdefault(record.seq, []).append(branches)
@@ -170,7 +170,7 @@ class Failures:
 
     # --- causes ---
 
-    def take_backoffs(self, causes: Causes) -> tuple[Causes, list[Record]]:
+    def take_backoffs(self, causes: Causes) -> tuple[Causes, list[JobRecord]]:
         """Return the causes that are calls, and the backoffs of the retries that they have
         exhausted. Those get their `exhaustion`, for the caller to store.
         """
@@ -231,7 +231,7 @@ class Failures:
 
     def _failures_in(
         self, error: BaseException | None, seen: set[int]
-    ) -> Iterator[tuple[Record, BaseException]]:
+    ) -> Iterator[tuple[JobRecord, BaseException]]:
         pending = [error]
         while pending:
             each = pending.pop()
@@ -247,7 +247,7 @@ class Failures:
                         pending += each.exceptions[::-1]
 
 
-def _without_backoffs(records: list[Record]) -> list[Record]:
+def _without_backoffs(records: list[JobRecord]) -> list[JobRecord]:
     return [record for record in records if record.kind != "backoff"]
 
 

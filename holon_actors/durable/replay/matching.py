@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 
 from holon_actors.durable.codec import values
 from holon_actors.durable.replay.calls import LATE_ATTEMPT, Call, current_place
-from holon_actors.durable.rows import Record
+from holon_actors.durable.rows import JobRecord
 from holon_actors.util.asyncio_private import callback_of, run_handle
 
 _ROUNDING_S = 1e-4  # by which a stored time may lie before its deadline
@@ -80,7 +80,7 @@ class Timer(asyncio.TimerHandle):
             run_handle(self)
 
 
-def past_removed_sleeps(call: Call, numbered: Callable[[int], Record | None]) -> int:
+def past_removed_sleeps(call: Call, numbered: Callable[[int], JobRecord | None]) -> int:
     """Return the number of the record that a sleep continues. It is a later one if that has its
     length, and only finished sleeps lie before it. `numbered` finds the records of its scope.
     """
@@ -92,7 +92,7 @@ def past_removed_sleeps(call: Call, numbered: Callable[[int], Record | None]) ->
     return call.number if record is None else record.number
 
 
-def _length_of(record: Record) -> Any:
+def _length_of(record: JobRecord) -> Any:
     return values.load(record.inline) if record.inline else None
 
 
@@ -105,7 +105,7 @@ class _Replaced(NamedTuple):
 
 
 class _Taken(NamedTuple):
-    record: Record
+    record: JobRecord
     by: Call
     added: Any  # the body of the first sleep that has taken another's record
     is_latest: bool = True  # no other sleep has followed
@@ -116,7 +116,7 @@ class _Taken(NamedTuple):
         has_its_length = self.is_latest and _length_of(self.record) == call.subject.length
         return self.by.future.done() and (self.is_early or has_its_length)
 
-    def after_step(self, record: Record) -> _Taken:
+    def after_step(self, record: JobRecord) -> _Taken:
         """Return what is known once the code has requested an earlier record."""
         had_finished = record.order is not None and record.order < self.record.seq
         return self._replace(is_early=True) if had_finished and self.by.future.done() else self
@@ -131,7 +131,7 @@ class AddedSleeps:
     def __init__(self) -> None:
         self._taken: dict[tuple[int, object], _Taken] = {}
 
-    def note(self, call: Call, record: Record | None) -> None:
+    def note(self, call: Call, record: JobRecord | None) -> None:
         """Register a call, with the record that it continues."""
         if not self._taken and call.kind != "sleep":
             return
@@ -166,19 +166,21 @@ class Pause(NamedTuple):
     reason: str
     step: str | None
     detail: str
-    record: Record | None = None  # the one that `resume` resets
+    record: JobRecord | None = None  # the one that `resume` resets
 
 
 # A call whose recorded result is next, the record of a cancellation, or None: wait for a result.
-Decision = Call | Record | Start | Pause | None
+Decision = Call | JobRecord | Start | Pause | None
 
 
 class Replay:
     """The records of a job, and the calls that its code has made in this run."""
 
-    def __init__(self, records: Iterable[Record], *, is_forced: bool = False) -> None:
+    def __init__(self, records: Iterable[JobRecord], *, is_forced: bool = False) -> None:
         self.records = {record.seq: record for record in records}
-        self.exempted: list[Record] = []  # or changed otherwise; for the caller to take and store
+        self.exempted: list[
+            JobRecord
+        ] = []  # or changed otherwise; for the caller to take and store
         self.starts = Starts()
         # Of the last result that the code has received, apart from those that have passed others.
         self.last_order = 0
@@ -189,11 +191,11 @@ class Replay:
         )
         received = sorted((each for each in every if each.order), key=lambda each: each.order or 0)
         self._order = deque(received)
-        self._by_loop: dict[int, dict[int, Record]] = {}
+        self._by_loop: dict[int, dict[int, JobRecord]] = {}
         self._unrequested = dict(self.records)
-        self._by_place: dict[tuple[int, _Identity, int], Record] = {}
-        self._by_content: dict[tuple[str, str, bytes], deque[Record]] = {}
-        self._combinators: dict[tuple[int, str, str, bytes], list[Record]] = {}
+        self._by_place: dict[tuple[int, _Identity, int], JobRecord] = {}
+        self._by_content: dict[tuple[str, str, bytes], deque[JobRecord]] = {}
+        self._combinators: dict[tuple[int, str, str, bytes], list[JobRecord]] = {}
         for each in every:
             if each.kind in _NAMED_BY_PARTS:
                 place = each.loop, each.kind, each.scope, each.digest
@@ -229,7 +231,7 @@ class Replay:
         return bool(self._order)
 
     @property
-    def first_owed(self) -> Record | None:
+    def first_owed(self) -> JobRecord | None:
         """The first record that the code still has to request."""
         return next(iter(self._owed.values()), None)
 
@@ -284,20 +286,20 @@ class Replay:
                 if record is None and self._owed:
                     self._new_sleeps.setdefault(call.digest, call)
 
-    def _with_other_length(self, call: Call) -> Record | None:
+    def _with_other_length(self, call: Call) -> JobRecord | None:
         for record in self._with_same_content(call):
             if record.loop == call.loop and record.seq in self._unrequested:
                 is_later = self._order and record.seq > (self._order[0].order or 0)
                 return None if is_later and call.name == "timer" else record
         return None
 
-    def _with_same_content(self, call: Call) -> deque[Record]:
+    def _with_same_content(self, call: Call) -> deque[JobRecord]:
         records = self._by_content.get((call.kind, call.name, call.digest), deque())
         while records and records[0].seq not in self._unrequested:
             records.popleft()
         return records
 
-    def _numbered(self, call: Call, number: int) -> Record | None:
+    def _numbered(self, call: Call, number: int) -> JobRecord | None:
         record = self._by_place.get((call.loop, _identity(call), number))
         return record if record is not None and record.seq in self._unrequested else None
 
@@ -308,7 +310,7 @@ class Replay:
         if call.record is not None and self._deliverable.get(call.record.order or 0) is call:
             del self._deliverable[call.record.order or 0]
 
-    def _match(self, call: Call, record: Record) -> None:
+    def _match(self, call: Call, record: JobRecord) -> None:
         call.record = record
         call.key.text = record.key
         del self._unrequested[record.seq]
@@ -339,24 +341,24 @@ class Replay:
         """Have all further numbers be higher than `last`."""
         self._last = max(self._last, last)
 
-    def add(self, record: Record) -> None:
+    def add(self, record: JobRecord) -> None:
         """Register a new record."""
         self.records[record.seq] = record
         self._by_loop.setdefault(record.loop, {})[record.seq] = record
 
-    def remove(self, record: Record) -> None:
+    def remove(self, record: JobRecord) -> None:
         """Forget a record."""
         for records in (self.records, self._unrequested, self._by_loop.get(record.loop, {})):
             records.pop(record.seq, None)
         self.starts.remove(record)
 
-    def with_iteration(self, record: Record) -> Iterator[Record]:
+    def with_iteration(self, record: JobRecord) -> Iterator[JobRecord]:
         """Yield a record, and for a loop also those within it."""
         yield record
         for each in self._by_loop.get(record.seq, {}).values():
             yield from self.with_iteration(each)
 
-    def finish_iteration(self, loop: Record) -> list[Record]:
+    def finish_iteration(self, loop: JobRecord) -> list[JobRecord]:
         """Forget the records of a loop's current iteration, and return them."""
         self._counts.pop(loop.seq, None)
         removed = list(self._by_loop.pop(loop.seq, {}).values())
@@ -366,7 +368,7 @@ class Replay:
                 removed += self.finish_iteration(record)
         return removed
 
-    def drop_attempt(self, record: Record) -> list[Record]:
+    def drop_attempt(self, record: JobRecord) -> list[JobRecord]:
         """Forget a record of a failed attempt. Returns it, and for a loop also those within it."""
         if record.seq not in self.records:
             return []
@@ -406,7 +408,7 @@ class Replay:
         detail = f"step {owed[0].name!r} has run, but the code now finishes without calling it"
         return Pause("flow-changed", owed[0].name, detail)
 
-    def _next_in_order(self) -> Call | Record | None:
+    def _next_in_order(self) -> Call | JobRecord | None:
         order = self._order
         while order:
             record = order[0]
@@ -442,13 +444,13 @@ class Replay:
         self._owed.clear()
         return True, None
 
-    def _is_passed(self, record: Record) -> bool:
+    def _is_passed(self, record: JobRecord) -> bool:
         """Return whether the code may leave out a record."""
         if record.is_exempt or not record.has_effects:
             return True
         return record.order is not None and record.order < self._newest_requested and not self._new
 
-    def _pass(self, record: Record) -> None:
+    def _pass(self, record: JobRecord) -> None:
         """Leave out a record. It counts as a call, so that later calls find their own records."""
         self._owed.pop(record.seq, None)
         self._passed.add(record.seq)
@@ -470,7 +472,7 @@ class Replay:
                 self.forget(call)
                 self._match(call, record)
 
-    def _with_other_parts(self, call: Call) -> Record | None:
+    def _with_other_parts(self, call: Call) -> JobRecord | None:
         """Return the record of a combinator that has gained or lost steps, and so its name."""
         if call.kind not in _NAMED_BY_PARTS or not self._unrequested:
             return None
@@ -511,7 +513,7 @@ class Replay:
         )
 
 
-def _identity(each: Call | Record) -> _Identity:
+def _identity(each: Call | JobRecord) -> _Identity:
     return each.kind, each.scope, each.name, each.digest
 
 
@@ -523,20 +525,20 @@ class Starts:
     """
 
     def __init__(self) -> None:
-        self._by_key: dict[str, dict[Record, None]] = {}
+        self._by_key: dict[str, dict[JobRecord, None]] = {}
 
-    def of(self, record: Record) -> int:
+    def of(self, record: JobRecord) -> int:
         """Return the starts of the call of a record, with those in earlier attempts."""
         key = record.key
         others = (each for each in self._by_key.get(key, ()) if each is not record)
         return _starts_in(record, key) + sum(_starts_in(each, key) for each in others)
 
-    def add(self, record: Record) -> None:
+    def add(self, record: JobRecord) -> None:
         """Count a record for the later attempts of the retries around it."""
         for key in _keys_of(record):
             self._by_key.setdefault(key, {})[record] = None
 
-    def remove(self, record: Record) -> None:
+    def remove(self, record: JobRecord) -> None:
         """Forget a record."""
         for key in _keys_of(record) if self._by_key else ():
             records = self._by_key.get(key, {})
@@ -544,7 +546,7 @@ class Starts:
             if not records:
                 self._by_key.pop(key, None)
 
-    def move_to(self, backoff: Record, dropped: Iterable[Record]) -> None:
+    def move_to(self, backoff: JobRecord, dropped: Iterable[JobRecord]) -> None:
         """Have a backoff count the starts of records that are about to be deleted."""
         older = dict(backoff.dropped_starts or {})
         latest: dict[str, int] = {}
@@ -557,11 +559,11 @@ class Starts:
         self.add(backoff)
 
 
-def _keys_of(record: Record) -> list[str]:
+def _keys_of(record: JobRecord) -> list[str]:
     return [record.key, *(record.dropped_starts or ())]
 
 
-def _starts_in(record: Record, key: str) -> int:
+def _starts_in(record: JobRecord, key: str) -> int:
     if record.key == key:
         return record.attempts + record.dropped_attempts
     return (record.dropped_starts or {}).get(key, 0)

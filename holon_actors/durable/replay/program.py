@@ -19,7 +19,7 @@ from holon_actors.durable.replay.job_loop import Unwind
 from holon_actors.durable.replay.matching import Pause, Replay, Start
 from holon_actors.durable.replay.submissions import Submission, submit_as_step
 from holon_actors.durable.replay.tasks import current_job_task
-from holon_actors.durable.rows import Head, JobInput, JobSpan, Kind, Record
+from holon_actors.durable.rows import Head, JobInput, JobRecord, JobSpan, Kind
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Context as FlowContext
 from holon_actors.flows import Flow, active_probe
@@ -49,7 +49,7 @@ _BUILT_IN = (Any, None, ..., Union, UnionType, *_TYPES)
 class ReadResult(NamedTuple):
     """The code receives a large result next, which has to be read into `record.data` first."""
 
-    record: Record
+    record: JobRecord
 
     def pause(self, error: Exception) -> Pause:
         """Return the pause for a failure to read it."""
@@ -68,7 +68,7 @@ class Finished(NamedTuple):
 
 
 def pause_for(
-    error: CodecError, what: str, step: str | None, record: Record | None = None
+    error: CodecError, what: str, step: str | None, record: JobRecord | None = None
 ) -> Pause:
     """Return the pause for a value that cannot be stored or read."""
     reason = "too-large" if isinstance(error, values.ValueTooLarge) else "codec"
@@ -88,7 +88,7 @@ class Program(Recorder):
         flow: Flow[Any, Any],
         head: Head,
         given: JobInput,
-        records: Iterable[Record],
+        records: Iterable[JobRecord],
         context: Context,
         first: Call | None = None,
     ) -> None:
@@ -98,9 +98,9 @@ class Program(Recorder):
         self.replay = Replay(records, is_forced=head.is_forced)
         self.withdrawn: list[Call] = []  # the code no longer waits for them
         self.unused: list[Permit] = []  # of compositions that have finished
-        self.stop_record: Record | None = None  # once the code has been cancelled
+        self.stop_record: JobRecord | None = None  # once the code has been cancelled
         self.has_input = False  # it is valid for the flow
-        self.last_timer: Record | None = None  # of the loop, that has expired and is no sleep
+        self.last_timer: JobRecord | None = None  # of the loop, that has expired and is no sleep
         self._pause: Pause | None = None
         self._histories = Histories()
         self._unread: Call | None = None  # whose result is next, and is not in memory
@@ -150,7 +150,7 @@ class Program(Recorder):
             decision = self.replay.decide()
             if isinstance(decision, Call):
                 self.deliver(decision)
-            elif isinstance(decision, Record):
+            elif isinstance(decision, JobRecord):
                 self.stop(decision)
             elif decision is not None or self.replay.has_running_calls:
                 return decision
@@ -209,7 +209,7 @@ class Program(Recorder):
         self.deliver(call)
         return None
 
-    def stop(self, record: Record) -> None:
+    def stop(self, record: JobRecord) -> None:
         """Cancel the function."""
         self.stop_record = record
         self._loop.now = record.started_at
@@ -327,7 +327,7 @@ class Program(Recorder):
         value: Any = None,
         *,
         has_effects: bool = False,
-        record: Record | None = None,
+        record: JobRecord | None = None,
     ) -> Call:
         """Make a call. With `record`, its result will replace that of an earlier call."""
         if self._loop.is_unwinding:

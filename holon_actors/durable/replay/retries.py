@@ -20,7 +20,7 @@ from holon_actors.durable.replay.calls import (
     run_at,
 )
 from holon_actors.durable.replay.tasks import current_job_task, suspended_frames
-from holon_actors.durable.rows import Record
+from holon_actors.durable.rows import JobRecord
 from holon_actors.errors import OutcomeUnknown
 from holon_actors.flows import Flow
 from holon_actors.flows._body import AsyncCall
@@ -30,7 +30,9 @@ from holon_actors.flows.retrying import AttemptNumbers, Backoff
 
 ATTEMPTS_KEPT = 4
 
-Plan = Callable[[float], Backoff]  # called when the backoff starts, and so not again in a replay
+BackoffPlan = Callable[
+    [float], Backoff
+]  # called when the backoff starts, and so not again in a replay
 
 
 # Keeps the records of a long `retry` from growing with its attempts.
@@ -172,11 +174,11 @@ class _Retry:
         self._value = value
         self._is_cancelled = watch_cancellations()
         self._failed = 0
-        self._uncounted = 0  # see `Record.uncounted`
-        self._backoff: Record | None = None  # the last one that is never deleted
+        self._uncounted = 0  # see `JobRecord.uncounted`
+        self._backoff: JobRecord | None = None  # the last one that is never deleted
         self._late: LateAttempts | None = None
 
-    def plan_after(self, error: Exception) -> Plan | None:
+    def plan_after(self, error: Exception) -> BackoffPlan | None:
         """Count a failure. Returns None if no attempt follows."""
         body = self._body
         self._failed += 1
@@ -190,7 +192,7 @@ class _Retry:
             failures.retry_exhausted(current_job_task(), error, self._backoff, self._failed)
         return None
 
-    async def back_off(self, plan: Plan) -> int:
+    async def back_off(self, plan: BackoffPlan) -> int:
         """Wait for the next attempt. Returns the number of attempts by which that is ahead, which
         is more than 1 if a replay skips some.
         """
@@ -212,7 +214,7 @@ class _Retry:
         self._attempts.start_next()
         return 1 + self._failed - failed
 
-    async def _wait(self, plan: Plan, failed: int | None) -> tuple[Call, Any]:
+    async def _wait(self, plan: BackoffPlan, failed: int | None) -> tuple[Call, Any]:
         program = self.place.program
         backoff = program.request("backoff", self._name, subject=plan, value=failed)
         return backoff, await program.result_of(backoff)

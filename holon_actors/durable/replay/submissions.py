@@ -12,7 +12,7 @@ from typing import Any
 from holon_actors.durable.codec import plain_form
 from holon_actors.durable.replay.calls import Step, current_place
 from holon_actors.durable.replay.compiling import step_name
-from holon_actors.durable.rows import Record
+from holon_actors.durable.rows import JobRecord
 from holon_actors.flows import flow
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.function_calls import internal
@@ -45,7 +45,7 @@ async def submit_as_step(submission: Submission) -> str:
     return job_id
 
 
-def is_submission(record: Record) -> bool:
+def is_submission(record: JobRecord) -> bool:
     """Return whether a record has the name of such a step."""
     return record.name.startswith(_NAME_START)
 

@@ -15,7 +15,7 @@ from holon_actors.durable.codec import dump_error, error_text
 from holon_actors.durable.rows import keys, life_cycle
 from holon_actors.durable.rows.entity_layouts import Name, Stored, delivery
 from holon_actors.durable.rows.key_queues import DueJob, backlog_row, notice_for
-from holon_actors.durable.rows.layouts import Event, Head, Outcome, Record, pack, unpack
+from holon_actors.durable.rows.layouts import Event, Head, JobRecord, Outcome, pack, unpack
 from holon_actors.jobs import FINISHED, JobCancelled, JobStatus, JobTimeout
 from holon_actors.storage.store import ABSENT, Row, Write
 from holon_actors.trace_context import TraceContext
@@ -180,7 +180,7 @@ class JobRows:
         self._indexed = {} if row_version == ABSENT else _index_rows(head)
         self._indexed_state = None if row_version == ABSENT else self._state()
         self._rows: dict[bytes, bytes | None] = {}
-        self._records: dict[int, Record] = {}
+        self._records: dict[int, JobRecord] = {}
         self._recipients: dict[bytes, None] = {}
         self._clears: Sequence[tuple[bytes, bytes]] = ()
         self._has_due_span = False  # the next write has to announce that
@@ -202,12 +202,12 @@ class JobRows:
         self.put(self._prefix + b"i", row)
         self.head.small_input = row if len(row) <= _INLINE_MAX else None
 
-    def save(self, record: Record) -> None:
+    def save(self, record: JobRecord) -> None:
         """Write a record, as it is at the time of the write."""
         self._records[record.seq] = record
         self.is_changed = True
 
-    def save_result(self, record: Record, data: bytes) -> None:
+    def save_result(self, record: JobRecord, data: bytes) -> None:
         """Write a record with a new result, or with none."""
         is_large = len(data) > _INLINE_MAX
         if is_large or record.is_large:
@@ -217,7 +217,7 @@ class JobRows:
         record.is_large = is_large
         self.save(record)
 
-    def discard(self, record: Record) -> None:
+    def discard(self, record: JobRecord) -> None:
         """Delete a record."""
         self.save_result(record, b"")
         del self._records[record.seq]
@@ -228,7 +228,7 @@ class JobRows:
         self.put(keys.messages(job_id, nonce) + suffix, value)
         self._recipients[pack(job_id, nonce)] = None
 
-    def cancel_child(self, record: Record) -> None:
+    def cancel_child(self, record: JobRecord) -> None:
         """Ask the child job of a record to stop."""
         assert record.child is not None
         self.send(record.child, child_nonce(self.head, record.child), b"", _REQUEST)
@@ -347,7 +347,7 @@ class JobRows:
         *,
         cancel: bool,
         has_message: bool = False,
-        records: Sequence[Record] | None = None,
+        records: Sequence[JobRecord] | None = None,
     ) -> None:
         """Bring an unfinished job up to date. It has no owner, or no effects.
 
@@ -426,7 +426,9 @@ class JobRows:
             self.send(head.parent[0], head.parent[1], head.nonce, outcome.packed())
         return outcome
 
-    def finish_stopped(self, records: Iterable[Record], now: float, retention_s: float) -> Outcome:
+    def finish_stopped(
+        self, records: Iterable[JobRecord], now: float, retention_s: float
+    ) -> Outcome:
         """Finish a job that was cancelled or has timed out."""
         head = self.head
         self.cancel_unfinished(records, now)
@@ -437,7 +439,7 @@ class JobRows:
         late = JobTimeout(f"job {head.id!r} did not finish within {head.timeout_s:g} s")
         return self.finish("failed", dump_error(late), now, retention_s)
 
-    def terminate(self, records: Sequence[Record], now: float, retention_s: float) -> Outcome:
+    def terminate(self, records: Sequence[JobRecord], now: float, retention_s: float) -> Outcome:
         """Finish a job as cancelled, whoever owns it, and ask its children to terminate too."""
         head = self.head
         for record in records:
@@ -460,7 +462,7 @@ class JobRows:
         self.put(keys.termination(job_id, nonce), _REQUEST)
         self._recipients[pack(job_id, nonce)] = None
 
-    def cancel_unfinished(self, records: Iterable[Record], now: float) -> None:
+    def cancel_unfinished(self, records: Iterable[JobRecord], now: float) -> None:
         """Mark those of these records as cancelled that have no result."""
         for record in records:
             if record.has_result or record.status == "cancelled":

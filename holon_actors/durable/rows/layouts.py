@@ -201,7 +201,7 @@ class JobInput(Layout):
 
 
 @dataclass(slots=True, eq=False)
-class Record(Layout):
+class JobRecord(Layout):
     """A step, a wait or a child of a job. `seq` and `order` are numbers of one sequence, so they
     show what had finished before something else started.
     """
@@ -251,7 +251,7 @@ class Record(Layout):
     data: bytes = field(default=b"", init=False)  # the result, wherever it is stored
 
     @classmethod
-    def without_call(cls, *, seq: int, kind: Kind, name: str, at: float) -> Record:
+    def without_call(cls, *, seq: int, kind: Kind, name: str, at: float) -> JobRecord:
         """Return a finished record that no call of the job's code will match."""
         return cls(
             seq=seq,
@@ -268,7 +268,7 @@ class Record(Layout):
             status="done",
         )
 
-    def note_dropped(self, inner: Record) -> None:
+    def note_dropped(self, inner: JobRecord) -> None:
         """Keep what `fork` needs of a record of this loop's finished iteration."""
         self.is_idempotent_loop &= inner.may_repeat
         names = self.dropped_names = self.dropped_names or []

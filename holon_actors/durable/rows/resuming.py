@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.job_rows import CLOCKS_DIFFER_S, JobRows
-from holon_actors.durable.rows.layouts import Head, Record
+from holon_actors.durable.rows.layouts import Head, JobRecord
 from holon_actors.errors import ConfigError
 
 _TIME_LIMITS = ("timeout", "stop")
@@ -17,13 +17,13 @@ class Exhaustion(NamedTuple):
     """How a `retry` has used up its attempts. Its last backoff stores this."""
 
     cause: int  # the record whose failure it has raised; the backoff itself if no call has failed
-    uncounted: int  # see `Record.uncounted`, for a `resume`
+    uncounted: int  # see `JobRecord.uncounted`, for a `resume`
     order: int | None  # of the last result that the code had received
     at: float | None  # the time of that result
 
-    def as_cause(self, backoff: Record) -> Record:
+    def as_cause(self, backoff: JobRecord) -> JobRecord:
         """Return a record that stands for an error that a durable function has raised itself."""
-        record = Record.without_call(seq=backoff.seq, kind="backoff", name=backoff.name, at=0.0)
+        record = JobRecord.without_call(seq=backoff.seq, kind="backoff", name=backoff.name, at=0.0)
         record.order = self.order
         record.finished_at = self.at
         record.is_cleanup = backoff.is_cleanup
@@ -36,7 +36,7 @@ class Resumption:
     Its *causes* are the records from whose failures the code has not recovered.
     """
 
-    def __init__(self, job: JobRows, records: Sequence[Record], *, force: bool) -> None:
+    def __init__(self, job: JobRows, records: Sequence[JobRecord], *, force: bool) -> None:
         head = job.head
         if head.status in ("done", "cancelled"):
             raise ConfigError(
@@ -45,7 +45,7 @@ class Resumption:
         self.job = job
         self._records = records
         self._force = force
-        by_seq: dict[int | None, Record] = {record.seq: record for record in records}
+        by_seq: dict[int | None, JobRecord] = {record.seq: record for record in records}
         numbers: Sequence[int | None] = head.failed_seqs or [head.step_seq]
         self._causes = [by_seq[seq] for seq in numbers if seq in by_seq]
         self._exhausted = {
@@ -65,7 +65,7 @@ class Resumption:
         if not force:
             self._check()
 
-    def _decide_on_stop(self, replaced: list[Record]) -> bool:
+    def _decide_on_stop(self, replaced: list[JobRecord]) -> bool:
         """Return whether the job remains cancelled. A timeout remains only for failed cleanup."""
         head = self.job.head
         if head.stopping != "timeout" or head.status == "paused":
@@ -78,7 +78,7 @@ class Resumption:
         self._causes.append(stop)
         return False
 
-    def _may_repeat_replaced(self, record: Record) -> bool:
+    def _may_repeat_replaced(self, record: JobRecord) -> bool:
         """Return whether to repeat a failure that the code was handling when its cleanup failed."""
         if self._keeps_stopping and not record.is_cleanup:
             return False
@@ -86,7 +86,7 @@ class Resumption:
             record.is_cleanup and not self._unknown([record]) and not self._later_effects(record)
         )
 
-    def _find_affected(self) -> list[Record]:
+    def _find_affected(self) -> list[JobRecord]:
         """Return the calls that the failure has cancelled, or whose results it has left unused."""
         deadline = self.job.head.deadline
         times = [deadline if each.kind == "stop" else each.finished_at for each in self._causes]
@@ -127,7 +127,7 @@ class Resumption:
                 f" steps; {advice} the job anyway"
             )
 
-    def check_replacement(self, record: Record, why: str) -> None:
+    def check_replacement(self, record: JobRecord, why: str) -> None:
         """Raise `ConfigError` if a new job may replace the child of a record only with `force`."""
         is_wanted = record.is_cleanup or not self._keeps_stopping
         if record.at_most_once and is_wanted and not self._force:
@@ -136,19 +136,19 @@ class Resumption:
                 " with idempotent=False; resume it with force to run it again from its start"
             )
 
-    def _later_effects(self, cause: Record) -> list[Record]:
+    def _later_effects(self, cause: JobRecord) -> list[JobRecord]:
         """Return what has started after a failure, except for other failures of its kind."""
         repeated = {each.key for each in self._causes if cause.is_cleanup or not each.is_cleanup}
         return [
             each for each in self._later([cause]) if each.has_effects and each.key not in repeated
         ]
 
-    def _later(self, causes: Sequence[Record]) -> list[Record]:
+    def _later(self, causes: Sequence[JobRecord]) -> list[JobRecord]:
         """Return what has started after the code received one of these failures."""
         first = min((each.order for each in causes if each.order is not None), default=None)
         return [each for each in self._records if first is not None and each.seq > first]
 
-    def _unknown(self, repeated: list[Record]) -> list[Record]:
+    def _unknown(self, repeated: list[JobRecord]) -> list[JobRecord]:
         """Return the steps that would run for a second time, although they may not."""
         if any(each.kind in (*_TIME_LIMITS, "sleep") for each in repeated):
             repeated = [*repeated, *(each for each in self._records if each.status == "cancelled")]
@@ -157,7 +157,7 @@ class Resumption:
     # --- children ---
 
     @property
-    def failed_children(self) -> dict[Record, bool]:
+    def failed_children(self) -> dict[JobRecord, bool]:
         """The records of the child jobs whose failures are repeated, and whether at once. One that
         has started after another failure is resumed only when the code gets there again. So are
         those of a job with a key, which has to get its place back first.
@@ -171,7 +171,7 @@ class Resumption:
         }
 
     @staticmethod
-    def resumes_child(record: Record, child: Head) -> bool:
+    def resumes_child(record: JobRecord, child: Head) -> bool:
         """Return whether one of those is resumed too. One that was cancelled is replaced, after it
         has repeated cleanup that has failed.
         """
@@ -180,7 +180,7 @@ class Resumption:
 
     # --- changes ---
 
-    def apply(self, children: Mapping[Record, Head | None], now: float) -> None:
+    def apply(self, children: Mapping[JobRecord, Head | None], now: float) -> None:
         """Put the job into the queue. `children` are those that are resumed or replaced at once."""
         job = self.job
         head = job.head
@@ -226,7 +226,7 @@ class Resumption:
             backoff.exhaustion = None
             self.job.save(backoff)
 
-    def _reset(self, record: Record) -> None:
+    def _reset(self, record: JobRecord) -> None:
         if record.kind in _TIME_LIMITS:
             self.job.discard(record)
         elif record.status != "done" or record.kind == "sleep":
@@ -245,7 +245,7 @@ def share_places(child: Head, places: Sequence[str]) -> None:
         child.shared_places = sorted(set(places))
 
 
-def _will_report(record: Record, child: Head) -> bool:
+def _will_report(record: JobRecord, child: Head) -> bool:
     """Return whether a cancelled child has not finished, or is resumed."""
     return child.status != "cancelled" and (child.status != "failed" or record.failed_in_cleanup)
 

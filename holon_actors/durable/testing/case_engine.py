@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from holon_actors.durable.errors import JobPaused
-from holon_actors.durable.rows import Record, keys
+from holon_actors.durable.rows import JobRecord, keys
 from holon_actors.durable.testing.engine import DrivenEngine
 from holon_actors.durable.testing.errors import JobStuck
 from holon_actors.jobs import FINISHED
@@ -77,17 +77,17 @@ class CaseEngine(DrivenEngine):
         self._crash()
         return True
 
-    def _records(self) -> list[Record]:
+    def _records(self) -> list[JobRecord]:
         """Return the records of all unfinished jobs."""
         store = self._observed
         unfinished = [head for head in store.heads.values() if head.status not in FINISHED]
         rows = (
             row for head in unfinished for row in store.rows_in(keys.under(keys.records(head.id)))
         )
-        return sorted((Record.of(row.value) for row in rows), key=lambda each: each.started_at)
+        return sorted((JobRecord.of(row.value) for row in rows), key=lambda each: each.started_at)
 
 
-def _crash_at(commits: int, records: list[Record]) -> Crash:
+def _crash_at(commits: int, records: list[JobRecord]) -> Crash:
     shown = [each for each in records if each.kind in ("step", "sleep", "event", "child")]
     running = [each for each in shown if each.status == "running"]
     place = "before the first step"

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Literal, NamedTuple
 
 from holon_actors.durable.replay import Submission
-from holon_actors.durable.rows import Head, Name, Record
+from holon_actors.durable.rows import Head, JobRecord, Name
 from holon_actors.durable.testing.attempts import Attempt
 from holon_actors.durable.testing.errors import InjectedError
 from holon_actors.durable.testing.store import wait_name
@@ -112,7 +112,7 @@ class Faults:
         await self._inject(fault, attempt.head)
         return fault is not None
 
-    async def at_wait(self, head: Head, record: Record) -> None:
+    async def at_wait(self, head: Head, record: JobRecord) -> None:
         """Act when the start of a wait is stored."""
         if self._points is not None:
             name = wait_name(record)

@@ -10,7 +10,7 @@ from copy import deepcopy
 from typing import Any
 
 from holon_actors.durable.codec import values
-from holon_actors.durable.rows import Head, JobInput, Record, keys
+from holon_actors.durable.rows import Head, JobInput, JobRecord, keys
 from holon_actors.durable.testing.clock import VirtualClock, VirtualConnection
 from holon_actors.durable.testing.timeline import Call, Timeline, duration_text, shown
 from holon_actors.flows.clock import whole_milliseconds
@@ -36,7 +36,7 @@ class ObservedStore:
         self.commits = 0
         self.operations = 0  # reads and commits
         self.on_commit: Callable[[], None] = lambda: None
-        self.on_wait: Callable[[Head, Record], Awaitable[None]] | None = None
+        self.on_wait: Callable[[Head, JobRecord], Awaitable[None]] | None = None
         self.rejects: Callable[[Sequence[Write]], bool] = lambda writes: False
         self._clock = clock
         self._timeline = timeline
@@ -69,7 +69,7 @@ class ObservedStore:
         """See `Store.commit`."""
         if self.rejects(writes):
             return [False] * len(writes)
-        begun: list[tuple[Head, Record]] = []
+        begun: list[tuple[Head, JobRecord]] = []
         with self._lock:
             self.operations += 1
             applied = self._table.commit(writes)
@@ -85,7 +85,7 @@ class ObservedStore:
     def close(self) -> None:
         """Do nothing: a test may read the rows after its engine has closed."""
 
-    def _observe(self, write: Write) -> list[tuple[Head, Record]]:
+    def _observe(self, write: Write) -> list[tuple[Head, JobRecord]]:
         """Note what a write has changed. Returns the waits that it has begun."""
         begun = []
         rows = {write.key: write.value, **dict(write.puts)}
@@ -102,7 +102,7 @@ class ObservedStore:
             if head.id not in self.heads:
                 self._note_submit(head, rows.get(keys.job_input(head.id)))
             prefix = keys.records(head.id)
-            records = [Record.of(row) for at, row in write.puts if at.startswith(prefix)]
+            records = [JobRecord.of(row) for at, row in write.puts if at.startswith(prefix)]
             begun += [(head, each) for each in records if self._note_record(head, each)]
             self._note_status(self.heads.get(head.id), head)
             self.heads[head.id] = head
@@ -130,7 +130,7 @@ class ObservedStore:
         elif was in ("failed", "paused") and not head.stopping:
             self._timeline.add(head.id, "job", "job is resumed")
 
-    def _note_record(self, head: Head, record: Record) -> bool:
+    def _note_record(self, head: Head, record: JobRecord) -> bool:
         """Returns whether a wait has begun."""
         place = head.nonce, record.seq
         if record.kind not in _WAITS or (record.status == "waiting") == (place in self._waiting):
@@ -153,6 +153,6 @@ class ObservedStore:
         return True
 
 
-def wait_name(record: Record) -> str:
+def wait_name(record: JobRecord) -> str:
     """Return the name of a wait in a point: that of its event, "sleep" or "backoff"."""
     return record.name if record.kind == "event" else record.kind

@@ -12,7 +12,7 @@ from holon_actors import flows
 from holon_actors.durable.codec import values
 from holon_actors.durable.connection.current import current_engine
 from holon_actors.durable.rows import keys
-from holon_actors.durable.rows.layouts import Head, Lease, Record
+from holon_actors.durable.rows.layouts import Head, JobRecord, Lease
 from holon_actors.flows.durations import parse_rate
 from holon_actors.jobs import FINISHED
 
@@ -118,7 +118,7 @@ class Referee:
     def records_of(self, job_id):
         prefix = keys.records(job_id)
         rows = sorted(item for item in self.table.rows.items() if item[0].startswith(prefix))
-        return [Record.of(row.value) for _, row in rows]
+        return [JobRecord.of(row.value) for _, row in rows]
 
     # --- commits ---
 
@@ -139,7 +139,7 @@ class Referee:
         head = Head.of(write.value)
         before, self.heads[head.id] = self.heads.get(head.id), head
         prefix = keys.records(head.id)
-        records = [Record.of(value) for key, value in write.puts if key.startswith(prefix)]
+        records = [JobRecord.of(value) for key, value in write.puts if key.startswith(prefix)]
         if before is not None and before.owner not in (None, writer):
             is_takeover = head.owner is None and head.has_crashed and not records
             is_terminated = head.last_owner == before.owner and head.status == "cancelled"

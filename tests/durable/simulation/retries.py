@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from holon_actors import current_call, flow, flows
 from holon_actors.durable import StoreUnavailable
-from holon_actors.durable.rows import Head, Record
+from holon_actors.durable.rows import Head, JobRecord
 from holon_actors.errors import ConfigError
 from tests.durable.simulation.cluster import Cluster
 from tests.durable.simulation.jobs import _patiently as patiently
@@ -37,7 +37,7 @@ class _Observer(Referee):
                 job, _, rest = key[1:].partition(b"\x00")
                 if rest == b"h":
                     self._note(Head.of(value))
-                elif rest.startswith(b"r") and (record := Record.of(value)).status == "failed":
+                elif rest.startswith(b"r") and (record := JobRecord.of(value)).status == "failed":
                     self.failed_steps[job.decode()].add((record.seq, record.attempts))
         return applied
 
