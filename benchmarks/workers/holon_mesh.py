@@ -22,7 +22,7 @@ from time import perf_counter, thread_time
 from benchmarks.workers._serve import on_loop, options, serve, warm_up_size
 from holon_actors import Actor, ActorSystem, Request, flow, message
 from holon_actors.mesh import MeshNode, Router, StaticDiscovery
-from holon_actors.mesh.balancing import Balancer, Outcome
+from holon_actors.mesh.balancing import Balancer, HealthOutcome
 from holon_actors.mesh.messages import Offer, Offers
 from holon_actors.mesh.service_table import KnownNode, ServiceTable
 
@@ -156,7 +156,7 @@ def _pick_each(table: ServiceTable, names: list[str]) -> float:
         elapsed += thread_time() - began
         for balancer, picked in picks:
             assert picked is not None
-            balancer.report(picked, Outcome.SUCCEEDED, now)
+            balancer.report(picked, HealthOutcome.SUCCEEDED, now)
     return elapsed
 
 

@@ -32,8 +32,8 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows import FlowInputError, current_context
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.flows.running import current_caller
-from holon_actors.mesh.attempts import End, may_retry, outcome_of
-from holon_actors.mesh.balancing import Outcome, Pick
+from holon_actors.mesh.attempts import AttemptResult, may_retry, outcome_of
+from holon_actors.mesh.balancing import HealthOutcome, Pick
 from holon_actors.mesh.errors import (
     CallTimeout,
     MeshError,
@@ -59,7 +59,7 @@ PATIENCE_S = 5.0  # longer: a dead service is reported later; must exceed a link
 
 
 @dataclass(slots=True)
-class Calling:
+class CallState:
     """A call, and where it has been."""
 
     service: str
@@ -167,7 +167,7 @@ class Caller:
         version: str | None,
         hash_key: str | None,
         key: str | None = None,
-    ) -> Calling:
+    ) -> CallState:
         """Check a call before it travels. Raises `ServiceNotFound`, `NoHealthyEndpoint`,
         `FlowInputError` and `ConfigError`.
         """
@@ -182,7 +182,7 @@ class Caller:
         deadline, once = now + limit_s, found.at_most_once
         if found.durable and key is None:  # a job outlives its node: a retry has to attach to it
             key = self._new_key()
-        calling = Calling(service, found, data, version, key, hash_key, deadline, once)
+        calling = CallState(service, found, data, version, key, hash_key, deadline, once)
         calling.limit_s = limit_s
         return calling
 
@@ -193,8 +193,8 @@ class Caller:
         return uuid4().hex
 
     async def begin_patiently(
-        self, begin: Callable[[float | None], Calling], timeout: float | None
-    ) -> Calling:
+        self, begin: Callable[[float | None], CallState], timeout: float | None
+    ) -> CallState:
         """Return `begin(timeout)`. If no node can take the call, wait for one that is about to
         start, or is busy.
         """
@@ -231,7 +231,7 @@ class Caller:
         if asyncio.get_running_loop() is not self.system.loop:
             raise WrongThread("router", "the router runs on a different event loop")
 
-    async def run(self, calling: Calling) -> Any:
+    async def run(self, calling: CallState) -> Any:
         """Return the result of the flow, or raise its error."""
         try:
             while True:
@@ -257,7 +257,7 @@ class Caller:
             calling.correct(error)
             raise
 
-    async def _wait_for_room(self, calling: Calling, pick: Pick, end: End) -> None:
+    async def _wait_for_room(self, calling: CallState, pick: Pick, end: AttemptResult) -> None:
         """Wait for the overloaded node of an idempotency key, or raise `ServiceOverloaded`. On
         another node, the call would be unknown to duplicates from other routers.
         """
@@ -266,7 +266,7 @@ class Caller:
         if not (again and await self._wait_for_key(calling, end)):
             self._give_up(calling, end)
 
-    async def _wait_for_key(self, calling: Calling, end: End) -> bool:
+    async def _wait_for_key(self, calling: CallState, end: AttemptResult) -> bool:
         """Wait until the answer of a call with the same key may be there. Returns False if that is
         too late.
         """
@@ -291,7 +291,7 @@ class Caller:
             raise missing_service(self.table, name, version)
         return found
 
-    def pick(self, calling: Calling) -> Pick:
+    def pick(self, calling: CallState) -> Pick:
         """Choose a node for the next attempt."""
         if self.actor is None:
             self.check_running()  # it has ended meanwhile
@@ -323,7 +323,7 @@ class Caller:
         node = self.table.nodes.get(instance)
         return node is not None and node.ref is not None and self.system.is_busy(node.ref)
 
-    def _instead_of(self, pick: Pick, calling: Calling, unfit: Sequence[str], now: float) -> Pick:
+    def _instead_of(self, pick: Pick, calling: CallState, unfit: Sequence[str], now: float) -> Pick:
         """Replace the pick of a node that is busy, or does not take the input. If there is no
         other, a busy node gets the call.
         """
@@ -332,14 +332,14 @@ class Caller:
         other = found.balancer.pick_except(now, calling.hash_key, avoided)
         if other is None and pick.endpoint.instance not in unfit:
             return pick
-        found.balancer.report(pick, Outcome.IGNORED, now)
+        found.balancer.report(pick, HealthOutcome.IGNORED, now)
         other = other or found.balancer.pick_except(now, calling.hash_key, {*calling.tried, *unfit})
         if other is None:
             reason = "no node whose version takes the input is available"
             raise NoHealthyEndpoint(calling.service, reason, dict.fromkeys(calling.urls))
         return other
 
-    async def pick_patiently(self, calling: Calling) -> Pick:
+    async def pick_patiently(self, calling: CallState) -> Pick:
         """Return `pick(calling)`. If the last node is ending, wait for one that replaces it."""
         while True:
             try:
@@ -348,7 +348,7 @@ class Caller:
                 if not await self._wait_for_nodes(calling):
                     raise
 
-    def may_repeat(self, calling: Calling) -> bool:
+    def may_repeat(self, calling: CallState) -> bool:
         """True if a node may be asked once more than the caller has asked. Not if less time is left
         than the flow takes in half of all cases: the answer would probably come too late.
         """
@@ -362,20 +362,22 @@ class Caller:
         if probe is not None:
             node = self.table.nodes.get(probe.endpoint.instance)
             if node is None or not node.connected:
-                found.balancer.report(probe, Outcome.UNREACHABLE, now)
+                found.balancer.report(probe, HealthOutcome.UNREACHABLE, now)
             else:
                 node.link.tell(Check(found.balancer, probe))
 
-    async def _attempt(self, pick: Pick, calling: Calling) -> tuple[Answered | None, End]:
+    async def _attempt(
+        self, pick: Pick, calling: CallState
+    ) -> tuple[Answered | None, AttemptResult]:
         """Ask one node, and tell the balancer how it went."""
         answered, end = None, _GIVEN_UP
         node = self.table.nodes.get(pick.endpoint.instance)
         left_s = _left_s(calling, pick.sent_at)
         try:
             if node is None or not node.connected:
-                end = End("not begun", "the link is down", Outcome.UNREACHABLE)
+                end = AttemptResult("not begun", "the link is down", HealthOutcome.UNREACHABLE)
             elif left_s <= 0:
-                end = End("timed out", "no time is left", Outcome.IGNORED)
+                end = AttemptResult("timed out", "no time is left", HealthOutcome.IGNORED)
             else:
                 message = self.message(calling, left_s)
                 answered, end = await self.ask(node, message, left_s, self.actor)
@@ -388,7 +390,7 @@ class Caller:
 
     async def ask(
         self, node: KnownNode, message: CallFlow, left_s: float, sender: ActorRef[Any] | None
-    ) -> tuple[Answered | None, End]:
+    ) -> tuple[Answered | None, AttemptResult]:
         """Ask a node to run the flow. If nobody waits any more, the node learns of it."""
         ref = node.ref
         if not has_room(ref):
@@ -405,20 +407,20 @@ class Caller:
             raise
         except AskTimeout as error:
             tell_always(ref, CancelCall(message.number), sender)
-            outcome = Outcome.IGNORED if self.system.is_busy(ref) else Outcome.FAILED
-            return None, End("timed out", str(error), outcome)
+            outcome = HealthOutcome.IGNORED if self.system.is_busy(ref) else HealthOutcome.FAILED
+            return None, AttemptResult("timed out", str(error), outcome)
         except (ActorNotFound, MailboxFull) as error:
             if str(error).startswith("the link of "):
                 # A node of an older release sends this instead of a result that fills its link.
-                return None, End("lost", str(error), Outcome.REFUSED)
-            return None, End("not begun", str(error), Outcome.UNREACHABLE)
+                return None, AttemptResult("lost", str(error), HealthOutcome.REFUSED)
+            return None, AttemptResult("not begun", str(error), HealthOutcome.UNREACHABLE)
         except (ActorStopped, NodeUnreachable) as error:
-            return None, End("lost", str(error), Outcome.UNREACHABLE)
+            return None, AttemptResult("lost", str(error), HealthOutcome.UNREACHABLE)
         except CodecError as error:
             raise _unserializable(error, message.flow, node.url) from error
         return answered, outcome_of(answered.code, answered.retry_after_s)
 
-    def message(self, calling: Calling, left_s: float, ahead: int = 0) -> CallFlow:
+    def message(self, calling: CallState, left_s: float, ahead: int = 0) -> CallFlow:
         """Return the message for a node."""
         trace = current_trace.get()
         context = current_context()
@@ -443,7 +445,7 @@ class Caller:
             caller=current_caller.get(),
         )
 
-    async def check_retry(self, calling: Calling, pick: Pick, end: End) -> None:
+    async def check_retry(self, calling: CallState, pick: Pick, end: AttemptResult) -> None:
         """Return once the call may go to another endpoint, or raise why it has failed."""
         calling.tried.append(pick.endpoint.instance)
         calling.urls.append(pick.endpoint.address)
@@ -465,7 +467,7 @@ class Caller:
         if overloaded or not await self._wait_for_nodes(calling):
             self._give_up(calling, end)
 
-    async def _wait_for_nodes(self, calling: Calling) -> bool:
+    async def _wait_for_nodes(self, calling: CallState) -> bool:
         """Wait until the call can be tried again from the begin. Returns False if it has waited
         long enough. If all nodes are out of reach at once, it is mostly this one that was cut off
         or held up, for a moment, or the only node is being replaced.
@@ -479,7 +481,7 @@ class Caller:
         await asyncio.sleep(min(self._pause_s(), until - now))
         return True
 
-    def _give_up(self, calling: Calling, end: End) -> NoReturn:
+    def _give_up(self, calling: CallState, end: AttemptResult) -> NoReturn:
         urls = dict.fromkeys(calling.urls)
         if end.reason == Code.OVERLOADED.value:
             raise ServiceOverloaded(calling.service, end.reason, urls, end.retry_after or 1.0)
@@ -495,17 +497,19 @@ _BEFORE_A_RUN = (MeshError, FlowInputError, CodecError, SystemNotRunning)
 _CALL = wire_name(CallFlow)
 _OK = Code.OK.value
 _CODES = {code.value: code for code in Code}
-_GIVEN_UP = End("timed out", "given up", Outcome.CANCELLED)
+_GIVEN_UP = AttemptResult("timed out", "given up", HealthOutcome.CANCELLED)
 
 
-async def _wait_for_link(ref: ActorRef[Any], left_s: float) -> End | None:
+async def _wait_for_link(ref: ActorRef[Any], left_s: float) -> AttemptResult | None:
     """Wait for room on the link to a node. Returns the end of the attempt if it gets none."""
     try:
         async with asyncio.timeout(None if left_s == math.inf else left_s):
             is_up = await wait_room(ref)
     except TimeoutError:
-        return End("timed out", "the link was full", Outcome.IGNORED)
-    return None if is_up else End("not begun", "the link is down", Outcome.UNREACHABLE)
+        return AttemptResult("timed out", "the link was full", HealthOutcome.IGNORED)
+    return (
+        None if is_up else AttemptResult("not begun", "the link is down", HealthOutcome.UNREACHABLE)
+    )
 
 
 def _is_full(answered: Answered | None) -> bool:
@@ -531,7 +535,7 @@ def _patience_s(left_s: float) -> float:
     return min(PATIENCE_S, _PATIENT_SHARE * left_s)
 
 
-def _left_s(calling: Calling, now: float) -> float:
+def _left_s(calling: CallState, now: float) -> float:
     """Return the seconds until a call's deadline. In its first millisecond that is the whole limit,
     as asks with the same limit share a timer.
     """

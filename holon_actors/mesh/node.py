@@ -21,7 +21,7 @@ from holon_actors.flows import Context, current_context
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.flows.running import current_caller
-from holon_actors.mesh.caller import Caller, Calling, of_flow
+from holon_actors.mesh.caller import Caller, CallState, of_flow
 from holon_actors.mesh.discovery.base import NodeAddress, check_discovery
 from holon_actors.mesh.discovery.node_facts import with_peer
 from holon_actors.mesh.errors import ServiceNotFound
@@ -404,7 +404,7 @@ def _why_no_node() -> str:
 async def pass_on(caller: Caller, call: Call) -> Any:
     """Return the result of a flow without the flow's classes: see `plain_results`."""
 
-    def begin(left: float | None) -> Calling:
+    def begin(left: float | None) -> CallState:
         key = call.idempotency_key
         return caller.begin(call.flow, call.input, left, call.version, None, key)
 

@@ -27,7 +27,7 @@ from holon_actors.actors.kernel.reasons import NOT_FOUND
 from holon_actors.actors.remote.endpoints import endpoint_text
 from holon_actors.actors.remote.flow_control import tell_always
 from holon_actors.actors.remote.peer import Peer
-from holon_actors.mesh.balancing import Balancer, Outcome, Pick
+from holon_actors.mesh.balancing import Balancer, HealthOutcome, Pick
 from holon_actors.mesh.discovery.base import Change, Discovery, NodeAddress
 from holon_actors.mesh.discovery.removals import WINDOW_S, RemovalLimit
 from holon_actors.mesh.discovery.static import StaticDiscovery
@@ -259,7 +259,7 @@ class NodeLink(Actor):
     def restarting(self, error: BaseException, message: Any) -> None:
         """Settle what the failed message would have. The next instance subscribes again."""
         if isinstance(message, Check):
-            message.balancer.report(message.pick, Outcome.IGNORED, self._now)
+            message.balancer.report(message.pick, HealthOutcome.IGNORED, self._now)
         elif isinstance(message, Terminated):
             self._table.lost(self.node, self._now)
 
@@ -327,7 +327,7 @@ class NodeLink(Actor):
             pass  # it is not back
         finally:
             if not is_alive and self.system.is_busy(self.node.ref):
-                check.balancer.report(check.pick, Outcome.IGNORED, self._now)
+                check.balancer.report(check.pick, HealthOutcome.IGNORED, self._now)
             else:
                 check.balancer.report_health(check.pick, self._now, is_alive=is_alive)
 

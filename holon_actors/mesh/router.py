@@ -15,7 +15,7 @@ from holon_actors.flows.durations import Duration
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.mesh.balancing import Balancer, BalancerSettings, StrategyName
 from holon_actors.mesh.balancing.pool import check_strategy
-from holon_actors.mesh.caller import Caller, Calling
+from holon_actors.mesh.caller import Caller, CallState
 from holon_actors.mesh.discovery.base import check_discovery
 from holon_actors.mesh.errors import MeshError, NoHealthyEndpoint, ServiceNotFound
 from holon_actors.mesh.metrics import read_router
@@ -150,7 +150,7 @@ class Router(SystemUser, Startable):
         caller = self._caller
         timeout = None if timeout is None else to_seconds("timeout", timeout)
 
-        def begin(left: float | None) -> Calling:
+        def begin(left: float | None) -> CallState:
             return caller.begin(service, data, left, version, hash_key, idempotency_key)
 
         try:
@@ -193,11 +193,11 @@ class Router(SystemUser, Startable):
         plain: bool = False,  # this, `json` and `named` are for the command line
         json: str = "",
         named: bool = False,
-    ) -> Calling:
+    ) -> CallState:
         caller = self._caller
         timeout = None if timeout is None else to_seconds("timeout", timeout)
 
-        def begin(left: float | None) -> Calling:
+        def begin(left: float | None) -> CallState:
             return caller.begin(service, data, left, version, hash_key)
 
         calling = await caller.begin_patiently(begin, timeout)
@@ -209,7 +209,7 @@ class Router(SystemUser, Startable):
         return described(self._table, self.system.loop.time())
 
 
-async def hedged(caller: Caller, calling: Calling) -> Any:
+async def hedged(caller: Caller, calling: CallState) -> Any:
     """Return the first result. Raises `ConfigError` for a flow that must run once only."""
     found = calling.found
     if found.at_most_once:

@@ -19,9 +19,9 @@ from holon_actors.actors import Actor, ActorRef
 from holon_actors.actors.kernel.component import NEVER_RESTART, Component
 from holon_actors.actors.remote.flow_control import tell_always
 from holon_actors.flows import FlowInputError
-from holon_actors.mesh.attempts import End
-from holon_actors.mesh.balancing import Outcome, Pick
-from holon_actors.mesh.caller import Caller, Calling, result_of
+from holon_actors.mesh.attempts import AttemptResult
+from holon_actors.mesh.balancing import HealthOutcome, Pick
+from holon_actors.mesh.caller import Caller, CallState, result_of
 from holon_actors.mesh.errors import CallTimeout, NoHealthyEndpoint, note_may_have_run
 from holon_actors.mesh.messages import Answered, ConfirmItems, Item, LastItem, ReadOn
 from holon_actors.serving import Code
@@ -77,14 +77,14 @@ class _Reader(Actor):
 class _Attempt:
     """A stream from one node."""
 
-    def __init__(self, caller: Caller, calling: Calling, pick: Pick) -> None:
+    def __init__(self, caller: Caller, calling: CallState, pick: Pick) -> None:
         self._caller = caller
         self._calling = calling
         self._pick = pick
         self._inbox = _Inbox()
         self.read = 0
         self._confirmed = 0
-        self.end = End("timed out", "given up", Outcome.CANCELLED)
+        self.end = AttemptResult("timed out", "given up", HealthOutcome.CANCELLED)
         self.answered: Answered | None = None
 
     async def items(self) -> AsyncGenerator[Any, None]:
@@ -92,7 +92,7 @@ class _Attempt:
         caller, loop, inbox = self._caller, self._caller.system.loop, self._inbox
         node = caller.table.nodes.get(self._pick.endpoint.instance)
         if node is None or not node.connected:
-            self.end = End("not begun", "the link is down", Outcome.UNREACHABLE)
+            self.end = AttemptResult("not begun", "the link is down", HealthOutcome.UNREACHABLE)
             return
         left_s = self._calling.deadline - loop.time()
         message = caller.message(self._calling, left_s, _AHEAD)
@@ -111,7 +111,9 @@ class _Attempt:
                     self.read += 1
                     yield inbox.items.popleft()
                 elif inbox.error is not None:
-                    self.end = End("lost", f"its reader failed: {inbox.error!r}", Outcome.IGNORED)
+                    self.end = AttemptResult(
+                        "lost", f"its reader failed: {inbox.error!r}", HealthOutcome.IGNORED
+                    )
                     return
                 elif inbox.has_gap:
                     text = f"service {self._calling.service!r}, at {node.url}: item {self.read}"
@@ -140,7 +142,7 @@ class _Attempt:
         self._confirmed = self.read
         return credit
 
-    def _is_complete(self, asking: asyncio.Task[tuple[Answered | None, End]]) -> bool:
+    def _is_complete(self, asking: asyncio.Task[tuple[Answered | None, AttemptResult]]) -> bool:
         """True if all items have arrived: the answer may come before the last ones."""
         self.answered, self.end = asking.result()
         return self.answered is None or self.read >= (self.answered.value or 0)
@@ -153,13 +155,15 @@ class _Attempt:
             async with asyncio.timeout_at(None if deadline == math.inf else deadline):
                 await self._inbox.changed.wait()
         except TimeoutError:
-            self.end = End("timed out", "the last items did not arrive", Outcome.FAILED)
+            self.end = AttemptResult(
+                "timed out", "the last items did not arrive", HealthOutcome.FAILED
+            )
             return False
         return True
 
 
 async def stream(
-    caller: Caller, begin: Callable[[], Awaitable[Calling]]
+    caller: Caller, begin: Callable[[], Awaitable[CallState]]
 ) -> AsyncGenerator[Any, None]:
     """Yield the items of a flow's generator, or raise its error."""
     calling = await begin()
@@ -185,8 +189,10 @@ async def stream(
                 now = caller.system.loop.time()
                 latency_s = (first_at or now) - pick.sent_at
                 outcome, pause_s = attempt.end.outcome, attempt.end.retry_after or 0.0
-                if outcome is Outcome.CANCELLED and attempt.read:  # the reader has what it needs
-                    outcome = Outcome.SUCCEEDED
+                if (
+                    outcome is HealthOutcome.CANCELLED and attempt.read
+                ):  # the reader has what it needs
+                    outcome = HealthOutcome.SUCCEEDED
                 calling.found.balancer.report(pick, outcome, now, latency_s, pause_s=pause_s)
             await caller.check_retry(calling, pick, attempt.end)
     except Exception as error:
@@ -194,7 +200,7 @@ async def stream(
         raise
 
 
-def _has_ended(attempt: _Attempt, calling: Calling, pick: Pick) -> bool:
+def _has_ended(attempt: _Attempt, calling: CallState, pick: Pick) -> bool:
     """Return True if the stream is complete, and False if it may be retried. Else raise."""
     end = attempt.end
     if end.kind == "answered":

@@ -13,7 +13,7 @@ from holon_transports import EndpointRefused
 from holon_transports.endpoints import check_protected, parse_endpoint
 
 from holon_actors.cli.options.cluster import addresses_of, naming_key_options
-from holon_actors.cli.servers.local_cluster import LocalCluster, Member, _Launch
+from holon_actors.cli.servers.local_cluster import ClusterProcess, LocalCluster, _Launch
 
 
 def test_addresses_are_separated_by_commas() -> None:
@@ -32,13 +32,13 @@ def test_an_endpoint_that_needs_keys_names_the_options_for_them() -> None:
 
 def test_a_process_that_got_the_number_of_another_one_is_not_taken_for_it() -> None:
     began_at = psutil.Process().create_time()
-    assert Member("worker-1", os.getpid(), began_at).lives
-    assert not Member("worker-1", os.getpid(), began_at - 1.0).lives
+    assert ClusterProcess("worker-1", os.getpid(), began_at).lives
+    assert not ClusterProcess("worker-1", os.getpid(), began_at - 1.0).lives
 
 
 def test_a_process_is_recognised_by_its_log_after_the_clock_was_set(tmp_path: Path) -> None:
     log, before = tmp_path / "worker-1.log", os.dup(2)
-    member = Member("worker-1", os.getpid(), psutil.Process().create_time() - 3600.0, log)
+    member = ClusterProcess("worker-1", os.getpid(), psutil.Process().create_time() - 3600.0, log)
     try:
         with log.open("wb") as file:
             assert not member.lives  # such as `tail -f`, with a process id that is reused

@@ -4,10 +4,10 @@ import json
 from xml.etree import ElementTree as ET
 
 from holon_actors.cli.cases.difference import MISSING, Difference
-from holon_actors.cli.cases.outcomes import Outcome, as_data, as_junit, as_lines, counts
+from holon_actors.cli.cases.outcomes import CaseOutcome, as_data, as_junit, as_lines, counts
 
-PASSED = Outcome(name="good", flow="add", status="passed", duration_s=0.5)
-FAILED = Outcome(
+PASSED = CaseOutcome(name="good", flow="add", status="passed", duration_s=0.5)
+FAILED = CaseOutcome(
     name="bad",
     flow="add",
     status="failed",
@@ -15,7 +15,7 @@ FAILED = Outcome(
     reason="the result differs",
     places=[Difference("$.x", 1, 2), Difference("$.y", MISSING, None)],
 )
-SKIPPED = Outcome(name="late", flow="add", status="skipped")
+SKIPPED = CaseOutcome(name="late", flow="add", status="skipped")
 ALL = [PASSED, FAILED, SKIPPED]
 
 
@@ -41,7 +41,7 @@ def test_a_failed_case_shows_where_and_what():
 
 def test_a_huge_value_is_cut_in_the_report_for_people():
     place = Difference("$", "x" * 10_000, "y")
-    outcome = Outcome(
+    outcome = CaseOutcome(
         name="big", flow="f", status="failed", reason="the result differs", places=[place]
     )
     assert max(len(line) for line in as_lines([outcome])) < 400
@@ -69,6 +69,8 @@ def test_junit_counts_and_names_every_case():
 
 
 def test_junit_stays_xml_whatever_a_message_contains():
-    nasty = Outcome(name='<&"\x00\x1b', flow="\ud800", status="failed", reason="]]>\x07", places=[])
+    nasty = CaseOutcome(
+        name='<&"\x00\x1b', flow="\ud800", status="failed", reason="]]>\x07", places=[]
+    )
     case = ET.fromstring(as_junit([nasty], "\x01")).find("testsuite/testcase")
     assert case.get("name") == '<&"\N{REPLACEMENT CHARACTER}\N{REPLACEMENT CHARACTER}'

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from holon_actors.cli.servers.heartbeat import CHECK_S, CLOSE_S, Verdict, Watchdog
+from holon_actors.cli.servers.heartbeat import CHECK_S, CLOSE_S, ProcessWatchdog, Verdict
 
 TIMEOUT_S, LEASE_S, RENEWED_FOR_S = 30.0, 10.0, 300.0
 HOUR_S = 3600.0
@@ -12,7 +12,7 @@ HOUR_S = 3600.0
 
 class Watched:
     def __init__(self, *, has_started: bool = True) -> None:
-        self.watchdog = Watchdog(timeout_s=TIMEOUT_S)
+        self.watchdog = ProcessWatchdog(timeout_s=TIMEOUT_S)
         self.now = 1000.0
         if has_started:
             self.watchdog.note_heartbeat()

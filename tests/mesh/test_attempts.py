@@ -5,23 +5,23 @@ from __future__ import annotations
 import pytest
 
 from holon_actors.mesh.attempts import outcome_of
-from holon_actors.mesh.balancing import Outcome
+from holon_actors.mesh.balancing import HealthOutcome
 from holon_actors.serving import Code
 
 COUNTS_AS = {
-    Code.OK: Outcome.SUCCEEDED,
-    Code.FAILED: Outcome.ERRED,
-    Code.OUTCOME_UNKNOWN: Outcome.ERRED,
-    Code.TIMED_OUT: Outcome.FAILED,
-    Code.CANCELLED: Outcome.FAILED,  # by the node, as nobody else has waited for this answer
-    Code.OVERLOADED: Outcome.REFUSED,
-    Code.DRAINING: Outcome.REFUSED,
+    Code.OK: HealthOutcome.SUCCEEDED,
+    Code.FAILED: HealthOutcome.ERRED,
+    Code.OUTCOME_UNKNOWN: HealthOutcome.ERRED,
+    Code.TIMED_OUT: HealthOutcome.FAILED,
+    Code.CANCELLED: HealthOutcome.FAILED,  # by the node, as nobody else has waited for this answer
+    Code.OVERLOADED: HealthOutcome.REFUSED,
+    Code.DRAINING: HealthOutcome.REFUSED,
     # What the caller did wrong.
-    Code.INVALID_INPUT: Outcome.REJECTED,
-    Code.NOT_FOUND: Outcome.IGNORED,
-    Code.REJECTED: Outcome.REJECTED,
-    Code.KEY_IN_USE: Outcome.REJECTED,
-    Code.KEY_REUSED: Outcome.REJECTED,
+    Code.INVALID_INPUT: HealthOutcome.REJECTED,
+    Code.NOT_FOUND: HealthOutcome.IGNORED,
+    Code.REJECTED: HealthOutcome.REJECTED,
+    Code.KEY_IN_USE: HealthOutcome.REJECTED,
+    Code.KEY_REUSED: HealthOutcome.REJECTED,
 }
 
 

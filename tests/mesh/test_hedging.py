@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from holon_actors.mesh.balancing import Balancer
-from holon_actors.mesh.caller import Caller, Calling
+from holon_actors.mesh.caller import Caller, CallState
 from holon_actors.mesh.messages import Offer
 from holon_actors.mesh.router import hedged
 from holon_actors.mesh.service_table import Service
@@ -25,10 +25,10 @@ class Calls:
     gate: asyncio.Event = field(default_factory=asyncio.Event)
     begun: int = 0
 
-    def may_repeat(self, _: Calling) -> bool:
+    def may_repeat(self, _: CallState) -> bool:
         return True
 
-    async def run(self, _: Calling) -> str:
+    async def run(self, _: CallState) -> str:
         self.begun += 1
         if self.begun == 1:
             await self.gate.wait()
@@ -47,7 +47,7 @@ async def test_the_error_of_the_other_call_is_no_news() -> None:
     service = Service("f", "f", None, None, cast("Balancer", None), RetryLedger(RetryBudget()))
     for instance in "ab":
         service.put(instance, [Offer("work")])
-    calling = Calling("f", service, None, None, None, None, 60.0, at_most_once=False)
+    calling = CallState("f", service, None, None, None, None, 60.0, at_most_once=False)
     calls = Calls(SimpleNamespace(loop=loop))
     assert await hedged(cast("Caller", calls), calling) == "the first"
     assert calls.begun == 2

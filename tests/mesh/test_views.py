@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from holon_actors.mesh.balancing import Outcome
+from holon_actors.mesh.balancing import HealthOutcome
 from holon_actors.mesh.views import described
 from holon_actors.serving import Code
 from tests.mesh.test_service_table import known, table, taking
@@ -30,7 +30,7 @@ def test_an_endpoint_that_rests_for_one_of_its_names_is_shown_so() -> None:
     assert service is not None
     pick = service.balancer.pick(0.0)
     assert pick is not None
-    service.balancer.report(pick, Outcome.UNREACHABLE, 0.0)
+    service.balancer.report(pick, HealthOutcome.UNREACHABLE, 0.0)
     (found,) = described(nodes, 0.0)
     assert found["versions"] == [None]
     assert found["endpoints"][0]["breaker"] == "open"

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
 
-class Tracer:
+class ActiveTraces:
     """The active traces of a system."""
 
     def __init__(self, system: ActorSystem) -> None:

@@ -19,7 +19,7 @@ from holon_actors.actors.admin._pausing import PAUSING, Pausing
 from holon_actors.actors.admin._processes import pass_on
 from holon_actors.actors.admin._queries import QueryHandler, not_found
 from holon_actors.actors.admin._trace_buffer import TraceBuffer
-from holon_actors.actors.admin._tracing import Tracer
+from holon_actors.actors.admin._tracing import ActiveTraces
 from holon_actors.actors.admin.errors import RuntimeFolderRefused
 from holon_actors.actors.admin.messages import (
     Deliver,
@@ -59,7 +59,7 @@ class Admin(Actor):
         self._queries = QueryHandler(self.system, self._history)
         self._live = LiveView(self.system, self._queries, keep_log=local)
         self._pausing = Pausing(self.system, self._queries)
-        self._tracer = Tracer(self.system)
+        self._tracer = ActiveTraces(self.system)
         self._trace_number = 0
         self._running = 0
         self._subscription = self._history.listen(self.system)

@@ -121,7 +121,7 @@ def _size(packet: Packet) -> int:
     return len(packet.body) + sum(len(buffer) for buffer in packet.buffers)
 
 
-class Parcel:
+class PendingPacket:
     """The body of a packet, kept until the packet is acknowledged. `messages` is the number of
     messages in the packet. `contents` is opaque here: the sender uses it for dead letters.
     `own_messages` and `own_size` are the shares of Holon's own protocols, see `flow_control`.
@@ -187,9 +187,9 @@ class SendWindow:
 
     def __init__(self, settings: LinkSettings) -> None:
         self._settings = settings
-        self.waiting: deque[Parcel] = deque()
-        self.in_flight: deque[Parcel] = deque()  # sent, in the order of their numbers
-        self.to_resend: deque[Parcel] = deque()  # to be sent again
+        self.waiting: deque[PendingPacket] = deque()
+        self.in_flight: deque[PendingPacket] = deque()  # sent, in the order of their numbers
+        self.to_resend: deque[PendingPacket] = deque()  # to be sent again
         self._in_flight_bytes = 0
         # Invariant: the sums over all packets that are not acknowledged.
         self.held_messages = 0
@@ -216,11 +216,11 @@ class SendWindow:
         """The smoothed time from a packet to its acknowledgement, or None before the first one."""
         return self._srtt_s
 
-    def parcels(self) -> list[Parcel]:
+    def parcels(self) -> list[PendingPacket]:
         """Return all packets that are not acknowledged, oldest first."""
         return [*self.in_flight, *self.waiting]
 
-    def add(self, parcel: Parcel) -> None:
+    def add(self, parcel: PendingPacket) -> None:
         """Accept a packet for sending."""
         self.held_messages += parcel.messages
         self.held_bytes += parcel.size
@@ -229,11 +229,11 @@ class SendWindow:
             self.own_bytes += parcel.own_size
         self.waiting.append(parcel)
 
-    def split_waiting(self, split: Callable[[Parcel], Sequence[Parcel]]) -> None:
+    def split_waiting(self, split: Callable[[PendingPacket], Sequence[PendingPacket]]) -> None:
         """Replace each packet that was not sent yet by its parts, which have the same sums."""
         self.waiting = deque(part for parcel in self.waiting for part in split(parcel))
 
-    def next(self) -> Parcel | None:
+    def next(self) -> PendingPacket | None:
         """Return the packet to send now, or None. The caller confirms by `sent` that it was
         sent.
         """
@@ -252,7 +252,7 @@ class SendWindow:
             return None
         return parcel
 
-    def sent(self, parcel: Parcel, now: float) -> None:
+    def sent(self, parcel: PendingPacket, now: float) -> None:
         """Note that `parcel`, which `next` returned last, has been sent."""
         if self.to_resend and self.to_resend[0] is parcel:
             self.to_resend.popleft()
@@ -265,7 +265,7 @@ class SendWindow:
         if self.due is None:
             self.due = now + self._rto_s()
 
-    def number(self, parcel: Parcel) -> int:
+    def number(self, parcel: PendingPacket) -> int:
         """Return the number of a packet, assigned when it is first sent."""
         if not parcel.number:
             parcel.number = self.next_number
@@ -317,12 +317,12 @@ class SendWindow:
             if not parcel.arrived and now - parcel.sent_at >= patience_s:
                 self._repeat(parcel)
 
-    def newest(self) -> Parcel | None:
+    def newest(self) -> PendingPacket | None:
         """Return the packet that was added last, or None if all packets are acknowledged."""
         packets = self.waiting or self.in_flight
         return packets[-1] if packets else None
 
-    def all_arrived(self, parcel: Parcel) -> bool:
+    def all_arrived(self, parcel: PendingPacket) -> bool:
         """Return whether a packet and all before it are acknowledged."""
         first = self.in_flight[0].number if self.in_flight else self.next_number
         return parcel.sends > 0 and parcel.number < first
@@ -349,11 +349,11 @@ class SendWindow:
                     return
                 self._repeat(parcel)
 
-    def _transit_s(self, parcel: Parcel) -> float:
+    def _transit_s(self, parcel: PendingPacket) -> float:
         """Return how much longer than an ordinary packet this one may take."""
         return max(0, parcel.size - 2 * self._settings.packet_bytes) / _RATE_MIN
 
-    def _repeat(self, parcel: Parcel) -> None:
+    def _repeat(self, parcel: PendingPacket) -> None:
         if parcel not in self.to_resend:
             self.to_resend.append(parcel)
 

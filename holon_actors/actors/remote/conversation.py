@@ -25,7 +25,7 @@ from holon_actors.actors.kernel.reasons import NODE_LOST
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Terminated
 from holon_actors.actors.remote import envelopes
-from holon_actors.actors.remote._windows import Parcel
+from holon_actors.actors.remote._windows import PendingPacket
 from holon_actors.actors.remote.address_compression import DecompressionTable
 from holon_actors.actors.remote.datagrams import Datagrams
 from holon_actors.actors.remote.error_codec import describe
@@ -218,7 +218,7 @@ class Conversation:
         self.incoming_sends = IncomingSends(self)
         self.watches = Watches(self)
         self.placement: Exchange | None = None  # from its first use
-        self.steps: deque[tuple[Parcel, Callable[[], None]]] = deque()  # see `when_arrived`
+        self.steps: deque[tuple[PendingPacket, Callable[[], None]]] = deque()  # see `when_arrived`
         # Pending asks to the peer, with the reference that was asked; and asks that the peer has
         # pending here.
         self.asks: dict[int, tuple[asyncio.Future[Any], RemoteRef]] = {}

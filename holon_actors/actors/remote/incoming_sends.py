@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 _NOTHING = object()
 
 # Called when the mailbox has accepted a message, with None, or with the error.
-Outcome: TypeAlias = Callable[[Exception | None], object]
+SendCallback: TypeAlias = Callable[[Exception | None], object]
 
 # The number of pipelines whose errors are kept.
 _FAILED_MAX = 1_024
@@ -53,7 +53,7 @@ class PendingSends(PathRef):
     def __init__(self, cell: Cell) -> None:
         super().__init__(cell.system, cell.address)
         self._cell = cell
-        self._waiting: deque[tuple[Any, ActorRef[Any] | None, Outcome]] = deque()
+        self._waiting: deque[tuple[Any, ActorRef[Any] | None, SendCallback]] = deque()
         self.replaced: dict[int, ActorRef[Any]] = {}  # the references that this one stands for
 
     def __len__(self) -> int:
@@ -62,7 +62,7 @@ class PendingSends(PathRef):
     def now(self) -> Cell:
         return self._cell
 
-    def add(self, message: Any, sender: ActorRef[Any] | None, done: Outcome) -> None:
+    def add(self, message: Any, sender: ActorRef[Any] | None, done: SendCallback) -> None:
         """Add a message behind those that wait."""
         self._waiting.append((message, sender, done))
 
@@ -96,7 +96,7 @@ class PendingSends(PathRef):
 
 
 async def send_to(
-    ref: ActorRef[Any], message: Any, sender: ActorRef[Any] | None, done: Outcome
+    ref: ActorRef[Any], message: Any, sender: ActorRef[Any] | None, done: SendCallback
 ) -> None:
     """Send a message, and report the outcome."""
     try:

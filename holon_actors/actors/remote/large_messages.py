@@ -20,7 +20,7 @@ from holon_transports.codec import Limits
 from holon_transports.transport import Buffer
 
 from holon_actors.actors.remote import envelopes
-from holon_actors.actors.remote._windows import Parcel
+from holon_actors.actors.remote._windows import PendingPacket
 from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.settings import LinkSettings
 
@@ -67,12 +67,12 @@ def _part_bytes(settings: LinkSettings) -> int:
     return min(64 * settings.packet_bytes, _PART_MAX)
 
 
-def needs_parts(parcel: Parcel, settings: LinkSettings) -> bool:
+def needs_parts(parcel: PendingPacket, settings: LinkSettings) -> bool:
     """Return whether a packet is too large to be sent whole. A little more than a part is not."""
     return parcel.size > _part_bytes(settings) * 9 // 8 or len(parcel.buffers) > _FRAMES_MAX
 
 
-def objection_unsplit(parcel: Parcel) -> str | None:
+def objection_unsplit(parcel: PendingPacket) -> str | None:
     """Return why a peer without PARTS would reject a packet that was not sent yet, or None."""
     limits = UNSPLIT_LIMITS
     for size, most, unit in (
@@ -88,8 +88,8 @@ def objection_unsplit(parcel: Parcel) -> str | None:
 
 
 def split(
-    parcel: Parcel, settings: LinkSettings, pack: Callable[[tuple[Any, ...], None], bytes]
-) -> list[Parcel]:
+    parcel: PendingPacket, settings: LinkSettings, pack: Callable[[tuple[Any, ...], None], bytes]
+) -> list[PendingPacket]:
     """Return the parts of a packet that was not sent yet. `pack` encodes an envelope.
 
     The last part is `parcel` itself, which keeps the messages: they have arrived when it has.
@@ -102,7 +102,7 @@ def split(
     parts = []
     for pieces, ending in groups:
         envelope = pack((envelopes.PART, ending, False), None)
-        part = Parcel([envelope], pieces, sum(map(len, pieces)), 0, ())
+        part = PendingPacket([envelope], pieces, sum(map(len, pieces)), 0, ())
         part.own_size = min(part.size, parcel.own_size)
         parcel.size -= part.size
         parcel.own_size -= part.own_size

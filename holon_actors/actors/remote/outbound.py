@@ -22,9 +22,9 @@ from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel.reasons import CODEC, LINK_FULL
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote import envelopes, large_messages
-from holon_actors.actors.remote._windows import Parcel
+from holon_actors.actors.remote._windows import PendingPacket
 from holon_actors.actors.remote.address_compression import CompressionTable
-from holon_actors.actors.remote.proxies import Turns
+from holon_actors.actors.remote.proxies import WaitingSenders
 from holon_actors.actors.remote.traced_messages import outside_traces
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 _TELL, _RUN = envelopes.TELL, envelopes.RUN
 # Messages, their sender, and their recipient.
-Letters: TypeAlias = tuple[list[Any], ActorRef[Any] | None, "RemoteRef"]
+SentMessages: TypeAlias = tuple[list[Any], ActorRef[Any] | None, "RemoteRef"]
 # Replies and orders are never refused for want of room. These limits, as multiples of the buffer,
 # apply to them: from the first on, replies are replaced by errors; at the second, the session ends.
 # An honest peer acknowledges what it receives, and stays far below. The second limit leaves out the
@@ -144,7 +144,7 @@ class Outbound:
         # for dead letters.
         self._buffers = self._encoder.buffers
         self._parts: list[bytes] = []
-        self._letters: list[Letters] = []
+        self._letters: list[SentMessages] = []
         self._bytes = 0
         self._count = 0  # envelopes of users
         self._own_count = 0
@@ -162,7 +162,7 @@ class Outbound:
         # How many more messages may be sent before any is acknowledged.
         self.room = node.settings.buffer_messages
         self._waiters: deque[asyncio.Future[None]] = deque()
-        self.turns = Turns(lambda: self.has_room)  # of Holon's own senders
+        self.turns = WaitingSenders(lambda: self.has_room)  # of Holon's own senders
 
     # --- envelopes ---
 
@@ -283,7 +283,7 @@ class Outbound:
         self,
         header: tuple[Any, ...],
         value: Any,
-        letters: Letters | None = None,
+        letters: SentMessages | None = None,
         *,
         copy: bool = False,
     ) -> int:
@@ -303,7 +303,7 @@ class Outbound:
         self.close_run()
         self._append_own(self._encoder.pack_run(header, cls, fields), None, copy=False)
 
-    def _append_own(self, part: bytes, letters: Letters | None, *, copy: bool) -> int:
+    def _append_own(self, part: bytes, letters: SentMessages | None, *, copy: bool) -> int:
         before = self._bytes
         self._parts.append(part)
         self._bytes += len(part)
@@ -403,7 +403,7 @@ class Outbound:
         buffers = self._encoder.take()
         self._buffers = self._encoder.buffers
         count = self._count + self._own_count
-        parcel = Parcel(self._parts, buffers, self._bytes, count, self._letters)
+        parcel = PendingPacket(self._parts, buffers, self._bytes, count, self._letters)
         parcel.own_messages, parcel.own_size = self._own_count, self._own_bytes
         users_bytes = self._bytes - self._own_bytes
         self._parts, self._letters = [], []
@@ -429,7 +429,7 @@ class Outbound:
         ):
             self._session.abort("the send buffer is full: the peer acknowledges too slowly")
 
-    def _split(self, parcel: Parcel) -> list[Parcel]:
+    def _split(self, parcel: PendingPacket) -> list[PendingPacket]:
         if not large_messages.needs_parts(parcel, self._settings):
             return [parcel]
         return large_messages.split(parcel, self._settings, self._pack)
@@ -512,7 +512,7 @@ class Outbound:
                 turn.set_result(None)
                 most -= 1
 
-    def close(self) -> list[Parcel]:
+    def close(self) -> list[PendingPacket]:
         """Close after the end of the session. Returns the packets that are not acknowledged."""
         self.close_packet()
         self.closed = True

@@ -139,7 +139,7 @@ class OwnAskerProxy(AskerProxy):
         self._conversation.answer_always(self.ask, value)
 
 
-class Turns:
+class WaitingSenders:
     """Senders that wait until `may_send` is true. They resume one at a time and in order, as each
     may fill the link again.
     """

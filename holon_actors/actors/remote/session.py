@@ -31,7 +31,7 @@ from collections.abc import Callable
 from holon_transports.transport import Buffer
 
 from holon_actors.actors.remote import packets
-from holon_actors.actors.remote._windows import Parcel, ReceiveWindow, SendWindow
+from holon_actors.actors.remote._windows import PendingPacket, ReceiveWindow, SendWindow
 from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.packets import Greeting, Packet
 from holon_actors.actors.remote.settings import LinkSettings
@@ -125,7 +125,7 @@ class Session:
         self._random = chance
         self.send_window = SendWindow(settings)
         # Adds a packet to the send window, also before the session is up.
-        self.post: Callable[[Parcel], None] = self.send_window.add
+        self.post: Callable[[PendingPacket], None] = self.send_window.add
         self._receive_window = ReceiveWindow(settings)
         self._control: list[bytes] = []
         self._opened_at = now
@@ -295,7 +295,7 @@ class Session:
         control, self._control = self._control, []
         return control
 
-    def next_parcel(self) -> Parcel | None:
+    def next_parcel(self) -> PendingPacket | None:
         """Return the next DATA packet that may be sent, or None. The caller passes `frames` to the
         transport, and then calls `sent`.
         """
@@ -304,7 +304,7 @@ class Session:
             return None
         return send_window.next()
 
-    def frames(self, parcel: Parcel) -> list[Buffer]:
+    def frames(self, parcel: PendingPacket) -> list[Buffer]:
         """Return a packet in the form that transports take."""
         if parcel.frames is None:
             receive_window = self._receive_window
@@ -315,7 +315,7 @@ class Session:
             parcel.parts = ()
         return parcel.frames
 
-    def sent(self, parcel: Parcel, now: float) -> None:
+    def sent(self, parcel: PendingPacket, now: float) -> None:
         """Note that the transport has accepted the frames of a packet."""
         if not parcel.sends:
             self._receive_window.ack_sent()
@@ -433,7 +433,7 @@ class Session:
         """Return the seconds since the last packet of the peer."""
         return now - (self._silent_since if self.busy else self._received_at)
 
-    def unacknowledged(self) -> list[Parcel]:
+    def unacknowledged(self) -> list[PendingPacket]:
         """Return the packets that are not known to have arrived, oldest first."""
         return self.send_window.parcels()
 

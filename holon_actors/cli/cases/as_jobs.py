@@ -11,7 +11,7 @@ from typing import Any
 
 from holon_actors.cli.cases.case import Case, judge_error, judge_result
 from holon_actors.cli.cases.difference import MISSING, Difference
-from holon_actors.cli.cases.outcomes import Outcome
+from holon_actors.cli.cases.outcomes import CaseOutcome
 from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.errors import FlowTimedOut, InputRejected, ResultNotJson
 from holon_actors.cli.input.loading import input_when_none_given
@@ -76,8 +76,8 @@ def _without_expected_logs() -> Iterator[None]:
 
 
 async def try_as_job(
-    steps: Engine, flow: Flow[Any, Any], case: Case, outcome: Outcome, *, crashes: bool
-) -> Outcome:
+    steps: Engine, flow: Flow[Any, Any], case: Case, outcome: CaseOutcome, *, crashes: bool
+) -> CaseOutcome:
     """Return `outcome` with the first run that differs from what the case expects, if there is one.
 
     A crash in a step with `idempotent=False` raises `OutcomeUnknown` in the flow, as it should. Any

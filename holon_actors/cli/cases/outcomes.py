@@ -22,7 +22,7 @@ VALUE_LIMIT = 300
 
 
 @dataclass(frozen=True, kw_only=True)
-class Outcome:
+class CaseOutcome:
     """The outcome of a case."""
 
     name: str
@@ -36,13 +36,13 @@ class Outcome:
     notes: tuple[str, ...] = ()
 
 
-def counts(outcomes: Sequence[Outcome]) -> dict[str, int]:
+def counts(outcomes: Sequence[CaseOutcome]) -> dict[str, int]:
     """Return the number of cases by status."""
     found = Counter(outcome.status for outcome in outcomes)
     return {status: found[status] for status in ("passed", "failed", "skipped")}
 
 
-def as_lines(outcomes: Sequence[Outcome]) -> Iterator[str]:
+def as_lines(outcomes: Sequence[CaseOutcome]) -> Iterator[str]:
     """Yield the report as text: a line per case, with the reason below a failed case."""
     for outcome in outcomes:
         yield _headline(outcome)
@@ -54,12 +54,12 @@ def as_lines(outcomes: Sequence[Outcome]) -> Iterator[str]:
     yield f"{summary or 'nothing ran'} in {total_s:.2f}s"
 
 
-def as_data(outcomes: Sequence[Outcome]) -> dict[str, Any]:
+def as_data(outcomes: Sequence[CaseOutcome]) -> dict[str, Any]:
     """Return the report in JSON form."""
     return {**counts(outcomes), "cases": [_case_data(outcome) for outcome in outcomes]}
 
 
-def as_junit(outcomes: Sequence[Outcome], suite: str) -> str:
+def as_junit(outcomes: Sequence[CaseOutcome], suite: str) -> str:
     """Return the report as JUnit XML."""
     numbers = counts(outcomes)
     root = Element("testsuites")
@@ -79,14 +79,14 @@ def as_junit(outcomes: Sequence[Outcome], suite: str) -> str:
     return tostring(root, encoding="unicode", xml_declaration=False)
 
 
-def _headline(outcome: Outcome) -> str:
+def _headline(outcome: CaseOutcome) -> str:
     word = {"passed": "ok", "failed": "FAILED", "skipped": "skipped"}[outcome.status]
     count = outcome.crashes
     crashes = "" if count is None else f", {count} crash{'' if count == 1 else 'es'}"
     return f"{word:<7} {printable(outcome.name)} ({outcome.duration_s * 1000:.0f} ms{crashes})"
 
 
-def _details(outcome: Outcome) -> Iterator[str]:
+def _details(outcome: CaseOutcome) -> Iterator[str]:
     if outcome.reason:
         yield _cut(printable(outcome.reason))
     for text in outcome.notes:
@@ -105,7 +105,7 @@ def _cut(text: str) -> str:
     return text if len(text) <= VALUE_LIMIT else f"{text[:VALUE_LIMIT]}... ({len(text)} characters)"
 
 
-def _case_data(outcome: Outcome) -> dict[str, Any]:
+def _case_data(outcome: CaseOutcome) -> dict[str, Any]:
     return {
         "name": outcome.name,
         "flow": outcome.flow,
@@ -125,7 +125,7 @@ def _place_data(place: Difference) -> dict[str, Any]:
     return {"path": place.path} | {k: v for k, v in sides.items() if v is not MISSING}
 
 
-def _add_case(parent: Element, outcome: Outcome) -> None:
+def _add_case(parent: Element, outcome: CaseOutcome) -> None:
     case = SubElement(
         parent,
         "testcase",

@@ -9,7 +9,7 @@ from typing import Any
 
 from holon_actors.cli.cases.case import Case, judge_error, judge_result
 from holon_actors.cli.cases.difference import MISSING, Difference
-from holon_actors.cli.cases.outcomes import Outcome
+from holon_actors.cli.cases.outcomes import CaseOutcome
 from holon_actors.cli.errors import FlowFailed, FlowTimedOut, InputRejected, ResultNotJson
 from holon_actors.cli.execution import RunOptions, make_engine, run_flow
 from holon_actors.cli.formats import Document
@@ -35,9 +35,9 @@ class Suite:
     crashes: bool = False
 
 
-async def run_suite(suite: Suite, advance: Callable[[], None]) -> list[Outcome]:
+async def run_suite(suite: Suite, advance: Callable[[], None]) -> list[CaseOutcome]:
     """Run the cases. Returns an outcome per case, in order; `advance` is called after each case."""
-    outcomes: list[Outcome] = []
+    outcomes: list[CaseOutcome] = []
     inputs = {flow: FlowInput(flow) for flow in {flow for flow, _ in suite.trials}}
     has_jobs = suite.crashes or any(case.events for _, case in suite.trials)
     of_steps = {"isolation": suite.plan.isolation} if has_jobs and suite.plan.isolation else {}
@@ -52,7 +52,7 @@ async def run_suite(suite: Suite, advance: Callable[[], None]) -> list[Outcome]:
     return outcomes + [_outcome(flow, case, "skipped") for flow, case in skipped]
 
 
-async def _try(engine: Engine, flow_input: FlowInput, case: Case, suite: Suite) -> Outcome:
+async def _try(engine: Engine, flow_input: FlowInput, case: Case, suite: Suite) -> CaseOutcome:
     loop = asyncio.get_running_loop()
     started = loop.time()
     flow = flow_input.flow
@@ -93,5 +93,5 @@ async def _finding(engine: Engine, flow: Flow[Any, Any], case: Case, plan: RunOp
         return judge_error(case, error), []
 
 
-def _outcome(flow: Flow[Any, Any], case: Case, status: Any) -> Outcome:
-    return Outcome(name=case.name, flow=flow.meta.name, status=status)
+def _outcome(flow: Flow[Any, Any], case: Case, status: Any) -> CaseOutcome:
+    return CaseOutcome(name=case.name, flow=flow.meta.name, status=status)

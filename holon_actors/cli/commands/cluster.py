@@ -17,7 +17,7 @@ from holon_actors.cli.options.workers import wait_for_workers_option, worker_opt
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import json_line
-from holon_actors.cli.servers.local_cluster import LocalCluster, Member
+from holon_actors.cli.servers.local_cluster import ClusterProcess, LocalCluster
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -171,7 +171,7 @@ def status(name: str, as_json: bool) -> None:
         click.get_current_context().exit(ExitCode.FAILED)
 
 
-def _state_of(member: Member) -> str:
+def _state_of(member: ClusterProcess) -> str:
     return "draining" if member.is_draining else "running" if member.lives else "ended"
 
 

@@ -7,7 +7,7 @@ from typing import Any
 import click
 
 from holon_actors.cli.cases.case import Case, case_entries, parse_cases, select
-from holon_actors.cli.cases.outcomes import Outcome, as_data, as_junit, as_lines, counts
+from holon_actors.cli.cases.outcomes import CaseOutcome, as_data, as_junit, as_lines, counts
 from holon_actors.cli.cases.suite import Suite, run_suite
 from holon_actors.cli.deadline import load_limit, time_limit
 from holon_actors.cli.errors import CaseFileError
@@ -146,7 +146,7 @@ def _read_cases(path: str, form: Format | None, limit: int, pattern: str | None)
     return chosen
 
 
-async def _run(suite: Suite, timeout_s: float | None) -> list[Outcome]:
+async def _run(suite: Suite, timeout_s: float | None) -> list[CaseOutcome]:
     async with time_limit("the test run", timeout_s):
         with progress_bar("test", len(suite.trials)) as bar:
             return await run_suite(suite, bar.advance)

@@ -50,7 +50,7 @@ class Verdict(Enum):
 
 
 @dataclass(kw_only=True)
-class Watchdog:
+class ProcessWatchdog:
     """The state of one process. The `note_` methods take what has arrived since the last check."""
 
     timeout_s: float  # without a heartbeat, after which the process is killed

@@ -41,7 +41,7 @@ _RETIRED_S = 3.0  # how long `restart` waits for the old workers, which exit by 
 
 
 @dataclass(frozen=True)
-class Member:
+class ClusterProcess:
     """A process of a cluster."""
 
     name: str  # "coordinator", or "worker-1" and so on
@@ -107,7 +107,7 @@ class LocalCluster:
         self.folder = runtime_folder(create=True) / _CLUSTERS / name
         self.address = ""
         self.dashboard = ""  # its URL, if the coordinator serves one
-        self.members: list[Member] = []
+        self.members: list[ClusterProcess] = []
         self._launch: _Launch | None = None  # None in a file of version 0.1
 
     @classmethod
@@ -130,7 +130,9 @@ class LocalCluster:
         self._launch = found.get("launch") and _Launch(**found["launch"])
         draining = found.get("draining", ())
         members = (
-            Member(**each, log=self._log_of(each["name"]), is_draining=each["name"] in draining)
+            ClusterProcess(
+                **each, log=self._log_of(each["name"]), is_draining=each["name"] in draining
+            )
             for each in found["members"]
         )
         self.members = [each for each in members if not each.is_draining or each.lives]
@@ -237,10 +239,10 @@ class LocalCluster:
                 raise ClusterNotStarted(f"{name} failed to start: {error}") from error
         began_at = psutil.Process(process.pid).create_time()
         process.returncode = 0  # it outlives this command, and nobody waits for it
-        self.members.append(Member(name, process.pid, began_at, self._log_of(name)))
+        self.members.append(ClusterProcess(name, process.pid, began_at, self._log_of(name)))
         self._write()
 
-    def _wait_said(self, member: Member, until: float) -> dict[str, Any]:
+    def _wait_said(self, member: ClusterProcess, until: float) -> dict[str, Any]:
         """Return what a process prints once it has started. Raises `ClusterNotStarted`."""
         output = self.folder / f"{member.name}.out"
         while True:
@@ -255,7 +257,7 @@ class LocalCluster:
                 raise ClusterNotStarted(f"{member.name} did not start before the timeout")
             time.sleep(_POLL_S)
 
-    def _why(self, member: Member) -> str:
+    def _why(self, member: ClusterProcess) -> str:
         """Return the error that a process has ended with."""
         lines = self._log_of(member.name).read_text(errors="replace").splitlines()
         last = lines[-1] if lines else "the process printed nothing"
@@ -266,7 +268,7 @@ class LocalCluster:
 
     # --- restart ---
 
-    def restart(self, timeout_s: float) -> list[Member]:
+    def restart(self, timeout_s: float) -> list[ClusterProcess]:
         """Start new workers, and only then let the old ones drain. Returns the new ones. Raises
         `ClusterNotStarted`; the old workers keep running then.
         """
@@ -301,7 +303,7 @@ class LocalCluster:
         text = f"cluster {self.name!r} was started by an earlier version, and has no workers left"
         raise ClusterNotStarted(f"{text}: use holon cluster down, and then holon cluster up")
 
-    def _retire(self, workers: list[Member]) -> None:
+    def _retire(self, workers: list[ClusterProcess]) -> None:
         """Let workers finish their tasks and exit, however long that takes."""
         for worker in workers:
             worker.end()
@@ -315,7 +317,7 @@ class LocalCluster:
 
     # --- end ---
 
-    def stop(self, timeout_s: float) -> list[Member]:
+    def stop(self, timeout_s: float) -> list[ClusterProcess]:
         """End all processes. Returns those that had to be killed.
 
         The coordinator ends first and has `timeout_s` seconds for its jobs, as these need the
@@ -325,14 +327,14 @@ class LocalCluster:
             self._read()
             return self._stop(timeout_s)
 
-    def _stop(self, timeout_s: float) -> list[Member]:
+    def _stop(self, timeout_s: float) -> list[ClusterProcess]:
         killed = list(_ended(self.members[:1], timeout_s))
         killed += _ended(self.members[1:], _KILLED_S if timeout_s else 0.0)
         shutil.rmtree(self.folder, ignore_errors=True)
         return killed
 
 
-def _ended(members: Iterable[Member], timeout_s: float) -> Iterator[Member]:
+def _ended(members: Iterable[ClusterProcess], timeout_s: float) -> Iterator[ClusterProcess]:
     """End processes, and yield those that had to be killed."""
     left = [member for member in members if member.lives]
     for member in left:
@@ -345,7 +347,7 @@ def _ended(members: Iterable[Member], timeout_s: float) -> Iterator[Member]:
     _wait_ended(left, _KILLED_S)
 
 
-def _wait_ended(members: list[Member], timeout_s: float) -> None:
+def _wait_ended(members: list[ClusterProcess], timeout_s: float) -> None:
     until = time.monotonic() + timeout_s
     while any(member.lives for member in members) and time.monotonic() < until:
         time.sleep(_POLL_S)

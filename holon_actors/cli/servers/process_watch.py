@@ -12,7 +12,7 @@ from functools import partial
 
 from holon_actors.actors.process.stack_dumps import StackDumps
 from holon_actors.cli.servers import heartbeat
-from holon_actors.cli.servers.heartbeat import CHECK_S, Verdict, Watchdog
+from holon_actors.cli.servers.heartbeat import CHECK_S, ProcessWatchdog, Verdict
 
 _PIPE_BYTES = 1 << 20  # more than a pipe holds, so that no line is read in parts
 _STACKS_MAX = 10  # different ones, of other threads
@@ -33,7 +33,7 @@ class ProcessWatch:
     """The supervisor's end of the pipes of `heartbeat.py`. Raises `OSError`."""
 
     def __init__(self, timeout_s: float) -> None:
-        self.watchdog = Watchdog(timeout_s=timeout_s)
+        self.watchdog = ProcessWatchdog(timeout_s=timeout_s)
         # Spared: the process is blocked, and is kept only for its lease.
         self.exited_or_spared = asyncio.Event()
         self._reports, write_end = os.pipe()

@@ -8,8 +8,8 @@ from collections import deque
 from holon_actors.distributed.scheduling.job_tasks import JobTasks, Rank
 from holon_actors.distributed.scheduling.worker import Needs, WorkerLoad
 from holon_actors.mesh.balancing import BalancerSettings, Endpoint
-from holon_actors.mesh.balancing.hash_ring import HashRing
-from holon_actors.mesh.balancing.member import Member
+from holon_actors.mesh.balancing.hash_ring import PoolRing
+from holon_actors.mesh.balancing.member import PoolMember
 from holon_actors.mesh.balancing.pool import Pool
 
 _MEMBER_SETTINGS = BalancerSettings()
@@ -63,7 +63,7 @@ class FlowWork:
         self.slots = 0  # of all workers
         self.turn = 0  # when it was served last
         self.has_keys = False  # jobs with a key wait here, until there is a worker for them
-        self._ring: HashRing | None = None
+        self._ring: PoolRing | None = None
         self._lines: dict[Rank, deque[JobTasks]] = {}
         self._ranks: list[Rank] = []  # the lowest first
         # Of the whole only:
@@ -85,7 +85,9 @@ class FlowWork:
             self.remove(worker)
             return
         if self not in worker.members:
-            member = Member(Endpoint(worker.name, ""), self.pool, _MEMBER_SETTINGS, now, new=False)
+            member = PoolMember(
+                Endpoint(worker.name, ""), self.pool, _MEMBER_SETTINGS, now, new=False
+            )
             worker.members[self] = member
             self.workers[worker.name] = worker
             if self._ring is not None:
@@ -108,10 +110,10 @@ class FlowWork:
         self.versions = {self.codes[worker.name] for worker in workers if not worker.draining}
 
     @property
-    def ring(self) -> HashRing:
+    def ring(self) -> PoolRing:
         """The workers by hash. Made at first use, as most jobs have no key."""
         if self._ring is None:
-            self._ring = HashRing()
+            self._ring = PoolRing()
             for worker in self.workers.values():
                 self._ring.add(worker.members[self])
         return self._ring

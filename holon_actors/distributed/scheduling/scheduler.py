@@ -27,7 +27,7 @@ from holon_actors.distributed.scheduling.worker import (
     WorkerLoad,
     weight_of,
 )
-from holon_actors.mesh.balancing.member import Member
+from holon_actors.mesh.balancing.member import PoolMember
 from holon_actors.mesh.balancing.pool import STRATEGIES, StrategyName, check_strategy
 from holon_actors.util.random_source import UniformSource
 
@@ -399,7 +399,7 @@ class Scheduler:
             return max(ready, key=lambda work: (work.rank(), -work.whole.load, -work.turn))
         return ready[0] if ready else None
 
-    def _chosen(self, work: FlowWork, job: JobTasks, span: Span, now: float) -> Member:
+    def _chosen(self, work: FlowWork, job: JobTasks, span: Span, now: float) -> PoolMember:
         if self._by_key:
             for member in work.ring.walk(f"{job.plan.flow[0]}/{span[0]}"):
                 if member.place >= 0:

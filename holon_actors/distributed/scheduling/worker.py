@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from holon_actors.distributed.scheduling.spans import Span, Spans
-from holon_actors.mesh.balancing.member import Member
+from holon_actors.mesh.balancing.member import PoolMember
 
 if TYPE_CHECKING:
     from holon_actors.distributed.scheduling.flow_work import FlowWork
@@ -119,7 +119,9 @@ class WorkerLoad:
         self.extra = 0  # slots that waiting tasks have freed, less those that others block
         self.leases: dict[int, Lease] = {}
         self.alone: set[int] = set()  # the leases beside which nothing else may run
-        self.members: dict[FlowWork, Member] = {}  # its place among the workers that can do a job
+        self.members: dict[
+            FlowWork, PoolMember
+        ] = {}  # its place among the workers that can do a job
         self.has_ended = False  # a lease, since the scheduler has last looked for slow ones
         self.draining = False
         self.reserved = False  # for a task that has to run alone

@@ -175,7 +175,7 @@ class TurnStore(Protocol):
         ...
 
 
-class Turns:
+class TurnQueue:
     """A `TurnStore` for one event loop, and the line of those in that loop who wait for a turn.
 
     They get theirs in the order in which they came. The lock exists only while somebody waits.
@@ -234,16 +234,16 @@ class ThrottleBody(PacedBody):
         """The same pace with a state of its own, for calls that have waited for a limit since."""
         return replace(self)
 
-    def new_state(self) -> Turns:
+    def new_state(self) -> TurnQueue:
         """Return a state in which the next call may start at once."""
-        return Turns()
+        return TurnQueue()
 
     def details(self) -> dict[str, Any]:
         return {"seconds": self.distance_s}
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         (call,) = wiring.calls
-        states: PerLoop[Turns] = self._states
+        states: PerLoop[TurnQueue] = self._states
         name = self.flow.meta.name
 
         async def run(value: Any) -> Any:

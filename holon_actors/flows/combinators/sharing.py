@@ -23,7 +23,7 @@ from holon_actors.flows.combinators._types import (
     FunctionOf,
     P,
 )
-from holon_actors.flows.combinators.pacing import PacedBody, Turns, TurnStore
+from holon_actors.flows.combinators.pacing import PacedBody, TurnQueue, TurnStore
 from holon_actors.flows.decorator import Several, to_flow
 from holon_actors.flows.durations import parse_rate
 from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, build
@@ -144,16 +144,16 @@ class RateLimitBody(PacedBody):
         """See `ThrottleBody.after_limit`. The store has counted these calls already."""
         return replace(self, store=None)
 
-    def new_state(self) -> Turns:
+    def new_state(self) -> TurnQueue:
         """Return a state in which the next calls may start at once."""
-        return Turns()
+        return TurnQueue()
 
     def details(self) -> dict[str, Any]:
         return {"rate": self.rate}
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         (call,) = wiring.calls
-        states: PerLoop[Turns] = self._states
+        states: PerLoop[TurnQueue] = self._states
         name = self.name
 
         async def run(value: Any) -> Any:

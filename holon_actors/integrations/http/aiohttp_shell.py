@@ -10,7 +10,7 @@ from typing import Any
 
 from aiohttp import HttpVersion11, web
 
-from holon_actors.integrations.http.body_reading import Limits, pass_within
+from holon_actors.integrations.http.body_reading import BodyLimits, pass_within
 from holon_actors.integrations.http.messages import ContentError, Request, Response, Streamed, Take
 
 Answer = Callable[[Request], Awaitable[Response]]
@@ -21,7 +21,7 @@ _PLAIN_MAX = 1 << 17  # bytes; a larger body is not worth copying
 class Shell:
     """Handles all requests of an application, or of a server without a router."""
 
-    def __init__(self, answer: Answer, limits: Limits, *, is_routed: bool) -> None:
+    def __init__(self, answer: Answer, limits: BodyLimits, *, is_routed: bool) -> None:
         self._answer = answer
         self._limits = limits
         self._is_routed = is_routed
@@ -115,7 +115,7 @@ class _Body:
 
     __slots__ = ("_given", "_is_routed", "_limits", "request")
 
-    def __init__(self, given: web.Request, limits: Limits, *, is_routed: bool) -> None:
+    def __init__(self, given: web.Request, limits: BodyLimits, *, is_routed: bool) -> None:
         self._given = given
         self._limits = limits
         self._is_routed = is_routed

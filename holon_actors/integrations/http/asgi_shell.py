@@ -9,7 +9,7 @@ from typing import Any
 from urllib.parse import unquote
 
 from holon_actors.actors.kernel._tasks import steps_in
-from holon_actors.integrations.http.body_reading import Limits, pass_within
+from holon_actors.integrations.http.body_reading import BodyLimits, pass_within
 from holon_actors.integrations.http.messages import (
     CallerLeft,
     Request,
@@ -25,7 +25,7 @@ Stop = Callable[[], Awaitable[None]]
 
 
 def asgi_app(
-    answer: Answer, limits: Limits, stop: Stop, start: Stop | None = None
+    answer: Answer, limits: BodyLimits, stop: Stop, start: Stop | None = None
 ) -> Callable[..., Awaitable[None]]:
     """Return an ASGI application. It needs no start-up event. `start` and `stop` are awaited at
     the lifespan events, which only an application gets that is not mounted in another.
@@ -62,7 +62,9 @@ async def _live(receive: Receive, send: Send, stop: Stop, start: Stop | None) ->
 class _Exchange:
     """A request and its response. A caller that leaves cancels the answer."""
 
-    def __init__(self, scope: dict[str, Any], receive: Receive, send: Send, limits: Limits) -> None:
+    def __init__(
+        self, scope: dict[str, Any], receive: Receive, send: Send, limits: BodyLimits
+    ) -> None:
         self._scope = scope
         self._receive = receive
         self._server_send = send

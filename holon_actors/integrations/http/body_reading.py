@@ -17,7 +17,7 @@ _MEMBERS_MAX = 1_000  # each one costs a copy of the rest of its piece
 _PIECE_BYTES = 1 << 18
 
 
-class Limits:
+class BodyLimits:
     """How large a body may be, and how slow its sender."""
 
     def __init__(self, size_max: int, *, wait_s: float = 20.0, rate_min: int = 1_000) -> None:
@@ -36,7 +36,7 @@ class Limits:
 
 
 async def pass_within(
-    limits: Limits, chunks: AsyncIterator[bytes], take: Take, encoding: str = ""
+    limits: BodyLimits, chunks: AsyncIterator[bytes], take: Take, encoding: str = ""
 ) -> None:
     """Pass each piece of a body to `take`, as it was before its `Content-Encoding`. Raises
     `BodyTooLarge`, `BodyTooSlow` and `ContentError`.
@@ -53,7 +53,7 @@ async def pass_within(
         raise ContentError("the body is malformed: its compressed data is truncated")
 
 
-async def _pass_within(limits: Limits, chunks: AsyncIterator[bytes], take: Take) -> None:
+async def _pass_within(limits: BodyLimits, chunks: AsyncIterator[bytes], take: Take) -> None:
     began = asyncio.get_running_loop().time()
     size = 0
     try:
@@ -70,7 +70,7 @@ async def _pass_within(limits: Limits, chunks: AsyncIterator[bytes], take: Take)
 class _Decompressor:
     """Passes on what gzip or deflate data holds, in small pieces and within the limit of size."""
 
-    def __init__(self, limits: Limits, take: Take, *, may_be_raw: bool) -> None:
+    def __init__(self, limits: BodyLimits, take: Take, *, may_be_raw: bool) -> None:
         self._limits = limits
         self._take = take
         self._may_be_raw = may_be_raw

@@ -15,7 +15,7 @@ from holon_actors.trace_context import TraceContext
 from holon_actors.util.headers import JoinedLater
 
 if TYPE_CHECKING:
-    from holon_actors.integrations.http.body_reading import Limits
+    from holon_actors.integrations.http.body_reading import BodyLimits
 
 __all__ = [
     "BodyTooLarge",
@@ -62,7 +62,7 @@ class Request:
     peer: str = ""
     prefix: str = ""  # in front of `path`, where the server is mounted in an application
     # The application sets these.
-    limits: Limits | None = None  # of the route, in place of the server's
+    limits: BodyLimits | None = None  # of the route, in place of the server's
     caller: str | None = None
     call: Call | None = None
     _trace_id: str = ""

@@ -15,7 +15,7 @@ from holon_actors.flows.result_type import result_encoder, result_hint
 from holon_actors.flows.route import METHODS, Route, Segment
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.http.binding import Binding
-from holon_actors.integrations.http.body_reading import Limits
+from holon_actors.integrations.http.body_reading import BodyLimits
 from holon_actors.integrations.http.messages import ContentError
 from holon_actors.serving import Catalog, NameNeeded, ServedFlow
 from holon_actors.typed_values.adapters import has_secrets
@@ -41,7 +41,7 @@ class Endpoint:
     sends_files: bool
     status: int
     responses: Mapping[int, str]  # descriptions of further statuses
-    limits: Limits | None  # None: the server's
+    limits: BodyLimits | None  # None: the server's
     timeout_s: float | None  # the same
 
     @classmethod
@@ -67,7 +67,7 @@ class Endpoint:
             sends_files=not served.streams and mentions(result_hint(served.flow), FileResponse),
             status=int(options.status),
             responses=options.responses or {},
-            limits=None if options.max_body is None else Limits(parse_size(options.max_body)),
+            limits=None if options.max_body is None else BodyLimits(parse_size(options.max_body)),
             timeout_s=None if options.timeout is None else parse_duration(options.timeout),
         )
 

@@ -22,7 +22,7 @@ from holon_actors.flows.route import METHODS
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.http.app import FlowApp
 from holon_actors.integrations.http.asgi_shell import asgi_app
-from holon_actors.integrations.http.body_reading import Limits
+from holon_actors.integrations.http.body_reading import BodyLimits
 from holon_actors.integrations.http.events import reconnection
 from holon_actors.integrations.http.job_events import JobEvents
 from holon_actors.integrations.http.jobs import check_routes
@@ -307,7 +307,7 @@ class HttpServer(FlowServing):
     ) -> None:
         self.host = host
         self.port = port
-        self._limits = Limits(parse_size(max_body, "max_body"))
+        self._limits = BodyLimits(parse_size(max_body, "max_body"))
         self._max_timeout_s = parse_duration(max_timeout, "max_timeout")
         self._timeout_s = None if timeout is None else parse_duration(timeout, "timeout")
         check_integer("max_streams", max_streams, 1)

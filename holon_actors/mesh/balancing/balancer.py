@@ -17,9 +17,9 @@ from heapq import heappop, heappush
 from itertools import count
 from math import inf, sqrt
 
-from holon_actors.mesh.balancing.endpoint import Endpoint, Outcome
-from holon_actors.mesh.balancing.hash_ring import HashRing, fraction_of
-from holon_actors.mesh.balancing.member import BreakerState, Member
+from holon_actors.mesh.balancing.endpoint import Endpoint, HealthOutcome
+from holon_actors.mesh.balancing.hash_ring import PoolRing, fraction_of
+from holon_actors.mesh.balancing.member import BreakerState, PoolMember
 from holon_actors.mesh.balancing.pool import (
     STRATEGIES,
     Pool,
@@ -43,7 +43,7 @@ class Pick:
 
     __slots__ = ("is_probe", "member", "sent_at")
 
-    def __init__(self, member: Member, sent_at: float, is_probe: bool) -> None:
+    def __init__(self, member: PoolMember, sent_at: float, is_probe: bool) -> None:
         self.member = member
         self.sent_at = sent_at
         self.is_probe = is_probe
@@ -102,13 +102,13 @@ class Balancer:
         self._settings = settings or BalancerSettings()
         self._choose = STRATEGIES[strategy]()
         self._rng = rng
-        self._members: dict[str, Member] = {}
+        self._members: dict[str, PoolMember] = {}
         self._pools: list[Pool] = []
         self._pool: Pool | None = None  # None: no pool has enough usable members
-        self._rings: dict[tuple[int, ...], HashRing] = {}  # see `_ring`
+        self._rings: dict[tuple[int, ...], PoolRing] = {}  # see `_ring`
         self._pinned: OrderedDict[int, str] = OrderedDict()  # instances, by the hash of a key
-        self._resting: list[tuple[float, int, Member]] = []  # a heap by the end of the rest
-        self._due: deque[Member] = deque()  # one call each may find out whether they are back
+        self._resting: list[tuple[float, int, PoolMember]] = []  # a heap by the end of the rest
+        self._due: deque[PoolMember] = deque()  # one call each may find out whether they are back
         self._due_at = inf  # when the first rest ends; -inf while there are due members
         self._numbers = count()
         self._usual_s = 0.0  # that calls take which succeed
@@ -141,19 +141,19 @@ class Balancer:
         """Open the circuit of an endpoint whose link is down."""
         member = self._members.get(instance)
         if member is not None and member.place >= 0:
-            member.breaker.on_outcome(Outcome.UNREACHABLE, now, False, now, self._rng)
+            member.breaker.on_outcome(HealthOutcome.UNREACHABLE, now, False, now, self._rng)
             self._follow(member, changed=True)
 
     def find(self, instance: str) -> None:
         """Use an endpoint again whose link is back up, unless it is ejected for another reason."""
         member = self._members.get(instance)
-        if member is not None and member.breaker.reason == Outcome.UNREACHABLE.value:
+        if member is not None and member.breaker.reason == HealthOutcome.UNREACHABLE.value:
             member.breaker.close()
             self._follow(member, changed=member.place < 0)
 
     def _add(self, endpoint: Endpoint, since: float, *, new: bool) -> None:
         pool = self._pool_of(endpoint)
-        member = Member(endpoint, pool, self._settings, since, new=new)
+        member = PoolMember(endpoint, pool, self._settings, since, new=new)
         self._members[endpoint.instance] = member
         pool.size += 1
         pool.use(member)
@@ -307,12 +307,12 @@ class Balancer:
         """
         if is_alive:
             pick.member.breaker.is_alive = True
-        self.report(pick, Outcome.IGNORED if is_alive else Outcome.FAILED, now)
+        self.report(pick, HealthOutcome.IGNORED if is_alive else HealthOutcome.FAILED, now)
 
     def report(
         self,
         pick: Pick,
-        outcome: Outcome,
+        outcome: HealthOutcome,
         now: float,
         latency_s: float | None = None,
         *,
@@ -327,11 +327,11 @@ class Balancer:
         if member.removed:
             return
         member.pool.in_flight -= 1
-        if outcome is not Outcome.IGNORED:
+        if outcome is not HealthOutcome.IGNORED:
             took_s = now - pick.sent_at if latency_s is None else latency_s
             self._learn(member, outcome, took_s, now)
         breaker = member.breaker
-        if outcome is Outcome.SUCCEEDED and member.place >= 0:
+        if outcome is HealthOutcome.SUCCEEDED and member.place >= 0:
             breaker.failures = 0  # the common case
         else:
             before = breaker.state
@@ -343,27 +343,29 @@ class Balancer:
             self._compare(now)
 
     @staticmethod
-    def _picked(member: Member, now: float, *, is_probe: bool) -> Pick:
+    def _picked(member: PoolMember, now: float, *, is_probe: bool) -> Pick:
         member.in_flight += 1
         member.pool.in_flight += 1
         return Pick(member, now, is_probe)
 
-    def _learn(self, member: Member, outcome: Outcome, latency_s: float, now: float) -> None:
-        has_result = outcome is Outcome.SUCCEEDED
+    def _learn(
+        self, member: PoolMember, outcome: HealthOutcome, latency_s: float, now: float
+    ) -> None:
+        has_result = outcome is HealthOutcome.SUCCEEDED
         if has_result:
             member.calls += 1
             self._usual_s += _WEIGHT * (latency_s - self._usual_s) if self._usual_s else latency_s
-        elif outcome in (Outcome.CANCELLED, Outcome.REJECTED):  # no reason to eject it
+        elif outcome in (HealthOutcome.CANCELLED, HealthOutcome.REJECTED):  # no reason to eject it
             latency_s = max(latency_s, self._usual_s)
         else:
             # An endpoint that fails at once would look like the fastest.
-            erred = outcome is Outcome.ERRED
+            erred = outcome is HealthOutcome.ERRED
             latency_s = max(latency_s, self._usual_s if erred else self._settings.refusal_cost)
             member.calls += 1
-            member.failed += outcome is not Outcome.REFUSED
+            member.failed += outcome is not HealthOutcome.REFUSED
         member.observe(latency_s, now, has_result=has_result)
 
-    def _follow(self, member: Member, changed: bool) -> None:
+    def _follow(self, member: PoolMember, changed: bool) -> None:
         """Do what the breaker's new state asks for."""
         state = member.breaker.state
         if state == "closed":
@@ -380,7 +382,7 @@ class Balancer:
                 self._due_at = min(self._due_at, until)
         self._choose_pool()
 
-    def _put_due(self, member: Member) -> None:
+    def _put_due(self, member: PoolMember) -> None:
         self._due.append(member)
         self._due_at = -inf
 
@@ -392,9 +394,9 @@ class Balancer:
                 breaker.wake()
                 self._put_due(member)
 
-    def _next_due(self, tried: Collection[str], *, may_probe: bool) -> Member | None:
+    def _next_due(self, tried: Collection[str], *, may_probe: bool) -> PoolMember | None:
         """Take a member from those that a single call may go to."""
-        member: Member | None = None
+        member: PoolMember | None = None
         for _ in range(len(self._due)):
             member = self._due.popleft()
             if member.removed or member.breaker.state != "due":
@@ -417,7 +419,7 @@ class Balancer:
                 return
         self._pool = None
 
-    def _untried(self, pool: Pool, now: float, tried: Collection[str]) -> Member:
+    def _untried(self, pool: Pool, now: float, tried: Collection[str]) -> PoolMember:
         """Return a member that a call has not been to, if there is one."""
         for _ in range(1 + _REDRAWS_MAX):
             member = self._choose(pool, now, self._rng)
@@ -426,7 +428,7 @@ class Balancer:
         others = [each for each in pool.usable if each.endpoint.instance not in tried]
         return draw_by_share(others, now, self._rng) if others else member
 
-    def _any(self, now: float, key: str | None, tried: Collection[str]) -> Member | None:
+    def _any(self, now: float, key: str | None, tried: Collection[str]) -> PoolMember | None:
         """Return an endpoint, healthy or not."""
         if not self._members:
             return None
@@ -437,22 +439,22 @@ class Balancer:
         members = [each for name, each in self._members.items() if name not in tried]
         return draw_by_share(members, now, self._rng)
 
-    def _ring(self, rank: tuple[int, ...]) -> HashRing:
+    def _ring(self, rank: tuple[int, ...]) -> PoolRing:
         """Return the ring of the pools whose rank starts like that."""
         if rank not in self._rings:
-            self._rings[rank] = HashRing(
+            self._rings[rank] = PoolRing(
                 each for each in self._members.values() if each.pool.rank[: len(rank)] == rank
             )
         return self._rings[rank]
 
-    def _owners(self, key: str, tried: Collection[str]) -> Iterator[Member]:
+    def _owners(self, key: str, tried: Collection[str]) -> Iterator[PoolMember]:
         """Yield the untried members in an order for the key that is the same in every zone."""
         for pool in self._pools:
             for member in self._ring(pool.rank[:1]).walk_all(key):
                 if member.endpoint.instance not in tried:
                     yield member
 
-    def _owner(self, pool: Pool, now: float, key: str, tried: Collection[str]) -> Member:
+    def _owner(self, pool: Pool, now: float, key: str, tried: Collection[str]) -> PoolMember:
         """Return the member that a key belongs to, or another one if it is full or resting. A new
         member takes over its keys one by one.
         """
@@ -502,17 +504,17 @@ class Balancer:
                 member.ejections -= 1
 
 
-def _cold(pool: Pool, now: float, key: str) -> set[Member]:
+def _cold(pool: Pool, now: float, key: str) -> set[PoolMember]:
     """Return the members that are too new for a key. The oldest one never is."""
     least = fraction_of(key) * max(member.warmth(now) for member in pool.usable)
     return {member for member in pool.usable if member.warmth(now) < least}
 
 
-def _is_healthy(member: Member) -> bool:
+def _is_healthy(member: PoolMember) -> bool:
     return member.place >= 0 or member.breaker.reason == "overloaded"
 
 
-def find_outliers(members: Collection[Member], settings: BalancerSettings) -> list[Member]:
+def find_outliers(members: Collection[PoolMember], settings: BalancerSettings) -> list[PoolMember]:
     """Return the members to eject, the worst first, and start a new interval.
 
     An endpoint is an outlier if its success rate is below the mean by 1.9 standard deviations,
@@ -534,12 +536,12 @@ def find_outliers(members: Collection[Member], settings: BalancerSettings) -> li
     return worst[: max(0, room)]
 
 
-def _worst(rates: dict[Member, float]) -> list[Member]:
+def _worst(rates: dict[PoolMember, float]) -> list[PoolMember]:
     """Return the members whose success rate is far below that of the others."""
     mean = sum(rates.values()) / len(rates)
     deviation = sqrt(sum((rate - mean) ** 2 for rate in rates.values()) / len(rates))
 
-    def is_outlier(member: Member) -> bool:
+    def is_outlier(member: PoolMember) -> bool:
         by_chance = sqrt(max(0.0, mean * (1 - mean)) / member.calls)
         return mean - rates[member] > max(_DEVIATIONS * deviation, _CHANCE * by_chance)
 

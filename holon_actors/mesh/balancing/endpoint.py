@@ -22,7 +22,7 @@ class Endpoint:
     zone: str = ""
 
 
-class Outcome(enum.Enum):
+class HealthOutcome(enum.Enum):
     """The outcome of a call, as far as it reflects the endpoint's health."""
 
     SUCCEEDED = "succeeded"

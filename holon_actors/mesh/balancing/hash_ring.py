@@ -14,7 +14,7 @@ from functools import lru_cache
 from hashlib import blake2b
 from math import log
 
-from holon_actors.mesh.balancing.member import Member
+from holon_actors.mesh.balancing.member import PoolMember
 
 _POINTS = 160  # of an endpoint with weight 1: the fullest gets some 8 % more than the average
 _POINTS_MAX = 16 * _POINTS
@@ -22,16 +22,16 @@ _DIGEST = 64
 _WALKS = 8
 
 
-class HashRing:
+class PoolRing:
     """The points of a pool's members, usable or not."""
 
     __slots__ = ("_hashes", "_members", "_owners", "_scale")
 
-    def __init__(self, members: Iterable[Member] = ()) -> None:
+    def __init__(self, members: Iterable[PoolMember] = ()) -> None:
         self._members = dict.fromkeys(members)
         self._build()
 
-    def add(self, member: Member) -> None:
+    def add(self, member: PoolMember) -> None:
         """Add the points of a member."""
         self._members[member] = None
         if self._scale != _scale_of(self._members):
@@ -41,7 +41,7 @@ class HashRing:
                 insort(self._hashes, point)
                 self._owners[point] = member
 
-    def remove(self, member: Member) -> None:
+    def remove(self, member: PoolMember) -> None:
         """Remove the points of a member."""
         del self._members[member]
         if self._scale != _scale_of(self._members):
@@ -51,7 +51,7 @@ class HashRing:
                 del self._owners[point]
                 del self._hashes[bisect_left(self._hashes, point)]
 
-    def walk(self, key: str, without: Container[Member] = ()) -> Iterator[Member]:
+    def walk(self, key: str, without: Container[PoolMember] = ()) -> Iterator[PoolMember]:
         """Yield members for a key: its own, and then others, as other parts of the ring have them.
         A member may come twice. The points of `without`, which must not be all, do not count.
         """
@@ -63,7 +63,7 @@ class HashRing:
                 place += 1
             yield member
 
-    def walk_all(self, key: str, without: Container[Member] = ()) -> Iterator[Member]:
+    def walk_all(self, key: str, without: Container[PoolMember] = ()) -> Iterator[PoolMember]:
         """Like `walk`, but then yield all members, in the order of weighted rendezvous hashing."""
         yield from self.walk(key, without)
         yield from sorted(
@@ -73,16 +73,16 @@ class HashRing:
 
     def _build(self) -> None:
         self._scale: float = _scale_of(self._members)
-        self._owners: dict[int, Member] = {
+        self._owners: dict[int, PoolMember] = {
             point: member for member in self._members for point in self._points(member)
         }
         self._hashes: list[int] = sorted(self._owners)
 
-    def _points(self, member: Member) -> tuple[int, ...]:
+    def _points(self, member: PoolMember) -> tuple[int, ...]:
         return _points_of(member.endpoint.instance, max(1, round(self._scale * member.weight)))
 
 
-def _scale_of(members: Iterable[Member]) -> float:
+def _scale_of(members: Iterable[PoolMember]) -> float:
     """Return the points per unit of weight. With equal weights, all releases have the same ring."""
     weights = {member.weight for member in members}
     heaviest = max(weights, default=0.0) or 1.0

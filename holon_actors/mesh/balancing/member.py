@@ -5,7 +5,7 @@ from __future__ import annotations
 from math import exp, inf, log
 from typing import TYPE_CHECKING, Final, Literal
 
-from holon_actors.mesh.balancing.endpoint import Endpoint, Outcome
+from holon_actors.mesh.balancing.endpoint import Endpoint, HealthOutcome
 from holon_actors.mesh.balancing.settings import BalancerSettings
 from holon_actors.util.backoff import backoff_s
 from holon_actors.util.random_source import UniformSource
@@ -125,7 +125,7 @@ class Breaker:
 
     def on_outcome(
         self,
-        outcome: Outcome,
+        outcome: HealthOutcome,
         sent_at: float,
         is_probe: bool,
         now: float,
@@ -136,19 +136,19 @@ class Breaker:
         """Take in how a call ended. An overloaded endpoint may ask for a pause."""
         if self.state != "closed" and not is_probe and sent_at <= self.since:
             return
-        if outcome is Outcome.IGNORED:
+        if outcome is HealthOutcome.IGNORED:
             if is_probe and self.state == "probing":
                 self.state = "due"
-        elif outcome in (Outcome.CANCELLED, Outcome.REJECTED) and not is_probe:
+        elif outcome in (HealthOutcome.CANCELLED, HealthOutcome.REJECTED) and not is_probe:
             return
-        elif outcome is Outcome.CANCELLED:
+        elif outcome is HealthOutcome.CANCELLED:
             if self.state == "probing":  # were it due at once, a hung endpoint would get every call
                 seconds = max(_WAITS * (now - sent_at), self._settings.refusal_rest)
                 self.rest(min(seconds, self._settings.rest_max), self.reason, now, rng)
-        elif outcome in (Outcome.SUCCEEDED, Outcome.ERRED, Outcome.REJECTED):
+        elif outcome in (HealthOutcome.SUCCEEDED, HealthOutcome.ERRED, HealthOutcome.REJECTED):
             self.close()
         elif self.state == "closed" or is_probe:
-            if outcome is Outcome.REFUSED:
+            if outcome is HealthOutcome.REFUSED:
                 # For as long as it asks for at least. Who asks for a moment each time rests longer
                 # all the same: a caller with few calls would send it every second one.
                 seconds = max(pause_s / _SHORTEST, self._grown(self._settings.refusal_rest))
@@ -156,10 +156,16 @@ class Breaker:
             else:
                 self._on_failure(outcome, is_probe, now, rng)
 
-    def _on_failure(self, outcome: Outcome, is_probe: bool, now: float, rng: UniformSource) -> None:
+    def _on_failure(
+        self, outcome: HealthOutcome, is_probe: bool, now: float, rng: UniformSource
+    ) -> None:
         settings = self._settings
         self.failures += 1
-        if is_probe or outcome is Outcome.UNREACHABLE or self.failures >= settings.failures_max:
+        if (
+            is_probe
+            or outcome is HealthOutcome.UNREACHABLE
+            or self.failures >= settings.failures_max
+        ):
             self.rest(self._grown(settings.rest), outcome.value, now, rng)
 
     def _grown(self, first_s: float) -> float:
@@ -176,7 +182,7 @@ class Breaker:
         self.until = now + seconds * (_SHORTEST + 2 * (1 - _SHORTEST) * rng.random())
 
 
-class Member:
+class PoolMember:
     """An endpoint with its load and its breaker."""
 
     __slots__ = (
@@ -243,7 +249,7 @@ class Member:
             return 1.0
         return max(_FIRST_SHARE, (now - self.since) / (self.warm_at - self.since))
 
-    def may_relieve(self, other: Member) -> bool:
+    def may_relieve(self, other: PoolMember) -> bool:
         """True if it may take a call from `other`. An endpoint whose calls finish early, without a
         result, only looks idle and fast.
         """

@@ -9,7 +9,7 @@ from math import exp, log, sqrt
 from typing import Final, Literal
 
 from holon_actors.errors import ConfigError
-from holon_actors.mesh.balancing.member import UNKNOWN, Member
+from holon_actors.mesh.balancing.member import UNKNOWN, PoolMember
 from holon_actors.util.random_source import UniformSource
 
 _DRAWS_MAX = 20
@@ -27,13 +27,13 @@ class Pool:
 
     def __init__(self, rank: tuple[int, int]) -> None:
         self.rank = rank  # pools with a lower one are used first
-        self.usable: list[Member] = []
+        self.usable: list[PoolMember] = []
         self.size = 0  # with those that are not usable
         self.in_flight = 0
         self._weights: dict[float, int] = {}  # the number of usable members with each weight
         self._warm_at = 0.0  # from then on no member is new
 
-    def use(self, member: Member) -> None:
+    def use(self, member: PoolMember) -> None:
         """Let calls go to a member."""
         if member.place < 0:
             member.place = len(self.usable)
@@ -41,7 +41,7 @@ class Pool:
             self._warm_at = max(self._warm_at, member.warm_at)
             self._weights[member.weight] = self._weights.get(member.weight, 0) + 1
 
-    def leave_out(self, member: Member) -> None:
+    def leave_out(self, member: PoolMember) -> None:
         """Let no more calls go to a member."""
         place = member.place
         if place >= 0:
@@ -57,7 +57,7 @@ class Pool:
         """True if all members have the same share."""
         return len(self._weights) == 1 and now >= self._warm_at
 
-    def draw(self, now: float, rng: UniformSource) -> Member:
+    def draw(self, now: float, rng: UniformSource) -> PoolMember:
         """Return a usable member: the more probable, the more it weighs. There must be one."""
         usable = self.usable
         count = len(usable)
@@ -70,7 +70,7 @@ class Pool:
                 return member
         return draw_by_share(usable, now, rng)
 
-    def draw_two(self, rng: UniformSource) -> tuple[Member, Member]:
+    def draw_two(self, rng: UniformSource) -> tuple[PoolMember, PoolMember]:
         """Return two different members, if there are two, whatever their shares."""
         usable = self.usable
         count = len(usable)
@@ -80,7 +80,7 @@ class Pool:
         return usable[place], usable[other + (other >= place)]
 
 
-def draw_by_share(members: list[Member], now: float, rng: UniformSource) -> Member:
+def draw_by_share(members: list[PoolMember], now: float, rng: UniformSource) -> PoolMember:
     """Return a member with a probability in proportion to its share, in linear time."""
     sums = list(accumulate(member.share(now) for member in members))
     if not sums[-1]:
@@ -94,7 +94,7 @@ def draw_by_share(members: list[Member], now: float, rng: UniformSource) -> Memb
 # and sends everybody to the same endpoint.
 
 
-Choose = Callable[[Pool, float, UniformSource], Member]
+Choose = Callable[[Pool, float, UniformSource], PoolMember]
 
 _WAITED_FOR = 1e100  # more than any logarithm
 _SLOWER = 2.0  # a smaller factor between two latencies may be chance
@@ -104,7 +104,7 @@ _KEPT_MIN = 0.1  # of its calls, by a slow endpoint: they show when it has recov
 def _round_robin() -> Choose:
     turn = -1
 
-    def choose(pool: Pool, now: float, rng: UniformSource) -> Member:
+    def choose(pool: Pool, now: float, rng: UniformSource) -> PoolMember:
         nonlocal turn
         if not pool.is_even(now):
             return pool.draw(now, rng)
@@ -114,7 +114,7 @@ def _round_robin() -> Choose:
     return choose
 
 
-def _least_loaded(pool: Pool, now: float, rng: UniformSource) -> Member:
+def _least_loaded(pool: Pool, now: float, rng: UniformSource) -> PoolMember:
     if not pool.is_even(now):
         return _weighted(pool, now, rng)
     first, second = pool.draw_two(rng)
@@ -126,7 +126,7 @@ def _least_loaded(pool: Pool, now: float, rng: UniformSource) -> Member:
     return second if second.slowness < first.slowness else first
 
 
-def _peak_ewma(pool: Pool, now: float, rng: UniformSource) -> Member:
+def _peak_ewma(pool: Pool, now: float, rng: UniformSource) -> PoolMember:
     if not pool.is_even(now):
         return _weighted(pool, now, rng)
     first, second = pool.draw_two(rng)
@@ -135,7 +135,7 @@ def _peak_ewma(pool: Pool, now: float, rng: UniformSource) -> Member:
     return second if _cost(second) < _cost(first) else first
 
 
-def _weighted(pool: Pool, now: float, rng: UniformSource) -> Member:
+def _weighted(pool: Pool, now: float, rng: UniformSource) -> PoolMember:
     """Draw a member by its share. It loses the call to a second one only if it is clearly more
     loaded or slower. The draws are independent, so no member gets more than twice its share.
     """
@@ -153,7 +153,7 @@ def _weighted(pool: Pool, now: float, rng: UniformSource) -> Member:
     return first if rng.random() < kept else second
 
 
-def _cost(member: Member) -> float:
+def _cost(member: PoolMember) -> float:
     """Return the logarithm of what one more call would take behind those under way."""
     in_flight = member.in_flight
     if member.slowness == UNKNOWN:

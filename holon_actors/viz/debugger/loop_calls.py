@@ -17,7 +17,7 @@ from typing import Any
 from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.interrupts import is_from_user
 
-Outcome = tuple[bool, Any]  # (True, result) or (False, error)
+LoopCallOutcome = tuple[bool, Any]  # (True, result) or (False, error)
 
 
 class LoopCalls:
@@ -61,7 +61,7 @@ async def run_in_thread(
     """
     loop = asyncio.get_running_loop()
     context = copy_context()
-    ended: asyncio.Future[Outcome] = loop.create_future()
+    ended: asyncio.Future[LoopCallOutcome] = loop.create_future()
 
     def work() -> None:
         current_loop_calls.set(LoopCalls(loop, context, functions_on_loop))
@@ -85,7 +85,7 @@ async def run_in_thread(
     raise result
 
 
-def attempt(call: Callable[[Any], Any], value: Any) -> Outcome:
+def attempt(call: Callable[[Any], Any], value: Any) -> LoopCallOutcome:
     """Call a function, and return its result or its error."""
     try:
         return True, call(value)

@@ -9,7 +9,7 @@ import pytest
 
 from holon_actors import Actor, ActorSystem, ActorTerminated
 from holon_actors.actors.admin._trace_buffer import TraceBuffer
-from holon_actors.actors.admin._tracing import Tracer
+from holon_actors.actors.admin._tracing import ActiveTraces
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._threads import ThreadCell
 from tests.actors.kit import (
@@ -30,7 +30,7 @@ from tests.actors.kit import (
 
 @pytest.fixture
 def tracer(system):
-    return Tracer(system)
+    return ActiveTraces(system)
 
 
 def follow(tracer, system, path):
@@ -303,7 +303,7 @@ async def test_a_message_between_nodes_is_noted_on_both_with_the_others_name():
         asker = here.spawn(Scripted, handler, name="asker")
         followed = []
         for system in (here, there):
-            tracer = Tracer(system)
+            tracer = ActiveTraces(system)
             followed.append((tracer, follow(tracer, system, "/user")))
         assert await asker.ask("x") == "x"
         on_here, on_there = (records(tracer, trace_buffer) for tracer, trace_buffer in followed)

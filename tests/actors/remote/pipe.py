@@ -8,7 +8,7 @@ from collections import deque
 from typing import Any
 
 from holon_actors.actors.remote import packets
-from holon_actors.actors.remote._windows import Parcel
+from holon_actors.actors.remote._windows import PendingPacket
 from holon_actors.actors.remote.packets import Greeting
 from holon_actors.actors.remote.session import Phase, Session
 from holon_actors.actors.remote.settings import LinkSettings
@@ -41,7 +41,7 @@ class End:
         self.session = Session(nonce, self.greeting, SETTINGS, chance, self.pipe.now)
 
     def post(self, body: bytes, buffers: tuple[bytes, ...] = ()) -> None:
-        self.session.post(Parcel([body], buffers, len(body), 1, [body]))
+        self.session.post(PendingPacket([body], buffers, len(body), 1, [body]))
         self.pump()
 
     def pump(self) -> None:

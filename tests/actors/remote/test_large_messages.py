@@ -15,7 +15,7 @@ from holon_transports.codec import Encoder, Limits
 
 from holon_actors import CodecError, DeadLetter, LinkSettings, NodeUnreachable
 from holon_actors.actors.remote import envelopes, large_messages, node, packets
-from holon_actors.actors.remote._windows import Parcel, SendWindow
+from holon_actors.actors.remote._windows import PendingPacket, SendWindow
 from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.flow_control import tell_always
 from holon_actors.actors.remote.large_messages import (
@@ -83,7 +83,7 @@ def test_a_users_message_may_be_many_times_as_large_as_the_buffer() -> None:
 
 
 def test_more_buffers_than_a_transport_takes_at_once_are_sent_in_several_parts() -> None:
-    parcel = Parcel([b"body"], [b"x"] * 2_500, 2_504, 1, ())
+    parcel = PendingPacket([b"body"], [b"x"] * 2_500, 2_504, 1, ())
     assert large_messages.needs_parts(parcel, LinkSettings())
     parts = large_messages.split(parcel, LinkSettings(), Encoder().pack)
     assert [len(part.buffers) for part in parts] == [1_000, 1_000, 501]
@@ -189,7 +189,7 @@ def test_a_part_within_a_part_ends_the_link() -> None:
         await there.ask("hello")
         [link] = one._remote.conversations()
         envelope = Encoder().pack((envelopes.PART, COMPLETE, True), None)
-        link.session.post(Parcel([envelope], [envelope, b"x"], 1, 0, ()))
+        link.session.post(PendingPacket([envelope], [envelope, b"x"], 1, 0, ()))
         with pytest.raises(NodeUnreachable, match="a part within a part"):
             await there.ask("hello")
 
@@ -199,7 +199,7 @@ def test_a_part_within_a_part_ends_the_link() -> None:
 @pytest.mark.parametrize("bytes_per_s", [1.2 * MIB, 10 * MIB])
 def test_nothing_is_resent_while_it_is_in_transit_on_a_slow_network(bytes_per_s: float) -> None:
     window = SendWindow(LinkSettings())
-    parcels = [Parcel([], [], size, 1, ()) for size in [100, *[MIB] * 40]]
+    parcels = [PendingPacket([], [], size, 1, ()) for size in [100, *[MIB] * 40]]
     for parcel in parcels:
         window.add(parcel)
     now = free_at = 0.0

@@ -17,7 +17,7 @@ from holon_transports import EndpointInUse
 
 from holon_actors import ConfigError, flow
 from holon_actors.integrations.http import HttpServer, server
-from holon_actors.integrations.http.body_reading import Limits
+from holon_actors.integrations.http.body_reading import BodyLimits
 from holon_actors.integrations.http.messages import Request
 from tests.support.waiting import until
 
@@ -116,7 +116,7 @@ async def test_headers_that_do_not_end_are_given_up(monkeypatch: pytest.MonkeyPa
 
 
 def test_an_upload_over_a_slow_line_has_time_for_what_it_has_sent() -> None:
-    limits = Limits(10_000_000, wait_s=20, rate_min=1_000)
+    limits = BodyLimits(10_000_000, wait_s=20, rate_min=1_000)
     assert limits.ends_at(100.0, 0) == 120.0
     assert limits.ends_at(100.0, 60_000) == 180.0
 

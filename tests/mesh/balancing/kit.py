@@ -6,7 +6,7 @@ import random
 from collections import Counter
 from typing import Any
 
-from holon_actors.mesh.balancing import Balancer, BalancerSettings, Endpoint, Outcome, Pick
+from holon_actors.mesh.balancing import Balancer, BalancerSettings, Endpoint, HealthOutcome, Pick
 from holon_actors.mesh.balancing.pool import StrategyName
 
 __all__ = ["balancer_of", "endpoint", "fail", "instances", "picked", "spread"]
@@ -37,7 +37,7 @@ def spread(balancer: Balancer, now: float, calls: int = 2_000, **options: Any) -
     for _ in range(calls):
         pick = picked(balancer, now, **options)
         counts[pick.endpoint.instance] += 1
-        balancer.report(pick, Outcome.SUCCEEDED, now)
+        balancer.report(pick, HealthOutcome.SUCCEEDED, now)
     return counts
 
 
@@ -47,7 +47,10 @@ def instances(balancer: Balancer, now: float, **options: Any) -> set[str]:
 
 
 def fail(
-    balancer: Balancer, instance: str, now: float, outcome: Outcome = Outcome.UNREACHABLE
+    balancer: Balancer,
+    instance: str,
+    now: float,
+    outcome: HealthOutcome = HealthOutcome.UNREACHABLE,
 ) -> None:
     """Let a call to one instance end badly. All that other instances get succeeds."""
     while True:
@@ -55,4 +58,4 @@ def fail(
         if pick.endpoint.instance == instance:
             balancer.report(pick, outcome, now)
             return
-        balancer.report(pick, Outcome.SUCCEEDED, now)
+        balancer.report(pick, HealthOutcome.SUCCEEDED, now)

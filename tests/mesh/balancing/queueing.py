@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from heapq import heappop, heappush
 from itertools import count
 
-from holon_actors.mesh.balancing import Balancer, Endpoint, Outcome, Pick, StrategyName
+from holon_actors.mesh.balancing import Balancer, Endpoint, HealthOutcome, Pick, StrategyName
 
 __all__ = ["Run", "simulate"]
 
@@ -53,7 +53,7 @@ def simulate(
     for balancer in balancers:
         balancer.update([Endpoint(name, f"sim://{name}") for name in names], [], 0.0)
     free_at = dict.fromkeys(names, 0.0)
-    ends: list[tuple[float, int, Balancer, Pick, Outcome]] = []
+    ends: list[tuple[float, int, Balancer, Pick, HealthOutcome]] = []
     numbers, run, now = count(), Run(), 0.0
     for _ in range(calls):
         now += rng.expovariate(servers * load / SERVICE_S)
@@ -66,11 +66,11 @@ def simulate(
         name = chosen.endpoint.instance
         run.calls[name] += 1
         if name == refusing:
-            ended_at, outcome = now + REFUSAL_S, Outcome.REFUSED
+            ended_at, outcome = now + REFUSAL_S, HealthOutcome.REFUSED
         else:
             work_s = rng.expovariate(1 / SERVICE_S) * (slow or {}).get(name, 1.0)
             ended_at = free_at[name] = max(now, free_at[name]) + work_s
-            outcome = Outcome.SUCCEEDED
+            outcome = HealthOutcome.SUCCEEDED
             run.latencies_s.append(ended_at - now)
         heappush(ends, (ended_at, next(numbers), balancer, chosen, outcome))
     return run

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from holon_actors import ConfigError
-from holon_actors.mesh.balancing import Balancer, BalancerSettings, Outcome
+from holon_actors.mesh.balancing import Balancer, BalancerSettings, HealthOutcome
 from tests.mesh.balancing.kit import balancer_of, endpoint, fail, instances, picked, spread
 
 TEN = [f"n{number}" for number in range(10)]
@@ -34,7 +34,9 @@ def test_the_less_loaded_of_two_different_endpoints_gets_the_call() -> None:
     assert sum(pick.endpoint.instance == "a" for pick in under_way) == 50
     for pick in under_way:
         if pick.endpoint.instance == "a":
-            balancer.report(pick, Outcome.IGNORED, 1.0)  # a cancelled call is under way no more
+            balancer.report(
+                pick, HealthOutcome.IGNORED, 1.0
+            )  # a cancelled call is under way no more
     assert {picked(balancer, 1.0).endpoint.instance for _ in range(50)} == {"a"}
 
 
@@ -53,7 +55,7 @@ def test_exactly_one_call_finds_out_whether_an_endpoint_is_back() -> None:
     probe = picked(balancer, 3.0)
     assert (probe.endpoint.instance, probe.is_probe) == ("b", True)
     assert instances(balancer, 3.0) == {"a", "c"}  # exactly one call finds out
-    balancer.report(probe, Outcome.SUCCEEDED, 3.1)
+    balancer.report(probe, HealthOutcome.SUCCEEDED, 3.1)
     assert instances(balancer, 3.2) == {"a", "b", "c"}
 
 
@@ -71,7 +73,7 @@ def test_only_a_call_ends_a_rest_and_no_answer_about_health() -> None:
     first = picked(balancer, 3.2, may_probe=False)
     assert (first.endpoint.instance, first.is_probe) == ("b", True)
     assert instances(balancer, 3.2, may_probe=False) == {"a", "c"}
-    balancer.report(first, Outcome.SUCCEEDED, 3.3)
+    balancer.report(first, HealthOutcome.SUCCEEDED, 3.3)
     assert instances(balancer, 3.4, may_probe=False) == {"a", "b", "c"}
 
 
@@ -94,7 +96,7 @@ def test_a_probe_can_be_picked_by_itself_and_only_once() -> None:
     assert probe is not None
     assert probe.endpoint.instance == "b"
     assert balancer.pick_probe(3.0) is None
-    balancer.report(probe, Outcome.SUCCEEDED, 3.1)
+    balancer.report(probe, HealthOutcome.SUCCEEDED, 3.1)
     assert instances(balancer, 3.2) == {"a", "b", "c"}
 
 
@@ -108,7 +110,7 @@ def test_another_try_goes_to_another_endpoint() -> None:
 def test_an_endpoint_that_rests_takes_no_other_with_it() -> None:
     balancer = balancer_of(*TEN, strategy="random")
     for _ in range(5):
-        fail(balancer, "n3", 1.0, Outcome.FAILED)
+        fail(balancer, "n3", 1.0, HealthOutcome.FAILED)
     states = {view.endpoint.instance: view.breaker for view in balancer.endpoints()}
     assert states == dict.fromkeys(TEN, "closed") | {"n3": "open"}
     assert instances(balancer, 1.1) == {*TEN} - {"n3"}
@@ -163,7 +165,7 @@ def test_a_change_of_one_endpoint_leaves_the_others_as_they_are() -> None:
     pick = picked(balancer, 1.0)
     balancer.update([endpoint("d"), endpoint("b")], [pick.endpoint.instance], 1.1)
     assert "b" not in instances(balancer, 1.2)
-    balancer.report(pick, Outcome.UNREACHABLE, 1.2)  # of a removed one: nobody minds
+    balancer.report(pick, HealthOutcome.UNREACHABLE, 1.2)  # of a removed one: nobody minds
 
 
 def test_settings_that_make_no_sense_are_refused() -> None:

@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from holon_actors.mesh.balancing import BalancerSettings, Outcome
+from holon_actors.mesh.balancing import BalancerSettings, HealthOutcome
 from holon_actors.mesh.balancing.member import Breaker
 
-FAILED, IGNORED, REFUSED = Outcome.FAILED, Outcome.IGNORED, Outcome.REFUSED
-SUCCEEDED, UNREACHABLE = Outcome.SUCCEEDED, Outcome.UNREACHABLE
+FAILED, IGNORED, REFUSED = HealthOutcome.FAILED, HealthOutcome.IGNORED, HealthOutcome.REFUSED
+SUCCEEDED, UNREACHABLE = HealthOutcome.SUCCEEDED, HealthOutcome.UNREACHABLE
 
 
 class Calls:
@@ -23,13 +23,15 @@ class Calls:
         self.rng = random.Random(1)
         self.now = 0.0
 
-    def end(self, outcome: Outcome, *, sent_at: float | None = None, is_probe: bool = False) -> str:
+    def end(
+        self, outcome: HealthOutcome, *, sent_at: float | None = None, is_probe: bool = False
+    ) -> str:
         self.now += 0.001
         at = self.now if sent_at is None else sent_at
         self.breaker.on_outcome(outcome, at, is_probe, self.now, self.rng)
         return self.breaker.state
 
-    def probe(self, outcome: Outcome) -> str:
+    def probe(self, outcome: HealthOutcome) -> str:
         """Wait for the end of the rest, and send the call that finds out."""
         self.now = self.breaker.until
         self.breaker.wake()
@@ -95,7 +97,7 @@ def test_a_probe_that_says_nothing_leaves_the_way_open_for_another() -> None:
 
 
 @pytest.mark.parametrize("outcome", [SUCCEEDED, FAILED])
-def test_calls_from_before_the_rest_change_nothing(outcome: Outcome) -> None:
+def test_calls_from_before_the_rest_change_nothing(outcome: HealthOutcome) -> None:
     calls = Calls()
     calls.end(UNREACHABLE)
     until = calls.breaker.until
@@ -103,9 +105,9 @@ def test_calls_from_before_the_rest_change_nothing(outcome: Outcome) -> None:
     assert calls.breaker.until == until
 
 
-@given(st.lists(st.tuples(st.sampled_from(Outcome), st.booleans()), max_size=40))
+@given(st.lists(st.tuples(st.sampled_from(HealthOutcome), st.booleans()), max_size=40))
 def test_whatever_happens_it_comes_back_after_one_good_probe(
-    history: list[tuple[Outcome, bool]],
+    history: list[tuple[HealthOutcome, bool]],
 ) -> None:
     calls = Calls()
     for outcome, wait in history:

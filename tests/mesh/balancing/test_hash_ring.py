@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from collections import Counter
 
-from holon_actors.mesh.balancing import Balancer, Outcome
+from holon_actors.mesh.balancing import Balancer, HealthOutcome
 from tests.mesh.balancing.kit import balancer_of, endpoint, fail, picked, spread
 
 TEN = [f"n{number}" for number in range(10)]
@@ -19,7 +19,7 @@ def homes(balancer: Balancer, now: float = 0.0) -> dict[str, str]:
     for key in KEYS:
         pick = picked(balancer, now, hash_key=key)
         found[key] = pick.endpoint.instance
-        balancer.report(pick, Outcome.SUCCEEDED, now)
+        balancer.report(pick, HealthOutcome.SUCCEEDED, now)
     return found
 
 

@@ -6,7 +6,7 @@ from math import exp, log
 
 import pytest
 
-from holon_actors.mesh.balancing import Outcome
+from holon_actors.mesh.balancing import HealthOutcome
 from holon_actors.mesh.balancing.member import PeakLatency
 from tests.mesh.balancing.kit import balancer_of, picked
 
@@ -41,7 +41,7 @@ def test_the_endpoint_with_the_least_latency_times_load_gets_the_call() -> None:
     for now in (0.0, 0.1):
         pick = picked(balancer, now)
         took_s = 0.35 if pick.endpoint.instance == "slow" else 0.1
-        balancer.report(pick, Outcome.SUCCEEDED, now + took_s)
+        balancer.report(pick, HealthOutcome.SUCCEEDED, now + took_s)
     under_way = [picked(balancer, 1.0).endpoint.instance for _ in range(40)]
     assert 8 <= under_way.count("slow") <= 10  # of 40 calls, with latencies of 3.5 to 1
 
@@ -50,8 +50,10 @@ def test_a_latency_of_nothing_is_the_shortest() -> None:
     assert PeakLatency(WINDOW_S).observe(0.0, 5.0) < log(1e-6)
 
 
-@pytest.mark.parametrize("outcome", [Outcome.ERRED, Outcome.FAILED, Outcome.REFUSED])
-def test_an_endpoint_that_fails_at_once_does_not_look_fast(outcome: Outcome) -> None:
+@pytest.mark.parametrize(
+    "outcome", [HealthOutcome.ERRED, HealthOutcome.FAILED, HealthOutcome.REFUSED]
+)
+def test_an_endpoint_that_fails_at_once_does_not_look_fast(outcome: HealthOutcome) -> None:
     balancer = balancer_of("good", "bad", strategy="peak-ewma", failures_max=10_000)
     calls = {"good": 0, "bad": 0}
     for number in range(2_000):
@@ -60,7 +62,7 @@ def test_an_endpoint_that_fails_at_once_does_not_look_fast(outcome: Outcome) -> 
         name = pick.endpoint.instance
         calls[name] += 1
         if name == "good":
-            balancer.report(pick, Outcome.SUCCEEDED, now + 0.05)
+            balancer.report(pick, HealthOutcome.SUCCEEDED, now + 0.05)
         else:
             balancer.report(pick, outcome, now + 0.0001)
     assert calls["bad"] < 1.1 * calls["good"]

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
-from holon_actors.mesh.balancing import Balancer, Outcome
+from holon_actors.mesh.balancing import Balancer, HealthOutcome
 from tests.mesh.balancing.kit import balancer_of, instances, picked
 
 INTERVAL_S = 10.0
@@ -23,16 +23,16 @@ class Service:
         self._rng = random.Random(5)
         self._now = 0.0
 
-    def run(self, calls: int, outcome: Outcome = Outcome.ERRED) -> set[str]:
+    def run(self, calls: int, outcome: HealthOutcome = HealthOutcome.ERRED) -> set[str]:
         """Make calls for one interval. Returns the endpoints that are left out then."""
         for number in range(calls):
             now = self._now + INTERVAL_S * number / calls
             pick = picked(self.balancer, now)
             bad = self._rng.random() < self._rate(pick.endpoint.instance)
-            self.balancer.report(pick, outcome if bad else Outcome.SUCCEEDED, now)
+            self.balancer.report(pick, outcome if bad else HealthOutcome.SUCCEEDED, now)
         self._now += INTERVAL_S
         # The next call ends the interval.
-        self.balancer.report(picked(self.balancer, self._now), Outcome.SUCCEEDED, self._now)
+        self.balancer.report(picked(self.balancer, self._now), HealthOutcome.SUCCEEDED, self._now)
         return {*self.names} - instances(self.balancer, self._now + 0.01)
 
 

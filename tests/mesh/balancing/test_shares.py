@@ -8,7 +8,7 @@ from heapq import heappop, heappush
 
 import pytest
 
-from holon_actors.mesh.balancing import Balancer, Outcome, Pick, StrategyName
+from holon_actors.mesh.balancing import Balancer, HealthOutcome, Pick, StrategyName
 from holon_actors.mesh.balancing.pool import STRATEGIES
 from tests.mesh.balancing.kit import balancer_of, endpoint, picked
 from tests.support.soak import runs
@@ -25,14 +25,14 @@ def share_of_first(
     strategy: StrategyName,
     callers: int,
     now: float = 0.0,
-    ending: tuple[Outcome, float] = (Outcome.SUCCEEDED, 1.0),
+    ending: tuple[HealthOutcome, float] = (HealthOutcome.SUCCEEDED, 1.0),
 ) -> float:
     """Return the share of the calls that "n0" gets, in half a second at most if all is well.
     `ending` is the outcome of its calls, and how many times as long as others they take.
     """
     rng = random.Random(callers)
     counts: Counter[str] = Counter()
-    in_flight: list[tuple[float, int, Pick, Outcome]] = []
+    in_flight: list[tuple[float, int, Pick, HealthOutcome]] = []
     for number in range(CALLS):
         if len(in_flight) == callers:
             now, _, pick, outcome = heappop(in_flight)
@@ -40,7 +40,9 @@ def share_of_first(
         key = str(number) if strategy == "consistent-hash" else None
         pick = picked(balancer, now, hash_key=key)
         counts[pick.endpoint.instance] += 1
-        outcome, factor = ending if pick.endpoint.instance == "n0" else (Outcome.SUCCEEDED, 1.0)
+        outcome, factor = (
+            ending if pick.endpoint.instance == "n0" else (HealthOutcome.SUCCEEDED, 1.0)
+        )
         heappush(in_flight, (now + factor * rng.expovariate(2 * CALLS), number, pick, outcome))
     return counts["n0"] / CALLS
 
@@ -74,7 +76,11 @@ def test_a_new_weight_applies_at_once(strategy: StrategyName, callers: int) -> N
 def test_calls_without_a_result_neither_attract_calls_nor_eject(
     strategy: StrategyName, callers: int, others: str
 ) -> None:
-    for ending in ((Outcome.CANCELLED, 100), (Outcome.CANCELLED, 0.1), (Outcome.REJECTED, 0.01)):
+    for ending in (
+        (HealthOutcome.CANCELLED, 100),
+        (HealthOutcome.CANCELLED, 0.1),
+        (HealthOutcome.REJECTED, 0.01),
+    ):
         balancer = balancer_of("n0", *others, strategy=strategy, eject_interval=0.2)
         assert share_of_first(balancer, strategy, callers, 0.0, ending) < 1.2 / (len(others) + 1)
         assert {view.breaker for view in balancer.endpoints()} == {"closed"}
@@ -83,4 +89,6 @@ def test_calls_without_a_result_neither_attract_calls_nor_eject(
 def test_cancelled_trial_calls_are_rare(strategy: StrategyName, callers: int) -> None:
     balancer = balancer_of("n0", "a", strategy=strategy)
     balancer.lose("n0", 0.0)
-    assert 0 < share_of_first(balancer, strategy, callers, 5.0, (Outcome.CANCELLED, 100)) < 0.02
+    assert (
+        0 < share_of_first(balancer, strategy, callers, 5.0, (HealthOutcome.CANCELLED, 100)) < 0.02
+    )

@@ -27,7 +27,7 @@ from holon_actors.distributed.consensus.apply.outcomes import (
     EXPIRED,
     NOT_YET,
     STALE,
-    Outcome,
+    CommandOutcome,
     Refusal,
     failure_of,
     outcome_of,
@@ -79,7 +79,7 @@ class Applier:
         self.origin = 0  # the log id: the same members may begin several logs; 0: not known yet
         # The entry after `index` and its first outcomes, while it is applied in part. The state can
         # be read then, as the entry is committed, but is not that of any snapshot.
-        self.unfinished: tuple[Reading, list[Outcome]] | None = None
+        self.unfinished: tuple[Reading, list[CommandOutcome]] | None = None
 
     def apply(
         self,
@@ -87,7 +87,7 @@ class Applier:
         read: Reading | None = None,
         limit: int = sys.maxsize,
         late: Callable[[], bool] = _never,
-    ) -> list[Outcome]:
+    ) -> list[CommandOutcome]:
         """Apply the next entry. Returns the outcomes of the commands, or the number of the new
         session. `read` is the decoded data, if the caller has decoded it. After `limit` commands,
         or once `late` returns True, the entry is left `unfinished`: pass it again to continue.
@@ -96,7 +96,7 @@ class Applier:
         """
         index, term, kind, data = entry
         assert index == self.index + 1, f"entry {index} after {self.index}"
-        outcomes: list[Outcome] = []
+        outcomes: list[CommandOutcome] = []
         if kind == EntryKind.COMMAND:
             read, outcomes = self.unfinished or (read or self._read(index, data), outcomes)
             self.unfinished = None
@@ -166,7 +166,7 @@ class Applier:
         session.forget_below(below)
         return count
 
-    def query(self, request: Any) -> Outcome:
+    def query(self, request: Any) -> CommandOutcome:
         """Answer a read from the state machine."""
         try:
             return outcome_of(self._machine.query(request))
@@ -186,7 +186,7 @@ class Applier:
         """
         return self._machine.deadline() if self.timed else None
 
-    def _outcomes(self, index: int, read: Reading, done: int) -> Iterable[Outcome]:
+    def _outcomes(self, index: int, read: Reading, done: int) -> Iterable[CommandOutcome]:
         """Apply the commands after the first `done`, each when its outcome is fetched."""
         (kind, number, below, stamp, left_out), commands = read
         self._advance(stamp)
@@ -214,7 +214,7 @@ class Applier:
 
     def _commands(
         self, number: int, below: int, left_out: list[int], commands: Sequence[Command]
-    ) -> Iterable[Outcome]:
+    ) -> Iterable[CommandOutcome]:
         session = self._sessions.touch(number)
         if session is None:
             return [Refusal(EXPIRED, "", unknown=False)] * len(commands)
@@ -224,7 +224,7 @@ class Applier:
             for sequence, value in commands
         )
 
-    def _once(self, session: ClientSession, sequence: int, value: Any) -> Outcome:
+    def _once(self, session: ClientSession, sequence: int, value: Any) -> CommandOutcome:
         results = session.results
         if sequence in results:
             return results[sequence]
@@ -235,7 +235,7 @@ class Applier:
         results[sequence] = outcome = self._result(value)
         return outcome
 
-    def _result(self, value: Any) -> Outcome:
+    def _result(self, value: Any) -> CommandOutcome:
         try:
             return outcome_of(self._machine.apply(value))
         except MemoryError:

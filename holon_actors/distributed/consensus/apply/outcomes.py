@@ -51,10 +51,12 @@ class Refusal:
     unknown: bool
 
 
-Outcome: TypeAlias = "bool | int | float | str | bytes | PackedResult | Failure | Refusal | None"
+CommandOutcome: TypeAlias = (
+    "bool | int | float | str | bytes | PackedResult | Failure | Refusal | None"
+)
 
 
-def outcome_of(result: Any) -> Outcome:
+def outcome_of(result: Any) -> CommandOutcome:
     """Return the outcome for a result of `apply` or `query`. A result that cannot be packed is a
     failure.
     """
@@ -82,7 +84,7 @@ def failure_of(error: BaseException) -> Failure:
     return Failure(type(error).__qualname__, clean)
 
 
-def value_of(outcome: Outcome) -> Any:
+def value_of(outcome: CommandOutcome) -> Any:
     """Return a copy of the result in an outcome. Raises `CodecError` for a class that is not known
     in this process.
     """

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from holon_actors.distributed.consensus.apply.outcomes import Outcome
+from holon_actors.distributed.consensus.apply.outcomes import CommandOutcome
 
 # The most results kept for one client. With as many unconfirmed results, the client has to wait.
 RESULTS_MAX = 65_536
@@ -29,7 +29,7 @@ class ClientSession:
 
     def __init__(self, below: int = 1) -> None:
         self.below = below
-        self.results: dict[int, Outcome] = {}
+        self.results: dict[int, CommandOutcome] = {}
 
     def forget_below(self, below: int) -> None:
         """Drop the results below a number, as the client has them."""

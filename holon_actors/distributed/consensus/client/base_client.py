@@ -16,8 +16,8 @@ from holon_transports.errors import CodecError
 
 from holon_actors.distributed.consensus.apply.outcomes import (
     NOT_YET,
+    CommandOutcome,
     Failure,
-    Outcome,
     PackedResult,
     Refusal,
     value_of,
@@ -104,7 +104,7 @@ class BaseClient:
         if timeout_s != math.inf:
             call.ends_at = deadlines.add(call, timeout_s)
 
-        def answered(answer: asyncio.Future[Outcome]) -> None:
+        def answered(answer: asyncio.Future[CommandOutcome]) -> None:
             deadlines.discard(call, timeout_s)
             if answer.cancelled():
                 call.batch.give_up(call)
@@ -120,7 +120,7 @@ class BaseClient:
 
         call.answer.add_done_callback(answered)
 
-    def _special_result(self, outcome: Outcome) -> Any:
+    def _special_result(self, outcome: CommandOutcome) -> Any:
         if type(outcome) is Failure:
             raise CommandFailed(outcome.type_name, outcome.message)
         if type(outcome) is Refusal:
@@ -202,7 +202,7 @@ class BaseClient:
 
     async def _outcome(
         self, call: ClientCall, deadlines: Deadlines[ClientCall], timeout_s: float
-    ) -> Outcome:
+    ) -> CommandOutcome:
         if timeout_s != math.inf:
             call.ends_at = deadlines.add(call, timeout_s)
         try:
@@ -212,7 +212,7 @@ class BaseClient:
             if not call.answer.done() or call.answer.cancelled():
                 call.batch.give_up(call)
 
-    async def _waited_for(self, request: Any, ends_at: float) -> Outcome:
+    async def _waited_for(self, request: Any, ends_at: float) -> CommandOutcome:
         call = self._waits.take(request)
         call.batch.ends_at = ends_at
         left = max(0.0, ends_at - self._system.loop.time())

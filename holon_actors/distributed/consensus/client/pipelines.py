@@ -23,7 +23,7 @@ from holon_actors.distributed.consensus.apply.outcomes import (
     EXPIRED,
     NOT_YET,
     UNREADABLE,
-    Outcome,
+    CommandOutcome,
     Refusal,
 )
 from holon_actors.distributed.consensus.apply.sessions import RESULTS_MAX
@@ -73,7 +73,7 @@ class ClientCall:
 
     __slots__ = ("answer", "batch", "ends_at", "sequence")
 
-    def __init__(self, sequence: int, batch: Batch, answer: asyncio.Future[Outcome]) -> None:
+    def __init__(self, sequence: int, batch: Batch, answer: asyncio.Future[CommandOutcome]) -> None:
         self.sequence = sequence
         self.batch = batch
         self.answer = answer
@@ -115,7 +115,9 @@ class Batch:
         self.reason = "the request has not been sent yet"
         self._data: bytes | None = None
 
-    def add(self, sequence: int, value: Any, answer: asyncio.Future[Outcome]) -> ClientCall | None:
+    def add(
+        self, sequence: int, value: Any, answer: asyncio.Future[CommandOutcome]
+    ) -> ClientCall | None:
         """Add a call. Returns None if the batch has no room for it. Raises what `CommandPacker.add`
         does.
         """
@@ -155,7 +157,7 @@ class Batch:
         """
         self.left_out.append(call.sequence)
 
-    def answer(self, outcomes: list[Outcome]) -> None:
+    def answer(self, outcomes: list[CommandOutcome]) -> None:
         """Set the outcomes of the calls."""
         for call, outcome in zip(self.calls, outcomes, strict=True):
             if not call.answer.done():
@@ -199,7 +201,7 @@ class Pipeline:
 
     def take(self, value: Any) -> ClientCall:
         """Add a call. Raises `CodecError` and `ProposalTooLarge`."""
-        answer: asyncio.Future[Outcome] = self._system.loop.create_future()
+        answer: asyncio.Future[CommandOutcome] = self._system.loop.create_future()
         number, call = self._numbers(), None
         batch = self._waiting[-1] if self._waiting else None
         if batch is not None and not self._full(batch):

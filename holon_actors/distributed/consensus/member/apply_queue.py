@@ -11,7 +11,7 @@ from operator import itemgetter
 
 from holon_actors.distributed.consensus.apply.applier import Applier
 from holon_actors.distributed.consensus.apply.entry_codec import Reading
-from holon_actors.distributed.consensus.apply.outcomes import Outcome
+from holon_actors.distributed.consensus.apply.outcomes import CommandOutcome
 from holon_actors.distributed.consensus.core.entries import Entry
 from holon_actors.distributed.consensus.core.reasons import LOST_LEADERSHIP
 from holon_actors.distributed.consensus.member.calls import Answering, LogCall, MemberCall
@@ -142,7 +142,7 @@ class ApplyQueue:
             self._finish(self._pending.popleft(), outcomes)
         return len(outcomes) or 1
 
-    def _finish(self, entry: Entry, outcomes: list[Outcome]) -> None:
+    def _finish(self, entry: Entry, outcomes: list[CommandOutcome]) -> None:
         del self._readings[:1]
         self.entries += 1
         self.size += len(entry.data)

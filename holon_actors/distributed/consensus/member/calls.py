@@ -7,10 +7,10 @@ from typing import TypeAlias
 
 from holon_actors.actors.kernel.reply import DeferredReply
 from holon_actors.distributed.consensus.apply.entry_codec import Command, EntryHeader
-from holon_actors.distributed.consensus.apply.outcomes import Outcome, Refusal
+from holon_actors.distributed.consensus.apply.outcomes import CommandOutcome, Refusal
 from holon_actors.distributed.consensus.wire.requests import Answers
 
-Answering: TypeAlias = Callable[[list[Outcome]], Answers]
+Answering: TypeAlias = Callable[[list[CommandOutcome]], Answers]
 
 
 class MemberCall:
@@ -21,7 +21,7 @@ class MemberCall:
     def __init__(self, reply: DeferredReply | None) -> None:
         self._reply = reply  # None: no caller waits
 
-    def answer(self, outcomes: list[Outcome], answering: Answering) -> None:
+    def answer(self, outcomes: list[CommandOutcome], answering: Answering) -> None:
         """Send the outcomes to the caller."""
         if self._reply is not None:
             self._reply.send(answering(outcomes))
@@ -57,7 +57,7 @@ class ReadCall(MemberCall):
         super().__init__(None)
         self.reads = reads
 
-    def answer(self, outcomes: list[Outcome], answering: Answering) -> None:
+    def answer(self, outcomes: list[CommandOutcome], answering: Answering) -> None:
         for reply, _ in self.reads:
             reply.send(answering(outcomes))
 

@@ -22,7 +22,7 @@ from zlib import crc32
 
 from holon_actors.actors import Actor, ActorRef, LinkBusy, LinkDown, PipeFailed
 from holon_actors.actors.errors import AlreadyReplied, NotInHandler
-from holon_actors.distributed.consensus.apply.outcomes import Outcome, Refusal
+from holon_actors.distributed.consensus.apply.outcomes import CommandOutcome, Refusal
 from holon_actors.distributed.consensus.core import effects as fx
 from holon_actors.distributed.consensus.core import inputs
 from holon_actors.distributed.consensus.core.configuration import Configuration
@@ -481,7 +481,7 @@ class RaftMember(Actor):
     def _on_fetched(self, chunk: SnapshotChunk, sender: ActorRef[Any] | None) -> None:
         self._peer_transport.send((chunk,))
 
-    def _answer_snapshot_calls(self, outcomes: list[Outcome]) -> None:
+    def _answer_snapshot_calls(self, outcomes: list[CommandOutcome]) -> None:
         calls, self._snapshot_calls = self._snapshot_calls, []
         for call in calls:
             call.answer(outcomes, self._member_state.answers)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from holon_actors.distributed.consensus.apply.applier import Applier
 from holon_actors.distributed.consensus.apply.entry_text import log_line
 from holon_actors.distributed.consensus.apply.group_clock import GroupClock
-from holon_actors.distributed.consensus.apply.outcomes import Outcome
+from holon_actors.distributed.consensus.apply.outcomes import CommandOutcome
 from holon_actors.distributed.consensus.core.configuration import Configuration
 from holon_actors.distributed.consensus.core.raft import Raft
 from holon_actors.distributed.consensus.core.roles import Role
@@ -79,7 +79,7 @@ class MemberState:
             error.errno = self.failure.errno
         return error
 
-    def answers(self, outcomes: list[Outcome]) -> Answers:
+    def answers(self, outcomes: list[CommandOutcome]) -> Answers:
         """Return the answers for a client: the outcomes, the leader's name and, from a follower,
         the addresses of the voters.
 

@@ -13,7 +13,7 @@ from math import inf
 
 from holon_actors.actors.kernel.reply import DeferredReply
 from holon_actors.distributed.consensus.apply.entry_codec import Command
-from holon_actors.distributed.consensus.apply.outcomes import NOT_YET, Outcome, Refusal
+from holon_actors.distributed.consensus.apply.outcomes import NOT_YET, CommandOutcome, Refusal
 from holon_actors.distributed.consensus.core.reasons import BUSY, NO_LEADER
 from holon_actors.distributed.consensus.member.calls import MemberCall, ReadCall, WaitingCall
 from holon_actors.distributed.consensus.member.member_state import MemberState
@@ -192,5 +192,5 @@ class _Kept:
         self.topic: str | None = None
 
 
-def _is_open(outcome: Outcome) -> bool:
+def _is_open(outcome: CommandOutcome) -> bool:
     return type(outcome) is Refusal and outcome.reason == NOT_YET

@@ -24,7 +24,7 @@ from holon_actors.distributed.consensus.apply.entry_codec import (
 from holon_actors.distributed.consensus.apply.outcomes import (
     EXPIRED,
     UNREADABLE,
-    Outcome,
+    CommandOutcome,
     Refusal,
 )
 from holon_actors.distributed.consensus.core import inputs
@@ -292,5 +292,5 @@ class _ClockCall(LogCall):
 
     over = False
 
-    def answer(self, outcomes: list[Outcome], answering: Answering) -> None:
+    def answer(self, outcomes: list[CommandOutcome], answering: Answering) -> None:
         self.over = True
