@@ -229,6 +229,7 @@ def test_a_handler_s_exit_reaches_its_asker_and_leaves_the_system_running() -> N
         assert ref.ask("x") == "x"
 
 
+@pytest.mark.slow
 def test_everything_ends_at_once_after_a_shutdown() -> None:
     with ActorSystem("over") as system:
         ref = system.spawn(Exits)

@@ -48,6 +48,7 @@ def has_fixed_name(cls):
         cls.__module__ = module
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("classes")
 def test_every_error_that_a_release_has_sent_arrives_as_its_class():
     expected = released("error")

@@ -16,6 +16,7 @@ def assert_is_flat(workload, engines, *, statements=2.0, failed=0.5):
     assert many.failed < failed
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workload", ["slow", "trickle", "timers", "schedules"])
 def test_a_job_costs_little_more_with_four_engines(workload):
     assert_is_flat(workload, 4)
@@ -52,6 +53,7 @@ def test_an_idle_engine_makes_about_as_many_statements_in_a_large_fleet():
     assert measure("idle", 32).statements <= 2 * measure("idle", 1).statements
 
 
+@pytest.mark.slow
 def test_engines_do_not_race_to_delete_what_has_expired():
     assert measure("retention", 4).failed < 0.05
 

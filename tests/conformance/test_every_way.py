@@ -14,12 +14,14 @@ from tests.conformance.ways import WAYS, parameters
 PAGE = Path(__file__).parents[2] / "docs" / "differences.md"
 
 
+@pytest.mark.slow
 def test_a_plain_engine_gives_what_the_catalog_says(on_engine):
     found = {n: e.failure.cls if e.failure else e.result for n, e in on_engine.items()}
     wanted = {n: getattr(call.gives, "__name__", call.gives) for n, call in CALLS.items()}
     assert found == wanted
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("way", parameters(on_backends=False))
 async def test_each_call_ends_as_on_a_plain_engine(mismatches):

@@ -162,6 +162,7 @@ def test_a_job_that_was_not_submitted_ends_with_its_client() -> None:
     run_cluster(scenario, FLOWS)
 
 
+@pytest.mark.slow
 def test_items_that_are_too_large_for_one_message_go_in_several() -> None:
     text = "x" * 200_000
 
@@ -191,6 +192,7 @@ def test_large_results_hold_back_the_input() -> None:
     run_cluster(scenario, FLOWS)
 
 
+@pytest.mark.slow
 def test_only_so_many_large_items_are_on_their_way() -> None:
     """They went in pieces of up to 1,000, which no link takes, and the map hung."""
     read = done = 0

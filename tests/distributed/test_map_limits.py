@@ -143,6 +143,7 @@ def test_a_snapshot_does_not_change_with_its_item():
     assert snapshot(row) is row
 
 
+@pytest.mark.slow
 def test_large_results_use_all_slots_and_no_more_wait_for_a_slow_reader(monkeypatch):
     monkeypatch.setattr(feeder, "BYTES_AHEAD", 10_000)
     begun = []
@@ -200,6 +201,7 @@ def test_large_results_of_submitted_items_are_read_from_their_workers():
     run_cluster(scenario, [render])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ordered", [True, False])
 def test_few_large_results_wait_for_a_slow_reader_after_many_small_ones(monkeypatch, ordered):
     monkeypatch.setattr(feeder, "BYTES_AHEAD", 1_000_000)

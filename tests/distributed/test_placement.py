@@ -166,6 +166,7 @@ def test_a_composition_that_is_served_under_the_name_of_its_combinator_still_run
     run_cluster(scenario, {"pipe": inverse | halve})
 
 
+@pytest.mark.slow
 def test_a_job_stays_with_one_code_and_prefers_that_of_its_client(caplog):
     async def scenario(sim, coordinator):
         assert await collect(coordinator.map(old_price, [1] * 20)) == [2] * 20

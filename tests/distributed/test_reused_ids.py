@@ -170,6 +170,7 @@ def test_compositions_differ_by_their_flows() -> None:
     run_cluster(scenario, [double, total])
 
 
+@pytest.mark.slow
 def test_the_input_of_a_job_that_finished_long_ago_is_still_compared() -> None:
     async def scenario(_sim: Simulation, coordinator: Coordinator) -> None:
         for number in range(260):  # the coordinator encodes all but the last 250

@@ -104,6 +104,7 @@ def test_tasks_that_were_given_back_run_once_also_if_they_may_not_repeat():
     run_cluster(scenario, [charge], workers=3, slots=1)
 
 
+@pytest.mark.slow
 def test_tiny_jobs_are_sent_ahead_and_come_back_if_they_turn_out_slow():
     async def scenario(sim, coordinator):
         for _ in range(5):

@@ -301,6 +301,7 @@ async def giving_back(sim: Simulation) -> None:
         await within_reason(sim, *maps, at_most_once(), tiny_jobs())
 
 
+@pytest.mark.slow
 def test_results_that_stay_at_their_workers_are_there_once_too(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -310,6 +311,7 @@ def test_results_that_stay_at_their_workers_are_there_once_too(
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "scenario", [losing_workers, losing_coordinators, restarting, paying, giving_back]
 )

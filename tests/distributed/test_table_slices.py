@@ -157,6 +157,7 @@ async def counted(rows: pa.Table) -> int:
     return len(rows)
 
 
+@pytest.mark.slow
 def test_flows_with_tables_in_their_hints_run_on_slices_at_workers() -> None:
     numbers = {"x": np.arange(-20_000, 20_000)}
     frame = pd.DataFrame(numbers, pd.date_range("2026", periods=40_000, freq="s", tz="UTC"))

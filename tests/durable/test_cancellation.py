@@ -463,6 +463,7 @@ async def test_a_job_that_pauses_in_its_cleanup_stays_paused_and_cancelled(world
 # --- capacity, and leaving memory ---
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(900)
 def test_many_parents_stop_on_a_full_engine_while_other_jobs_run(monkeypatch):
     parents = 10_000 if SOAK else 60

@@ -99,6 +99,7 @@ async def test_force_accepts_a_change_and_the_missing_step_runs(world):
     assert world.runs == {"reserve": 1, "charge": 1, "extra": 1, "ship": 2}
 
 
+@pytest.mark.slow
 @simulated
 async def test_an_engine_that_runs_already_continues_a_job_that_another_one_pauses(world):
     shop, job, _ = await change(world, INCOMPATIBLE["renamed"])

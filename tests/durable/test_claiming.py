@@ -65,6 +65,7 @@ async def test_a_full_engine_leaves_an_urgent_job_to_one_that_starts_later(world
     assert world.ran[-1] == ("step", "urgent")
 
 
+@pytest.mark.slow
 @simulated
 async def test_engines_share_the_jobs_that_wait_for_a_limit_of_each(world):
     step = world.step("step", seconds=10, max_concurrency=1)
@@ -113,6 +114,7 @@ async def test_a_job_that_waits_for_a_limit_in_the_store_gets_its_timers_and_mes
     assert world.sim.time() < 32
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_limit_with_quick_steps_is_kept_busy_by_a_backlog(world):
     step = world.step("step", lambda _: world.sim.time(), seconds=0.02, max_concurrency=1)
@@ -122,6 +124,7 @@ async def test_a_limit_with_quick_steps_is_kept_busy_by_a_backlog(world):
     assert max(later - earlier for earlier, later in pairwise(times)) < 0.04
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("second", [{"global_concurrency": 1}, {"global_rate": "1/2s"}])
 @simulated
 async def test_jobs_that_wait_for_two_limits_in_a_row_keep_them_busy(world, second):

@@ -164,6 +164,7 @@ def test_code_that_interrupts_a_commit_can_read_and_gets_an_error_for_a_write(tm
     assert [each.flow for each in other.jobs()] == ["last", "first"]
 
 
+@pytest.mark.slow
 def test_a_client_keeps_no_event_loop_that_has_ended(tmp_path):
     client = durable.DurableEngine(tmp_path / "jobs.db")
 

@@ -9,6 +9,7 @@ from holon_actors.durable import JobPaused
 from tests.durable.kit import simulated
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("crashes", [2, 3, 4])
 @simulated
 async def test_steps_that_were_in_flight_during_crashes_need_few_rounds(world, crashes):
@@ -22,6 +23,7 @@ async def test_steps_that_were_in_flight_during_crashes_need_few_rounds(world, c
         assert await submitted == list(range(150))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("deadly", [{0}, {17}, {39}, {20, 21}])
 @simulated
 async def test_only_the_deadly_ones_of_many_steps_are_poison(world, deadly):

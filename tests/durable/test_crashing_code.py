@@ -88,6 +88,7 @@ async def test_a_poison_job_is_cancelled_without_another_crash(world):
     assert engines.crashes == 5
 
 
+@pytest.mark.slow
 @simulated
 async def test_the_jobs_that_were_in_memory_with_poison_jobs_are_not_paused(world):
     engines = Engines(world)
@@ -105,6 +106,7 @@ async def test_the_jobs_that_were_in_memory_with_poison_jobs_are_not_paused(worl
     assert await asyncio.gather(*working, *waiting) == [0, 1, 2] + [7] * 20
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lifetime_s", [1.1, 1.5, 3.0])
 @simulated
 async def test_a_waiting_job_outlasts_many_crashes_with_another_cause(world, lifetime_s):

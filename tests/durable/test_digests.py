@@ -48,6 +48,7 @@ PINNED = [
 ]
 
 
+@pytest.mark.slow
 def test_digests_never_change():
     found = [*map(value_digest, PINNED), input_digest(add, (1, 2, 4))]
     assert [digest.hex() for digest in found] == [

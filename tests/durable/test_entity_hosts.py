@@ -93,6 +93,7 @@ async def test_a_job_outlasts_a_short_partition_from_the_owner(world):
     assert await submitted == 2
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_host_that_joins_gets_its_share_at_fifty_entities_a_second(world):
     first = await world.start(entities=[Account])

@@ -382,6 +382,7 @@ async def test_a_member_of_a_string_enum_is_its_text_as_a_key_and_as_an_id(world
     assert await world.client.ref(Account, "ada").ask(Deposit(1), id="ada") == 1
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_client_that_is_dropped_leaves_no_task(world):
     await host_of(world)

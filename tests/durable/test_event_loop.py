@@ -28,6 +28,7 @@ async def fail_after(seconds):
 limits = pytest.mark.parametrize("limit", [asyncio.timeout, fail_after])
 
 
+@pytest.mark.slow
 def test_every_kind_of_timer_is_skipped_in_tests_and_survives_a_crash_at_any_point():
     @durable
     async def job():
@@ -200,6 +201,7 @@ def test_executor_calls_run_only_within_inline_executor(to_thread):
     assert ran == [1, 2]
 
 
+@pytest.mark.slow
 async def test_other_jobs_run_while_one_schedules_callbacks_until_it_pauses(monkeypatch):
     is_busy = asyncio.Event()
 

@@ -99,6 +99,7 @@ async def test_a_job_whose_row_cannot_be_made_keeps_no_slot_and_no_id(world, mon
     assert await asyncio.wait_for(engine.execute(echo, id="a"), 30) == 1
 
 
+@pytest.mark.slow
 @simulated
 async def test_each_argument_of_an_event_and_a_fork(world):
     @durable

@@ -58,6 +58,7 @@ class Nothing:
     pass
 
 
+@pytest.mark.slow
 @simulated
 async def test_many_hosts_handle_each_message_and_its_job_within_a_second(world):
     class Sender(Entity[Nothing]):

@@ -49,6 +49,7 @@ def test_the_order_is_strict_again_when_no_claims_are_lost():
     assert spread == 1
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_job_waits_for_no_engine_with_other_flows(world):
     await start_fleet(world, world.step("other"), size=4)
@@ -58,6 +59,7 @@ async def test_a_job_waits_for_no_engine_with_other_flows(world):
     assert await longest_start(world, "step", delay=0.3) < 0.4
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_job_waits_for_no_full_engine(world):
     await start_fleet(world, world.step("long", seconds=99), world.step("step"), max_concurrency=1)
@@ -110,6 +112,7 @@ async def test_an_event_reaches_the_owner_of_its_job_at_once(world):
         assert world.sim.time() - started < 0.06
 
 
+@pytest.mark.slow
 @simulated
 async def test_engines_that_compete_start_jobs_by_priority(world):
     high, low = world.step("high", seconds=1), world.step("low", seconds=1)

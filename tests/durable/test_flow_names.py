@@ -146,6 +146,7 @@ async def test_a_job_may_build_its_children_for_each_call(world):
     assert [await world.client.execute("job", x) for x in (1, 2)] == [3600, 7200]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("known_as", ["child", "registered", "scheduled"])
 @simulated
 async def test_a_child_with_the_name_of_another_flow_fails_its_parent(world, known_as):
@@ -275,6 +276,7 @@ def waiting(tmp_path, monkeypatch):
     return {each: load(*each) for each in modules}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", [None, "2"])
 @simulated
 async def test_a_started_job_needs_force_once_to_move_to_another_modules_flow(

@@ -68,6 +68,7 @@ async def fill(world):
     await ada.send(Deposit(20))
 
 
+@pytest.mark.slow
 @simulated
 async def test_the_jobs_and_entities_of_format_1_continue(world):
     rows = [map(bytes.fromhex, row) for row in ROWS.items()]

@@ -96,6 +96,7 @@ async def test_steps_of_a_high_priority_go_before_those_of_another_engine(world,
     assert inputs(world).count("low") <= 10
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", LIMITS)
 @pytest.mark.parametrize("seconds", [0.3, 1.5])
 @simulated
@@ -188,6 +189,7 @@ async def test_a_composition_starts_no_step_with_a_slot_that_another_engine_has_
 # --- global_rate ---
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("rate", "steps"), [("1/2s", 4), ("10/s", 30), ("1000/s", 700)])
 @simulated
 async def test_engines_together_reach_a_global_rate_and_do_not_exceed_it(world, rate, steps):
@@ -199,6 +201,7 @@ async def test_engines_together_reach_a_global_rate_and_do_not_exceed_it(world, 
     assert times[-1] - times[0] <= (3 * steps - parsed.starts) * parsed.distance_s * 1.1
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_global_rate_counts_retries_and_outlives_a_crash(world):
     times = []
@@ -260,6 +263,7 @@ async def test_priority_holds_through_a_pacer(world, paced):
     assert len(world.ran) <= 5
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_pacer_reaches_its_rate_beside_a_slower_one_of_the_same_step(world):
     times = []
@@ -274,6 +278,7 @@ async def test_a_pacer_reaches_its_rate_beside_a_slower_one_of_the_same_step(wor
 # --- several limits ---
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seconds", [0.1, 3])
 @pytest.mark.parametrize(
     ("limits", "pace"),
@@ -293,6 +298,7 @@ async def test_jobs_pass_two_limits_as_fast_as_the_slower_one_allows(world, limi
         await asyncio.gather(*(world.client.execute(job, number) for number in range(12)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("records", "limits"), [(205, 1), (0, 2)])
 @simulated
 async def test_jobs_that_wait_for_limits_in_memory_block_no_others(world, records, limits):

@@ -81,6 +81,7 @@ def assert_digest_is_that_of_the_stored_bytes(value):
     return True
 
 
+@pytest.mark.slow
 def test_an_input_by_name_has_the_digest_that_0_2_0_gave_it():
     shapes = [shape for each in AWKWARD for shape in (each, [each], {"a": (each,)})]
     assert sum(map(assert_digest_is_that_of_the_stored_bytes, shapes)) > 90

@@ -25,6 +25,7 @@ async def test_queues_take_turns_and_jobs_without_a_key_are_one_queue(world):
     assert inputs(world) == ["a", None, "b"] * 3 + ["a"] * 6
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("other", ["b", None])
 @simulated
 async def test_jobs_that_continue_after_a_wait_take_turns_too(world, other):
@@ -137,6 +138,7 @@ async def test_a_child_inherits_the_key_and_shares_the_place_of_an_ancestor(worl
     assert await world.client.execute(tree, 2) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("resumes_parent", [False, True])
 @simulated
 async def test_a_child_that_is_resumed_without_its_parent_waits_for_a_place(world, resumes_parent):
@@ -186,6 +188,7 @@ async def test_a_queue_that_is_held_back_costs_no_read_of_its_jobs(world):
     await world.until(jobs[2], "waiting")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("key_count", "places"), [(10, None), (1_500, None), (300, 1)])
 @simulated
 async def test_quick_jobs_of_short_or_limited_queues_fill_the_batches(world, key_count, places):
@@ -199,6 +202,7 @@ async def test_quick_jobs_of_short_or_limited_queues_fill_the_batches(world, key
     assert len(commits) < 150
 
 
+@pytest.mark.slow
 @simulated
 async def test_behind_quick_jobs_and_their_notices_another_key_is_in_the_next_batch(world):
     step = world.step("step")
@@ -234,6 +238,7 @@ async def rows_read_for_claims(key_count):
         return store.rows_read
 
 
+@pytest.mark.slow
 async def test_the_rows_that_a_claim_reads_do_not_grow_with_the_number_of_keys():
     assert await rows_read_for_claims(1_000) < 2 * await rows_read_for_claims(20)
 

@@ -41,6 +41,7 @@ def part_of(module, depth=2):
     return [*module.split("."), "", ""][depth]
 
 
+@pytest.mark.slow
 def test_other_packages_import_only_the_interface(imports):
     wrong = {
         (name, module)

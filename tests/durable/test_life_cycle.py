@@ -138,6 +138,7 @@ async def test_jobs_pass_a_limit_in_their_order_and_keep_it_busy(world, limit, s
     assert starts[-1][1] - starts[0][1] < 9
 
 
+@pytest.mark.slow
 @simulated
 async def test_several_engines_keep_the_order_of_a_key_at_a_limit(world):
     job, starts = limited(world, LIMITS[0], seconds=0.3)
@@ -150,6 +151,7 @@ async def test_several_engines_keep_the_order_of_a_key_at_a_limit(world):
     assert inputs(starts) == [*range(25)]
 
 
+@pytest.mark.slow
 @each_shape
 @pytest.mark.parametrize("engines", [1, 2])
 @simulated
@@ -188,6 +190,7 @@ def test_a_claimed_job_counts_as_started_once_0_3_0_has_rewritten_it():
     assert life_cycle.state_of(Head.of(pack(*known))) == "started"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", [None, "shop"])
 @simulated
 async def test_keeping_the_order_leaves_little_of_a_rate_unused(world, key):

@@ -23,6 +23,7 @@ async def records_of(world, job):
     return await read_records(StoreConnection(world.sim.store()), job.id)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("delay", ["1s", "1min"])
 @simulated
 async def test_a_long_retry_keeps_few_records_one_key_and_the_number_of_attempts(world, delay):
@@ -53,6 +54,7 @@ async def test_a_long_retry_stops_at_its_limit_and_continues_after_a_resume(worl
     assert (world.runs, len(set(world.keys))) == ({"poll": 14}, 1)
 
 
+@pytest.mark.slow
 @simulated
 async def test_concurrent_retries_of_one_step_and_input_each_make_all_their_attempts(world):
     poll = retried(world.step("before") | world.step("poll", failures=1_000), 9)
@@ -68,6 +70,7 @@ async def test_concurrent_retries_of_one_step_and_input_each_make_all_their_atte
     assert (world.runs, len(set(world.keys))) == ({"before": 30, "poll": 30}, 6)
 
 
+@pytest.mark.slow
 @simulated
 async def test_nested_retries_with_children_loops_and_timeouts_keep_few_records(world):
     poll = flows.child(world.step("poll", failures=69))
@@ -80,6 +83,7 @@ async def test_nested_retries_with_children_loops_and_timeouts_keep_few_records(
     assert len(await records_of(world, submitted)) <= 5 * 13
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_retry_continues_whose_attempts_have_all_kept_their_records(world, monkeypatch):
     job = flow(retried(world.step("poll", failures=1_000), 29), name="job")
@@ -120,6 +124,7 @@ async def test_attempts_that_can_change_the_variables_of_the_job_are_all_replaye
     assert await world.client.execute(job) == 10
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 @simulated
 async def test_long_retries_keep_their_count_through_crashes_and_shutdowns(world, seed):

@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass, field
 
+import pytest
+
 from holon_actors import message
 from holon_actors.durable import Entity, EntityRef
 from holon_actors.durable.admin import entity_queries
@@ -48,6 +50,7 @@ async def test_readable_reminders_and_messages_are_counted(world):
     assert (report.reminders, report.messages, report.problems) == (1, 2, [])
 
 
+@pytest.mark.slow
 @simulated
 async def test_many_messages_with_one_fault_are_one_problem(world):
     await store(world, "ada", [values.dump("fine"), *[GONE] * 300])
@@ -72,6 +75,7 @@ async def test_errors_that_differ_for_every_message_are_a_few_problems(world, mo
     assert [each.count for each in (await check(world)).problems] == [1, 1, 1, 1, 1, 45]
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_state_that_only_a_new_default_makes_too_large_is_no_problem(world):
     @dataclass

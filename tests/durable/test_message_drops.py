@@ -69,6 +69,7 @@ async def test_a_failed_message_keeps_its_retry_when_others_are_dropped(world):
     assert (await shown(world)).failure.attempts == 2
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_failed_periodic_reminder_continues_with_its_next_interval(world):
     await world.start(entities=[Account])

@@ -49,6 +49,7 @@ def test_a_flow_keeps_its_retries_under_the_given_name():
         assert [(each.name, each.attempts) for each in engine.describe("a").steps] == [("flaky", 3)]
 
 
+@pytest.mark.slow
 async def test_closures_share_a_limit_stay_in_the_process_and_are_freed():
     running, closures = [], weakref.WeakSet()
 

@@ -85,6 +85,7 @@ async def test_the_wait_of_a_retry_after_is_stored_and_a_crash_does_not_move_it(
     assert (script.waits, script.attempts) == ([600], [1, 2])
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_long_retry_of_retry_afters_keeps_few_records_and_each_wait(world):
     script = Script(lambda start: start <= 20 and RetryAfter(60 + start))
@@ -186,6 +187,7 @@ async def test_each_step_of_a_long_retry_counts_its_own_starts(world, delay):
     assert (first.attempts, second.attempts) == ([*range(1, 13)], [*range(1, 7)])
 
 
+@pytest.mark.slow
 @simulated
 async def test_nested_retries_count_on(world):
     first, second = failing(5, name="first"), failing(20, name="second")

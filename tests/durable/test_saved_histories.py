@@ -212,6 +212,7 @@ def test_long_retries_loops_submits_and_output_replay(file):
     assert len(attempts) == 40
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("module", "scenario"),
     [(jobs, "random_jobs"), (stopping, "random_stops")],

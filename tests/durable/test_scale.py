@@ -233,6 +233,7 @@ async def test_jobs_behind_a_limit_neither_fill_an_engine_nor_delay_other_flows(
     await world.until_ran("slow", 3)
 
 
+@pytest.mark.slow
 async def test_the_rows_that_a_claim_reads_do_not_depend_on_the_number_of_keys():
     async def rows_per_job(keys):
         store, runs = Counted(store_at(":memory:")), asyncio.Queue()

@@ -6,6 +6,8 @@ import asyncio
 import gc
 import weakref
 
+import pytest
+
 from holon_actors.durable import DurableEngine
 from holon_actors.durable.entities.states import EntityType
 from holon_actors.durable.rows.entity_layouts import EntityHead, Name
@@ -60,6 +62,7 @@ async def test_concurrent_asks_share_their_commits_and_ownership_checks(world):
             assert max(changes["reads"], reads["reads"]) <= 8
 
 
+@pytest.mark.slow
 async def test_entities_beyond_max_active_leave_the_memory():
     async with DurableEngine(":memory:", entities=[Account], max_active=10) as engine:
         host, seen = engine._entities.host, weakref.WeakSet()

@@ -168,6 +168,7 @@ async def test_a_job_that_was_submitted_under_the_id_of_a_time_is_its_job(world)
     assert (await job, world.ran) == ("early", [("tick", "early")])
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_schedule_continues_after_an_outage_of_the_store(world):
     clock = await Clock.of(world)

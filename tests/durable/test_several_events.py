@@ -73,6 +73,7 @@ def test_invalid_names_and_types_are_rejected(events):
         flows.wait_for_any(events)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stage", [same, effect])
 @pytest.mark.parametrize("names", ["ab", "aab", "abcdefghijklmnopq"])
 def test_a_race_loses_and_repeats_no_event(stage, names):

@@ -228,10 +228,12 @@ async def random_batches(sim):
     referee.check()
 
 
+@pytest.mark.slow
 def test_no_job_is_lost_and_none_starts_twice_that_must_not():
     explore(random_batches, seeds=runs(200, quick=6), shrink_s=0, check_determinism=False)
 
 
+@pytest.mark.slow
 def test_a_claim_without_the_start_of_its_step_is_found(monkeypatch):
     write = job_runner.SingleStepRun._write
 

@@ -48,6 +48,7 @@ async def put_many(world, count, flow_name, **options):
     return names
 
 
+@pytest.mark.slow
 def test_stored_schedules_keep_their_guarantees_under_random_faults():
     options = {"shrink_s": 30.0 if SOAK else 0.0, "check_determinism": False}
     explore(random_schedules, seeds=runs(100, quick=6), **options)
@@ -122,6 +123,7 @@ async def test_a_time_is_missed_while_the_previous_job_runs(world, options, ran)
     assert clock.ran == ran
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_waiting_schedule_is_checked_rarely_and_continues_when_its_job_ends(world):
     clock = await Clock.of(world)
@@ -319,6 +321,7 @@ async def test_schedules_cost_nothing_until_they_are_due_for_a_flow_of_the_engin
     assert rows_with <= rows + reads
 
 
+@pytest.mark.slow
 @simulated
 async def test_many_that_are_due_at_once_all_fire_in_batches_while_jobs_run(world, monkeypatch):
     monkeypatch.setattr(scheduler, "BATCH", 10)

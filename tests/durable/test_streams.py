@@ -200,6 +200,7 @@ async def test_a_page_has_the_first_or_the_last_values(world):
     assert len(await streams.last(job.id, 10_000)) == 5_000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("jobs", [1, 1_000])
 @simulated
 async def test_1000_idle_readers_cause_no_more_queries_than_ten(world, jobs):

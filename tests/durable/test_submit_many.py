@@ -16,6 +16,7 @@ def double(number: int) -> int:
     return 2 * number
 
 
+@pytest.mark.slow
 async def test_each_commit_has_hundreds_of_jobs_or_a_few_megabytes():
     store = CountingStore()
     client = DurableEngine(store)

@@ -98,6 +98,7 @@ async def test_the_job_survives_the_end_and_the_deletion_of_its_submitter(world,
     assert rows(world, b"j", b"m", b"x", b"l") == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", KINDS)
 @simulated
 async def test_retries_and_resumes_submit_nothing_again_after_the_job_has_expired(world, options):

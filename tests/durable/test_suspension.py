@@ -30,6 +30,7 @@ async def test_no_engine_starts_a_job_until_its_flow_is_unsuspended(world, key):
     assert await asyncio.gather(*(world.client.job(job.id) for job in jobs)) == [0, 1, 1, 1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", [None, "k"])
 @simulated
 async def test_started_jobs_continue_behind_a_suspended_backlog_that_nobody_reads(world, key):

@@ -8,6 +8,7 @@ import pytest
 from tests.durable.kit import simulated
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", [None, "customer"])
 @simulated
 async def test_an_engine_warns_once_of_a_flow_that_no_engine_has(world, caplog, key):

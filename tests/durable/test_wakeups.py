@@ -81,6 +81,7 @@ async def test_a_lost_notification_costs_less_than_a_second(world):
         assert await seconds_for(world, world.until_ran("step", times)) < 1
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_busy_writer_sends_few_notifications_and_its_last_job_starts_at_once(world):
     step = world.step("step")

@@ -49,6 +49,7 @@ def test_an_order_that_is_not_approved_releases_its_item(engine, act, error):
     assert steps_of(engine) == ["reserve", "release"]
 
 
+@pytest.mark.slow
 def test_no_fault_charges_twice_releases_a_paid_item_or_forgets_a_reservation():
     reserved, charges = set(), []
 

@@ -102,6 +102,7 @@ def larger(parts: st.SearchStrategy[Any]) -> st.SearchStrategy[Any]:
 ENDS = [inc, halve, twice, small, flows.identity, flows.constant(4), add.reduce(1), inc.loop(small)]
 
 
+@pytest.mark.slow
 @settings(max_examples=40, deadline=None)
 @example(flows.retry(inc, 0, 0), 1)
 @given(st.recursive(st.sampled_from(ENDS), larger, max_leaves=6), st.sampled_from([1, 4, [2, 3]]))

@@ -57,6 +57,7 @@ plain = st.recursive(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=runs(100, quick=25))
 @given(plain, plain)
 def test_keys_are_equal_just_when_inputs_are_the_same(a: object, b: object) -> None:

@@ -45,6 +45,7 @@ compositions = st.recursive(
 )  # fmt: skip
 
 
+@pytest.mark.slow
 @settings(max_examples=runs(100, quick=25))
 @given(compositions)
 def test_inspecting_any_composition_runs_no_user_code(made: Flow[Any, Any]) -> None:

@@ -143,6 +143,7 @@ def test_a_refilled_item_is_not_given_again():
         flows.parallel([flows.map(sum), flows.map(sum)])(refilled())
 
 
+@pytest.mark.slow
 def test_a_long_stream_needs_constant_memory():
     tracemalloc.start()
     try:

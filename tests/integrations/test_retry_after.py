@@ -9,6 +9,7 @@ from holon_actors.testing import Simulation
 from tests.integrations.test_session import Broker, ScriptedConsumer
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("letters", ["dead", None])
 def test_a_consumer_waits_for_retry_after_and_counts_its_attempts(letters):
     starts = []

@@ -104,6 +104,7 @@ def in_another_again(times):
 """
 
 
+@pytest.mark.slow
 def test_processes_of_a_flow_find_its_functions(tmp_path: Path) -> None:
     write(tmp_path / "pier/slipway")
     (tmp_path / "pier/slipway/pool.py").write_text(POOL)

@@ -20,6 +20,7 @@ def stream(messages: list[list[bytes]]) -> bytes:
     return b"".join(bytes(part) for message in messages for part in framed(message))
 
 
+@pytest.mark.slow
 @given(MESSAGES, st.data())
 def test_messages_come_out_as_they_went_in_however_the_bytes_are_cut(
     messages: list[list[bytes]], data: st.DataObject

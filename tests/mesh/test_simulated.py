@@ -73,6 +73,7 @@ async def torment(sim: Simulation) -> None:
         await asyncio.sleep(1.0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_no_idempotent_call_fails_and_no_other_runs_twice(seed: int) -> None:
     ran.clear()

@@ -7,6 +7,8 @@ import itertools
 from collections import Counter
 from typing import Any
 
+import pytest
+
 from holon_actors import Actor, ActorSystem, HolonError, Request, Terminated, message
 from holon_actors.testing import FaultPlan, eventually, explore
 from tests.support.soak import runs
@@ -164,10 +166,12 @@ async def agreement(sim: Any) -> None:
     await eventually(agreed, within=30.0)
 
 
+@pytest.mark.slow
 def test_order_asks_and_watches_hold_while_nodes_come_and_go() -> None:
     swarm = FaultPlan.swarm(skew_every_s=None)
     explore(churn, seeds=SEEDS, faults=swarm)
 
 
+@pytest.mark.slow
 def test_a_cluster_agrees_again_after_any_mix_of_faults() -> None:
     explore(agreement, seeds=SEEDS, faults=FaultPlan.swarm())

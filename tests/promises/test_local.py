@@ -25,6 +25,7 @@ async def scenario(sim: Any) -> None:
     checks.leaves_first(ledger)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("strategy", ["random", "pct"])
 def test_the_promises_hold_in_random_programs(strategy: Any) -> None:
     explore(scenario, seeds=SEEDS, strategy=strategy, ask_cycles="ignore")

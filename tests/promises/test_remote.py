@@ -168,6 +168,7 @@ async def over_a_pause(sim: Any) -> None:
     check_all(world.ledger, lost)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "scenario", [over_a_bad_network, over_partitions, over_a_crash, over_a_pause]
 )
@@ -175,6 +176,7 @@ def test_the_promises_hold_between_nodes(scenario: Any) -> None:
     explore(scenario, seeds=SEEDS_REMOTE, ask_cycles="ignore")
 
 
+@pytest.mark.slow
 def test_the_promises_hold_between_nodes_under_any_mix_of_faults() -> None:
     # Clocks that are wrong make time limits wrong: that is no fault of an ask.
     swarm = FaultPlan.swarm(skew_every_s=None)
@@ -186,6 +188,7 @@ def assert_noticed(scenario: Any, text: str) -> None:
         explore(scenario, seeds=300, ask_cycles="ignore", shrink_s=0)
 
 
+@pytest.mark.slow
 def test_packets_that_are_taken_twice_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     def take_again(self: Any, packet: Any, now: float) -> Any:
         known = packet.number < self.expected
@@ -197,6 +200,7 @@ def test_packets_that_are_taken_twice_are_noticed(monkeypatch: pytest.MonkeyPatc
     assert_noticed(over_a_bad_network, "handled twice|place .* after")
 
 
+@pytest.mark.slow
 def test_packets_that_are_taken_as_they_come_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     def take_as_it_comes(self: Any, packet: Any, now: float) -> Any:
         if packet.number < self.expected or packet.number in self.early:
@@ -211,6 +215,7 @@ def test_packets_that_are_taken_as_they_come_are_noticed(monkeypatch: pytest.Mon
     )
 
 
+@pytest.mark.slow
 def test_watchers_that_are_not_told_of_a_lost_node_are_noticed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

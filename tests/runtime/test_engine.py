@@ -832,6 +832,7 @@ async def test_nothing_waits_in_an_engine_whose_actors_have_ended(until: Until) 
         gate.let_go.set()
 
 
+@pytest.mark.slow
 async def test_a_program_that_goes_on_forgets_the_engines_that_have_ended() -> None:
     async def run() -> weakref.ref[Any]:
         async with Engine() as engine:

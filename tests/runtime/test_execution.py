@@ -69,6 +69,7 @@ async def test_a_flow_that_raises_cancelled_error_by_itself_has_failed() -> None
         assert engine.stats().cancelled == 0
 
 
+@pytest.mark.slow
 async def test_ended_executions_are_not_kept_by_the_engine() -> None:
     async with Engine() as engine:
         for isolation in ("inline", "thread", "loop"):

@@ -110,6 +110,7 @@ async def test_calls_that_wait_for_the_limit_count_towards_the_size_of_the_queue
         held.let_go()
 
 
+@pytest.mark.slow
 async def test_a_thousand_calls_that_wait_at_a_sync_stage_do_not_take_a_thread_each(until):
     held = Held(1, is_async=False)
     composition = flow(int) | held.flow

@@ -1,7 +1,9 @@
 """The tiers of the tests, as a plugin of pytest: `--tier quick|system|services`.
 
-A test is in the quick tier unless it has the marker `system` or `services("NAME")`, or lies in one
-of the directories below. A quick test that starts a process or binds a TCP port fails.
+A test is in the quick tier unless it has the marker `slow`, `system` or `services("NAME")`, or lies
+in one of the directories below. Slow tests run in the system tier.
+
+A quick test that starts a process or binds a TCP port fails.
 """
 
 from __future__ import annotations
@@ -37,6 +39,7 @@ SYSTEM_DIRECTORIES = (
     "distributed/consensus/processes",
     "integrations/grpc",
     "integrations/http",
+    "planted",
     "soak",
     "transports/zeromq",
     "typing",
@@ -119,7 +122,9 @@ def _imports_of(path: Path) -> list[Path]:
 
 
 def _tier_of(item: pytest.Item) -> str:
-    return next((name for name in ("services", "system") if item.get_closest_marker(name)), "quick")
+    if item.get_closest_marker("services"):
+        return "services"
+    return "system" if any(map(item.get_closest_marker, ("system", "slow"))) else "quick"
 
 
 @pytest.hookimpl(tryfirst=True)  # before `-m` selects by the markers

@@ -81,6 +81,7 @@ def test_seeds_may_be_given() -> None:
     assert explore(sound, seeds=range(100, 120)).runs == 20
 
 
+@pytest.mark.slow
 def test_an_exhaustive_exploration_says_whether_it_was_complete() -> None:
     async def scenario(sim: Simulation) -> None:
         register = sim.node("a", bind=None).spawn(Register)
@@ -129,6 +130,7 @@ def test_a_failure_is_shrunk_and_still_fails_the_same_way() -> None:
         Simulation.replay(shrunk.tape).run(scenario)
 
 
+@pytest.mark.slow
 def test_faults_that_are_not_needed_are_left_out() -> None:
     plan = FaultPlan(loss=0.2, duplicate=0.2, reorder=0.2, crash_every_s=0.3, pause_every_s=0.3)
 
@@ -320,6 +322,7 @@ def test_an_exhaustive_exploration_runs_each_order_once(
     assert len(set(seen)) == schedules
 
 
+@pytest.mark.slow
 def test_pct_finds_a_bug_of_its_depth_as_often_as_it_guarantees() -> None:
     """The bound of PCT (Burckhardt et al., 2010): 1 / (n * steps ** (depth - 1)) of all runs."""
     met = 0

@@ -658,6 +658,7 @@ def test_a_seed_gives_the_same_trace_on_every_python(version: str) -> None:
     assert there == output(sys.executable, PROGRAM, 1)
 
 
+@pytest.mark.slow
 def test_what_ran_is_freed_with_its_simulation() -> None:
     async def scenario(sim: Simulation) -> None:
         system = sim.node("a", start=lambda system: sim.disk("a"))

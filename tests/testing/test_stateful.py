@@ -56,6 +56,7 @@ TestCounting = Counting.TestCase
 TestCounting.settings = QUICK
 
 
+@pytest.mark.slow
 def test_a_bug_is_found_and_shrunk_to_few_steps(capsys: pytest.CaptureFixture[str]) -> None:
     phases = (Phase.generate, Phase.shrink)
     search = settings(QUICK, max_examples=100, phases=phases)
@@ -94,6 +95,7 @@ TestTroubled = Troubled.TestCase
 TestTroubled.settings = QUICK
 
 
+@pytest.mark.slow
 def test_faults_happen_only_where_they_are_switched_on() -> None:
     kinds: set[str] = set()
 

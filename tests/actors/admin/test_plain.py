@@ -79,6 +79,7 @@ values = st.recursive(
 )
 
 
+@pytest.mark.slow
 @settings(
     max_examples=runs(100, quick=20), deadline=None
 )  # the first value may wait for the interpreter to warm up
@@ -115,6 +116,7 @@ def test_words_are_short_whatever_the_message_holds():
     assert in_words(ValueError("bad")) == "ValueError('bad')"
 
 
+@pytest.mark.slow
 def test_a_few_lists_that_hold_each_other_many_times_have_an_end():
     value = []
     for _ in range(30):

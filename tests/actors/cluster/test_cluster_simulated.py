@@ -159,6 +159,7 @@ def test_who_joins_one_side_of_a_partition_is_known_to_all_when_it_heals(seed: i
     Simulation(seed).run(scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_busy_member_is_not_suspected_and_suspects_nobody(seed: int) -> None:
     async def scenario(sim: Simulation) -> None:

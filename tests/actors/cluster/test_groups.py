@@ -71,6 +71,7 @@ def received(monkeypatch):
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("strategy", ["random", "pct"])
 def test_views_converge_after_any_faults(strategy):
     explore(scenario, seeds=runs(1_000, quick=8), strategy=strategy)
@@ -191,6 +192,7 @@ async def test_an_invalid_message_changes_nothing(sim):
     assert b.statistics().failures == 0
 
 
+@pytest.mark.slow
 def test_only_changes_cause_traffic(received):
     async def run(sim):
         a, b, c = await cluster_of(sim, "abc")
@@ -247,6 +249,7 @@ def reachable_objects(root, system):
     return sum(not isinstance(each, int | str) for each in seen.values())
 
 
+@pytest.mark.slow
 @simulated
 async def test_memory_is_level_over_many_joins_and_losses(sim):
     a, b, _ = await cluster_of(sim, "abc")

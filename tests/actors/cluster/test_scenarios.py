@@ -18,6 +18,7 @@ def test_it_holds_under_all_seeds(scenario: Scenario) -> None:
     assert not found, f"{len(found)} of {len(SEEDS)}; the first: seed {found[0][0]}: {found[0][1]}"
 
 
+@pytest.mark.slow
 def test_the_load_of_a_member_does_not_grow_with_the_cluster() -> None:
     """SWIM, section 4: constant expected load per member."""
     rates = {}
@@ -43,6 +44,7 @@ def test_the_same_seed_is_the_same_run() -> None:
     assert run() == run()
 
 
+@pytest.mark.slow
 def test_a_large_cluster_finds_and_downs_a_dead_member() -> None:
     cluster = Cluster(seed=1)
     members = cluster.form(60 if SOAK else 20)

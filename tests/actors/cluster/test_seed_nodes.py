@@ -77,6 +77,7 @@ async def test_a_member_finds_a_seed_that_it_has_never_reached() -> None:
             await wait_alive("bc", b, c)
 
 
+@pytest.mark.slow
 @virtual
 async def test_waiting_for_a_seed_logs_nothing_and_keeps_no_links(
     caplog: pytest.LogCaptureFixture,
@@ -150,6 +151,7 @@ async def test_a_seed_that_is_known_by_another_host_name_returns() -> None:
             await wait_alive("ab", a, b)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("run", range(3))
 def test_all_seeds_may_crash_and_restart_after_they_were_declared_down(run: int) -> None:
     seeds = ["sim://a", "sim://b"]

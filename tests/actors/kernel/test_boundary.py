@@ -31,6 +31,7 @@ def owner(node: ast.Attribute) -> str:
     return ast.unparse(node.value).rpartition(".")[2]
 
 
+@pytest.mark.slow
 def test_no_module_outside_of_the_kernel_uses_a_private_field_of_a_cell() -> None:
     # A module gets at a cell by importing from `actors`, or as the `_cell` of an actor.
     users = [

@@ -180,6 +180,7 @@ def test_asks_end_at_once_when_the_event_loop_was_closed_without_a_shutdown() ->
         asyncio.run(ref.ask(Ping()))
 
 
+@pytest.mark.slow
 async def test_asks_that_race_with_the_end_of_their_actor_all_end(system: ActorSystem) -> None:
     def use(ref: Any) -> list[Any]:
         started.wait(30)

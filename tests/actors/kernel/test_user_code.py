@@ -26,6 +26,7 @@ from tests.actors.kit import Heard, Scripted
 KEYS = st.tuples(st.integers(0, 2), st.none() | st.integers(0, 2) | st.builds(Touchy))
 
 
+@pytest.mark.slow
 @given(st.lists(st.none() | KEYS, max_size=30))
 def test_a_priority_queue_returns_each_item_once_whichever_keys_do_not_compare(
     steps: list[Any],

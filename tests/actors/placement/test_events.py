@@ -112,6 +112,7 @@ async def test_an_error_of_the_last_hook_is_published_at_home(scene: Scene) -> N
 # --- the link to the host is lost ---
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_lost_host_costs_only_the_messages_in_flight(scene: Scene) -> None:
     home = await scene.start("a")
@@ -202,6 +203,7 @@ async def test_a_loss_during_the_backoff_is_no_second_failure(scene: Scene) -> N
 # --- the host shuts down ---
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_host_that_shuts_down_hands_back_all_messages(scene: Scene) -> None:
     home = await scene.start("a", supervision=OneForOne(0, backoff=Backoff(30.0)))

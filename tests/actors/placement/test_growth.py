@@ -5,6 +5,8 @@ import cProfile
 import gc
 from collections import Counter
 
+import pytest
+
 from holon_actors import OneForOne, PerNode, Remote
 from holon_actors.testing import Simulation
 from holon_actors.testing._kernel.recording import RunRecorder
@@ -32,6 +34,7 @@ def calls_for(count):
     return sum(entry.callcount for entry in profile.getstats())
 
 
+@pytest.mark.slow
 def test_ten_times_the_children_cost_at_most_twelve_times_the_calls():
     calls_for(2)  # for the imports
     assert calls_for(1_000) <= 12 * calls_for(100)
@@ -53,6 +56,7 @@ def kept_at_home(home):
     return counts
 
 
+@pytest.mark.slow
 def test_hosts_that_join_and_are_lost_leave_nothing_at_home():
     async def scenario(sim):
         scene = Scene(sim)

@@ -221,6 +221,7 @@ def picky(number: int) -> Picky:
     return made
 
 
+@pytest.mark.slow
 @simulated
 async def test_what_cannot_be_encoded_or_decoded_costs_no_other_message(scene: Scene) -> None:
     home = await scene.start("a")
@@ -263,6 +264,7 @@ async def test_the_strategy_of_the_host_does_not_apply_to_its_guests(scene: Scen
     assert [each.ref for each in failures] == [own]
 
 
+@pytest.mark.slow
 @simulated
 async def test_nothing_is_kept_of_lost_hosts(scene: Scene) -> None:
     home = await scene.start()

@@ -239,6 +239,7 @@ async def test_a_host_that_is_lost_and_returns_never_has_twice_the_workers(scene
 # --- joins ---
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("routing", SHARED)
 @simulated
 async def test_a_host_that_joins_takes_its_share_of_the_backlog(scene, routing):
@@ -251,6 +252,7 @@ async def test_a_host_that_joins_takes_its_share_of_the_backlog(scene, routing):
     assert scene.letters == []
 
 
+@pytest.mark.slow
 @simulated
 async def test_by_key_a_join_moves_keys_to_the_new_host_only_and_no_backlog(scene):
     pool = await scene.pool_on("ab", 0.2, routing="consistent-hash", key=lambda n: n % 200)
@@ -322,6 +324,7 @@ async def test_a_broadcast_for_a_worker_that_cannot_start_does_not_hold_up_a_dra
 # --- losses ---
 
 
+@pytest.mark.slow
 @every_routing
 @simulated
 async def test_the_unread_messages_of_a_lost_host_go_to_the_others(scene, routing):
@@ -340,6 +343,7 @@ async def test_the_unread_messages_of_a_lost_host_go_to_the_others(scene, routin
         assert_keys_in_order()
 
 
+@pytest.mark.slow
 @every_routing
 @simulated
 async def test_a_host_that_shuts_down_loses_no_message(scene, routing):
@@ -357,6 +361,7 @@ async def test_a_host_that_shuts_down_loses_no_message(scene, routing):
         assert_keys_in_order()
 
 
+@pytest.mark.slow
 @simulated
 async def test_keys_stay_in_order_when_they_return_from_a_host_that_had_joined(scene):
     pool = await scene.pool_on("a", 1.0, count=1, **BY_KEY)
@@ -571,6 +576,7 @@ async def test_a_bounded_mailbox_limits_the_waiting_pool_and_each_worker(scene):
     assert len(scene.letters) == refused
 
 
+@pytest.mark.slow
 @every_routing
 @simulated
 async def test_send_waits_for_room_while_hosts_come_and_go(scene, routing):
@@ -711,6 +717,7 @@ async def test_an_attached_client_reads_and_steps_a_paused_pool():
         assert await asks == ["a"] * 6
 
 
+@pytest.mark.slow
 async def test_threads_lose_no_message_while_hosts_shut_down():
     HANDLED.clear()
     urls = [f"inproc://{name}" for name in "abc"]

@@ -55,6 +55,7 @@ async def host_process(release: Release, *args: str) -> AsyncIterator[tuple[Any,
         await process.communicate()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dispatcher", ["loop", "thread"])
 async def test_a_move_hands_back_each_message_once(dispatcher: str) -> None:
     async with pair() as (home, host), ActorSystem("next", attach=False, bind="inproc://next"):

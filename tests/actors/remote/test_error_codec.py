@@ -102,6 +102,7 @@ def test_a_class_that_is_not_on_the_list_is_never_created(name: str) -> None:
     assert isinstance(rebuild([name, name, "x", [], {}, ""]), RemoteError)
 
 
+@pytest.mark.slow
 @settings(max_examples=runs(100, quick=20))
 @given(
     st.recursive(

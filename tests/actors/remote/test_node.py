@@ -245,6 +245,7 @@ async def test_messages_of_all_kinds_keep_their_order(pair: Any) -> None:
     assert [message for message, _ in seen] == [*range(count), "last"]
 
 
+@pytest.mark.slow
 @virtual
 async def test_a_link_takes_ten_thousand_messages_and_more_become_dead_letters(
     tmp_path: Any,

@@ -47,6 +47,7 @@ def test_packets_posted_before_the_session_is_up_are_sent_afterwards() -> None:
     assert pipe.b.got == [b"early"]
 
 
+@pytest.mark.slow
 @given(
     seed=st.integers(0, 2**32),
     loss=st.floats(0, 0.35),
@@ -75,6 +76,7 @@ def test_everything_arrives_once_and_in_order(
         assert len(pipe.a.got) == len(pipe.b.got) == count
 
 
+@pytest.mark.slow
 def test_ten_thousand_packets_over_a_bad_network_come_through_quickly() -> None:
     pipe = opened(loss=0.05, twice=0.05, delay_s=0.002)
     began = pipe.now

@@ -8,6 +8,7 @@ from tests.planted.kit import SHRINK_S, mutant
 from tests.support.soak import runs
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("strategy", ["random", "pct"])
 def test_random_trees_across_nodes_follow_the_rules(strategy):
     explore(remote_trees, runs(1_000, quick=2), strategy=strategy, shrink_s=SHRINK_S, **OPTIONS)
@@ -18,6 +19,7 @@ def test_each_kind_of_round_follows_the_rules(kind):
     explore(mutant(remote_trees, rounds=[kind]), runs(200, quick=1), shrink_s=SHRINK_S, **OPTIONS)
 
 
+@pytest.mark.slow
 def test_the_same_seed_gives_the_same_run_across_nodes():
     def fingerprint(seed):
         simulation = Simulation(seed=seed)

@@ -44,6 +44,7 @@ async def started(*members: RaftGroup) -> list[RaftGroup]:
     return list(members)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("commands", [3, 60])  # in the log alone, and with a snapshot before it
 def test_a_survivor_goes_on_alone_with_all_it_has_and_takes_new_members(commands: int) -> None:
     async def scenario(sim: Simulation) -> None:

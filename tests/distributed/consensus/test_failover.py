@@ -49,6 +49,7 @@ async def cost(
         return sim.time() - crashed_at
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("part", range(4 if SOAK else 1))
 def test_a_lost_leader_costs_less_than_two_election_timeouts(part: int) -> None:
     costs = {

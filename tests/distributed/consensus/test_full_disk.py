@@ -56,6 +56,7 @@ def test_a_call_under_way_ends_at_once_if_nobody_else_could_answer_it(whose: str
     Simulation(1).run(scenario)
 
 
+@pytest.mark.slow
 def test_a_call_that_nobody_answers_in_time_names_the_full_disk() -> None:
     async def scenario(sim: Simulation) -> None:
         group = SimGroup(sim)

@@ -273,6 +273,7 @@ def test_a_group_that_nobody_can_reach_is_said_to_be_so() -> None:
     Simulation().run(scenario)
 
 
+@pytest.mark.slow
 @with_group
 async def test_a_client_of_another_group_finds_nobody(sim, group) -> None:
     async with group.client(group="other") as client:
@@ -293,6 +294,7 @@ async def test_a_caller_who_gives_up_takes_nobody_with_him(sim, group) -> None:
             await calls[1]
 
 
+@pytest.mark.slow
 @with_group
 async def test_a_forgotten_client_goes_on_with_a_new_session(sim, group) -> None:
     async with group.client("one") as client:
@@ -512,6 +514,7 @@ async def test_a_member_that_was_away_catches_up_by_a_snapshot(sim, group) -> No
     assert group.groups[away].status().snapshot_index > 0
 
 
+@pytest.mark.slow
 @with_group
 async def test_all_members_at_once_come_back_with_all_that_was_acknowledged(sim, group) -> None:
     async with group.client() as client:
@@ -630,6 +633,7 @@ class Leases(Registers):
         self.applied, self.items, self.now, self.ends = state
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("disturbance", ["none", "leader lost", "all restarted", "long idle"])
 def test_a_lease_lives_as_long_as_it_was_given_and_then_ends(disturbance: str) -> None:
     async def scenario(sim: Simulation) -> None:
@@ -706,6 +710,7 @@ async def test_a_disk_that_fails_stops_its_member_and_nobody_else(sim, group) ->
     assert [e async for e in watch if type(e) is MemberFailed]
 
 
+@pytest.mark.slow
 @with_group
 async def test_a_full_disk_acknowledges_nothing_and_a_restart_recovers(sim, group) -> None:
     name = group.leader
@@ -838,6 +843,7 @@ def test_a_host_has_one_name_and_one_folder() -> None:
     Simulation().run(scenario)
 
 
+@pytest.mark.slow
 def test_many_groups_share_a_host() -> None:
     async def scenario(sim: Simulation) -> None:
         groups: dict[tuple[str, str], RaftGroup] = {}

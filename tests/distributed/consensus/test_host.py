@@ -60,6 +60,7 @@ class ManyGroups:
         )
 
 
+@pytest.mark.slow
 def test_many_groups_share_links_and_syncs(monkeypatch: pytest.MonkeyPatch) -> None:
     syncs: Counter[Device] = Counter()
     begin = Device.begin_sync
@@ -90,6 +91,7 @@ def test_many_groups_share_links_and_syncs(monkeypatch: pytest.MonkeyPatch) -> N
     Simulation(seed=3).run(scenario)
 
 
+@pytest.mark.slow
 def test_the_members_of_a_node_tick_together(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(sim: Simulation) -> None:
         many = ManyGroups(sim)

@@ -125,6 +125,7 @@ def test_a_dead_member_can_be_replaced_at_once_under_its_name() -> None:
     explore(replaced_at_once, seeds=runs(10, quick=1), shrink_s=0.0, check_determinism=SOAK > 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("part", range(2 if SOAK else 1))
 def test_who_has_lost_its_folder_is_found_out_and_nothing_else_is_lost(part: int) -> None:
     seeds = range(part * RUNS, (part + 1) * RUNS)

@@ -213,6 +213,7 @@ async def serves(sim: Simulation, group: SimGroup, history: History) -> None:
     await eventually(lambda: group.alike, within=60.0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("part", range(8 if SOAK else 2))
 def test_a_history_is_linearizable_under_any_mix_of_faults(part: int) -> None:
     seeds = range(part * RUNS, (part + 1) * RUNS)
@@ -221,6 +222,7 @@ def test_a_history_is_linearizable_under_any_mix_of_faults(part: int) -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("part", range(2 if SOAK else 1))
 def test_a_history_is_linearizable_while_disks_hang(part: int) -> None:
     seeds = range(part * RUNS, (part + 1) * RUNS)
@@ -229,6 +231,7 @@ def test_a_history_is_linearizable_while_disks_hang(part: int) -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("part", range(2 if SOAK else 1))
 def test_a_history_is_linearizable_while_members_come_and_go(part: int) -> None:
     seeds = range(part * RUNS, (part + 1) * RUNS)

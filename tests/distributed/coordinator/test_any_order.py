@@ -6,6 +6,7 @@ import random
 from collections import Counter, deque
 from dataclasses import replace
 
+import pytest
 from holon_transports import CodecError
 
 from holon_actors.distributed import SchedulingSettings
@@ -201,6 +202,7 @@ class Cluster:
                     self.runner.assign()
 
 
+@pytest.mark.slow
 def test_all_jobs_end_and_all_workers_are_free_after_messages_in_any_order():
     for seed in range(runs(2_000, quick=120)):
         cluster = Cluster(seed)

@@ -66,6 +66,7 @@ def test_metrics_count_tasks_that_wait_and_those_under_way() -> None:
     run_cluster(scenario, [nap])
 
 
+@pytest.mark.slow
 def test_progress_is_told_until_all_tasks_are_done() -> None:
     async def scenario(_sim: Simulation, coordinator: Coordinator) -> None:
         told: list[Progress] = []

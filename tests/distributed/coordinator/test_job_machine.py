@@ -123,6 +123,7 @@ def finished(count):
     return machine
 
 
+@pytest.mark.slow
 def test_old_finished_jobs_are_no_work_for_the_garbage_collector_and_are_read_as_before(
     monkeypatch,
 ):

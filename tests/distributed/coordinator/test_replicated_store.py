@@ -171,6 +171,7 @@ async def submit_all(client: CoordinatorClient, count: int) -> list[float]:
     return await asyncio.gather(*map(later, range(count)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", ["is stopped", "has a disk error"])
 def test_no_job_fails_with_a_leader_that(end: str) -> None:
     count = 100 if SOAK else 25
@@ -229,6 +230,7 @@ def test_a_leader_whose_actor_fails_finishes_its_jobs_and_stays_in_service(
     Simulation(1).run(scenario)
 
 
+@pytest.mark.slow
 def test_an_end_that_the_group_has_not_stored_is_told_to_nobody() -> None:
     async def scenario(sim: Simulation) -> None:
         coordinators = Coordinators(sim, doze)
@@ -252,6 +254,7 @@ def test_an_end_that_the_group_has_not_stored_is_told_to_nobody() -> None:
     Simulation(1).run(scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lost", ["all", "the followers"])
 def test_nobody_waits_without_end_when_no_coordinator_leads(lost: str) -> None:
     async def scenario(sim: Simulation) -> None:

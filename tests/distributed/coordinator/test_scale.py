@@ -107,6 +107,7 @@ def test_a_task_of_a_large_job_costs_no_more_than_one_of_a_small_job() -> None:
     assert calls_for_a_task(1, MANY, 4) < 1.1 * calls_for_a_task(1, 1_000, 4)
 
 
+@pytest.mark.slow
 def test_a_batch_costs_the_same_with_one_worker_and_with_many() -> None:
     assert calls_for_a_task(MANY // 25, 1, 32) < 1.1 * calls_for_a_task(MANY // 25, 1, 1)
 

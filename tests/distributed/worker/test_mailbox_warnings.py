@@ -14,6 +14,7 @@ from tests.actors.kit import Echo, Heard, turns
 BURST = Unbounded().high_water + 500
 
 
+@pytest.mark.slow
 async def test_the_actors_of_a_worker_and_its_engine_are_not_reported(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

@@ -13,27 +13,33 @@ from tests.support.soak import SOAK, runs
 OPTIONS = {"shrink_s": 30.0 if SOAK else 0.0, "check_determinism": False}
 
 
+@pytest.mark.slow
 def test_random_jobs_keep_their_guarantees_under_random_faults():
     explore(random_jobs, seeds=runs(200, quick=10), **OPTIONS)
 
 
+@pytest.mark.slow
 def test_random_compensations_keep_their_guarantees_when_jobs_are_stopped_and_resumed():
     explore(random_stops, seeds=runs(200, quick=20), **OPTIONS)
 
 
+@pytest.mark.slow
 def test_jobs_with_keys_keep_their_limits_and_their_order_under_random_faults():
     explore(random_queues, seeds=runs(200, quick=6), **OPTIONS)
 
 
+@pytest.mark.slow
 def test_limits_and_order_also_hold_while_quick_jobs_are_claimed_in_batches(monkeypatch):
     monkeypatch.setattr(ClaimRate, "are_quick", lambda self, now, *, free, slots: free > 0)
     explore(random_queues, seeds=runs(100, quick=3), **OPTIONS)
 
 
+@pytest.mark.slow
 def test_no_job_waits_long_behind_the_backlog_of_another_queue():
     explore(turns_of_queues, seeds=runs(100, quick=8), **OPTIONS)
 
 
+@pytest.mark.slow
 def test_a_changed_flow_continues_or_pauses_as_the_check_predicts():
     explore(random_change, seeds=runs(200, quick=10), **OPTIONS)
 

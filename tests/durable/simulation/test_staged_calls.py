@@ -73,10 +73,12 @@ async def random_transactions(sim):
     assert not any(key.startswith(b"vb") for key in sim.store().table.rows)
 
 
+@pytest.mark.slow
 def test_each_call_is_applied_once_and_in_its_order():
     explore(random_transactions, seeds=runs(100, quick=4), shrink_s=0, check_determinism=False)
 
 
+@pytest.mark.slow
 def test_a_store_that_ignores_the_required_rows_is_found(monkeypatch):
     holds = Table._holds
     monkeypatch.setattr(Table, "_holds", lambda table, w: holds(table, w._replace(requires=())))

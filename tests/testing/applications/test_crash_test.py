@@ -83,6 +83,7 @@ def reserved_only_if_done(engine):
     return bool(shop.reserved) == (engine.describe("o-1").info.status == "done")
 
 
+@pytest.mark.slow
 def test_a_reservation_belongs_inside_the_try():
     @flow(durable=True)
     async def outside(item: str) -> None:
@@ -110,6 +111,7 @@ def test_a_reservation_belongs_inside_the_try():
     assert len(points) == 13 + 8 * 2
 
 
+@pytest.mark.slow
 def test_a_random_id_belongs_in_a_step():
     @flow(durable=True)
     async def outside(item: str) -> None:
@@ -124,6 +126,7 @@ def test_a_random_id_belongs_in_a_step():
     run_order(inside, lambda engine: len(shop.charges) <= 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_idempotent", [False, True])
 def test_a_compensation_has_to_be_idempotent(is_idempotent):
     @flow
@@ -145,6 +148,7 @@ def test_a_compensation_has_to_be_idempotent(is_idempotent):
         assert failure.point == "error before charge#1, crash after refund#1"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mutates", [True, False])
 def test_a_step_must_not_change_its_argument(mutates):
     @flow
@@ -230,6 +234,7 @@ def test_a_turn_survives_a_crash_and_a_message_needs_an_id_against_duplicates(ve
     assert failure_of(test).point == "duplicate of Add#1"
 
 
+@pytest.mark.slow
 def test_waits_children_and_retries_have_points_and_a_cancel_reaches_the_top_level_job():
     @flow(durable=True)
     async def ship(item: str) -> None:
@@ -287,6 +292,7 @@ def test_the_exceptions_of_a_scenario_are_ignored_only_if_a_fault_may_change_the
     assert failure.point == "crash after charge#1"
 
 
+@pytest.mark.slow
 def test_keys_output_and_stored_schedules_keep_their_guarantees():
     @flow(key_concurrency=1)
     def deliver(number: int) -> None:

@@ -87,6 +87,7 @@ async def test_events_and_cancellations_wait_until_the_test_runs_the_engine():
         assert flows.now() == START
 
 
+@pytest.mark.slow
 def test_the_clock_drives_backoff_delays_timeouts_rates_and_schedules_to_the_millisecond():
     @flow
     async def flaky() -> None:
@@ -121,6 +122,7 @@ def test_the_clock_drives_backoff_delays_timeouts_rates_and_schedules_to_the_mil
         assert flows.now() == after(days=1, hours=2)
 
 
+@pytest.mark.slow
 def test_advance_runs_all_of_many_jobs_with_one_delay():
     with TestEngine([note], start=START) as engine:
         engine.submit_many(note, ["x"] * 600, delay="1h")
@@ -278,6 +280,7 @@ def test_a_job_that_cannot_finish_names_what_is_missing_and_the_engine_stays_usa
         assert job.result() == "yes"
 
 
+@pytest.mark.slow
 def test_a_job_is_stuck_after_a_thousand_skips():
     @flow(durable=True)
     async def polls() -> None:
@@ -400,6 +403,7 @@ async def test_an_engine_that_was_not_opened_raises_instead_of_waiting_forever()
         await TestEngine([approval]).execute(approval)
 
 
+@pytest.mark.slow
 async def test_it_is_not_idle_whenever_a_step_has_just_finished():
     @flow
     async def pause(iterations: int) -> int:

@@ -212,6 +212,7 @@ packed = st.recursive(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=runs(100, quick=20))
 @given(st.sampled_from([Point, Nothing, Checked, NoSlots]), packed, st.lists(packed, max_size=6))
 def test_whatever_comes_raises_nothing_else(cls: type, class_id: Any, fields: list[Any]) -> None:

@@ -99,6 +99,7 @@ async def test_an_input_is_sent_only_with_control_rights(engine: Engine, page: P
     assert "91827364" not in json.dumps([*sent, await page.failure("halve")])
 
 
+@pytest.mark.slow
 async def test_a_failed_call_keeps_its_input_alive_no_longer(engine: Engine, page: Page) -> None:
     class Large:
         def __repr__(self) -> str:

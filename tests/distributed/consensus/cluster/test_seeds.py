@@ -30,6 +30,7 @@ def run_seeds() -> Iterator[Sweep]:
         yield partial(sweep_on, pool)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("chunk", range(CHUNKS))
 def test_what_raft_promises_holds_at_every_step_of_every_seed(run_seeds: Sweep, chunk: int) -> None:
     size = SEEDS // CHUNKS

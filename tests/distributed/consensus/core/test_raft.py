@@ -319,6 +319,7 @@ class Chaos:
             assert cluster[name].state == cluster[leader].state
 
 
+@pytest.mark.slow
 @settings(deadline=None, max_examples=runs(40, quick=10), suppress_health_check=list(HealthCheck))
 @given(
     st.randoms(use_true_random=True),

@@ -229,6 +229,7 @@ def member_that_joins(sim: Simulation, name: str, disk: str = "") -> RaftGroup:
     )
 
 
+@pytest.mark.slow
 def test_who_has_got_a_snapshot_still_knows_who_had_a_log() -> None:
     """The snapshot may stand for replacements of members, but not of this one."""
 
@@ -295,6 +296,7 @@ def test_who_was_found_out_does_not_try_again_where_nobody_would_know() -> None:
 # --- one group, begun twice ---
 
 
+@pytest.mark.slow
 def test_two_logs_of_the_same_founders_never_mix() -> None:
     """One founder never ran and one has lost its folder, so these two start a new log."""
 
@@ -345,6 +347,7 @@ def test_one_that_was_cut_off_hears_nobody_of_those_that_have_begun_anew() -> No
 # --- a name that comes back ---
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("commands", [1, 60])  # the one behind gets the log, or a snapshot
 def test_who_is_behind_learns_that_a_member_was_replaced_under_its_name(commands: int) -> None:
     async def scenario(sim: Simulation) -> None:
@@ -376,6 +379,7 @@ def test_who_is_behind_learns_that_a_member_was_replaced_under_its_name(commands
         Simulation(seed).run(scenario)
 
 
+@pytest.mark.slow
 def test_who_joins_does_not_help_a_founder_that_has_lost_its_folder_to_begin_anew() -> None:
     """No other founder is still a member, so no member that it knows could report the loss."""
 
@@ -433,6 +437,7 @@ def test_a_leader_that_was_replaced_under_its_name_is_followed_by_who_knew_it_el
         Simulation(seed).run(scenario)
 
 
+@pytest.mark.slow
 def test_a_leader_that_was_frozen_does_not_stop_who_was_replaced_meanwhile() -> None:
     async def scenario(sim: Simulation) -> None:
         members = {name: f"sim://{name}" for name in "abcd"}

@@ -203,6 +203,7 @@ async def ask(sim: Simulation, client: Any, stays: RaftGroup, group: dict[str, R
             await client.read("x", timeout=5.0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("asked_by", ["a member", "a client"])
 def test_no_client_is_answered_by_another_group_whose_member_was_added(asked_by: str) -> None:
     """The client ignores the foreign member even while its own group cannot answer."""
@@ -229,6 +230,7 @@ def test_no_client_is_answered_by_another_group_whose_member_was_added(asked_by:
         Simulation(seed).run(scenario)
 
 
+@pytest.mark.slow
 def test_no_client_is_answered_by_a_voter_that_has_lost_its_disk_and_begun_a_group_alone() -> None:
     async def scenario(sim: Simulation) -> None:
         group = {name: member(sim, name, "abc") for name in "abc"}

@@ -48,6 +48,7 @@ class Turns(Registers):
             asyncio.get_running_loop().call_soon(self.count)
 
 
+@pytest.mark.slow
 def test_a_long_log_is_applied_in_slices_between_other_work() -> None:
     async def scenario(sim: Simulation) -> None:
         group = SimGroup(sim, "a", machine=Turns, settings=one_at_a_time(apply_slice=1))
@@ -101,6 +102,7 @@ class InSteps(Registers):
         self.restoring = False
 
 
+@pytest.mark.slow
 def test_a_snapshot_is_restored_in_steps_between_other_work(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

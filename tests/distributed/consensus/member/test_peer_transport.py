@@ -24,6 +24,7 @@ def member(sim: Simulation, name: str, *, join: bool = False) -> RaftGroup:
     )
 
 
+@pytest.mark.slow
 def test_a_new_member_does_not_wait_for_heartbeats() -> None:
     """Its first message comes with the change that adds it, and is answered after the handshake."""
 
@@ -40,6 +41,7 @@ def test_a_new_member_does_not_wait_for_heartbeats() -> None:
         Simulation(seed).run(scenario)
 
 
+@pytest.mark.slow
 def test_members_speak_the_newest_protocol_that_both_know(monkeypatch: pytest.MonkeyPatch) -> None:
     spoken: dict[str, int] = {}  # by member: the protocol of the last message to it
 

@@ -47,6 +47,7 @@ def test_a_member_with_an_emptied_folder_that_is_to_join_stops_also_while_nobody
     Simulation(3).run(scenario)
 
 
+@pytest.mark.slow
 def test_a_member_that_was_removed_joins_again_whatever_one_says_that_missed_it() -> None:
     async def scenario(sim: Simulation) -> None:
         group = await group_with_c_following(sim)

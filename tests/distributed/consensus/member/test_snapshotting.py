@@ -185,6 +185,7 @@ def test_it_is_compressed_and_unpacked_beside_the_loop(monkeypatch: pytest.Monke
     run(main)
 
 
+@pytest.mark.slow
 def test_one_that_is_being_unpacked_lets_go_of_the_state_before_a_newer_one_has_it() -> None:
     async def main(disk: SimDisk) -> None:
         files = Snapshots(disk, 1)

@@ -43,6 +43,7 @@ def check(store: LogStore, count: int) -> None:
         assert recovered.entries == entries(1, 1 + number % 3, data=b"%d" % number)
 
 
+@pytest.mark.slow
 def test_a_hundred_silent_groups_do_not_keep_the_log():
     async def main(disk):
         store = await with_silent_groups(disk, 100)

@@ -49,6 +49,7 @@ def on_a_group(scenario, names="a", **limits):
     Simulation(1).run(run)
 
 
+@pytest.mark.slow
 def test_a_write_repeats_only_the_watches_of_its_key():
     async def scenario(kv, _, queries):
         watches = [asyncio.ensure_future(anext(kv.watch(f"t/{n}"))) for n in range(200)]
@@ -84,6 +85,7 @@ def test_only_the_waiter_that_gets_a_lock_or_loses_its_lease_is_repeated():
     on_a_group(scenario)
 
 
+@pytest.mark.slow
 def test_a_watch_outlasts_many_writes_a_bulk_expiry_and_a_failover(small_index):
     async def scenario(kv, group, _):
         watch = asyncio.ensure_future(anext(kv.watch("m", after=0)))

@@ -126,6 +126,7 @@ def test_a_watch_misses_nothing_over_a_restart_of_all_members(seed):
     run(scenario, seed)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_lease_lives_also_when_it_comes_from_a_member_that_has_just_started(seed):
     """A restarted member cannot know how much time has passed since the last entry."""
@@ -178,6 +179,7 @@ async def watched(kv, last):
     return values
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_watches_and_locks_hold_under_any_mix_of_faults(seed):
     async def scenario(sim):
