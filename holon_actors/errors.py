@@ -7,7 +7,7 @@ exception. You can catch either.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from holon_actors.util.wire_names import wire_named
 
@@ -40,10 +40,18 @@ class HolonError(Exception):
     Each error can be pickled, with its attributes.
     """
 
+    _symptom: ClassVar[str] = ""  # the section of the manual's troubleshooting page, if it has one
+
     def __reduce__(self) -> tuple[Any, ...]:
         # By default, an exception is rebuilt by calling its class with `args`. That does not fit
         # here: these classes take several arguments, and make one text of them.
         return (_rebuild, (type(self), self.args, self.__dict__))
+
+
+def see_manual(error: type[BaseException]) -> str:
+    """Return a link to troubleshooting, to append to a message for an operator, or ""."""
+    symptom = error._symptom if issubclass(error, HolonError) else ""
+    return f" (see docs/troubleshooting.md#{symptom})" if symptom else ""
 
 
 def builtin_base(cls: type[BaseException]) -> Any:

@@ -82,6 +82,8 @@ class AskTimeout(ActorError, TimeoutError):
     `doing` describes what the actor was doing at the timeout, which helps you find a stuck actor.
     """
 
+    _symptom = "an-ask-times-out"
+
     def __init__(
         self, address: object, message_type: str, timeout_s: float, depth: int, doing: str
     ) -> None:

@@ -16,6 +16,8 @@ class JobPaused(JobError, RuntimeError):
     "not-a-step", "codec", "too-large", "poison", or "child-paused" if it waits for a paused job.
     """
 
+    _symptom = "a-job-is-paused-or-has-failed"
+
     def __init__(self, job_id: str, reason: str, step: str | None, detail: str) -> None:
         super().__init__(f"job {job_id!r} is paused ({reason}): {detail}")
         self.id = job_id
@@ -30,6 +32,8 @@ class StoreUnavailable(serving_errors.StoreUnavailable):
 
     Attributes: `id` (of the job, or None), `store` (its address, without a password) and `reason`.
     """
+
+    _symptom = "the-store-is-unavailable"
 
     def __init__(self, store: str, reason: str, job_id: str | None = None) -> None:
         advice = "" if job_id is None else f"; retry with the id {job_id!r}"
@@ -47,6 +51,8 @@ class PoisonMessage(HolonError, RuntimeError):
 
     Attributes: `type` and `key` (of the entity), and `crashes`.
     """
+
+    _symptom = "messages-become-dead-letters"
 
     def __init__(self, entity_type: str, key: str, kind: str, crashes: int) -> None:
         super().__init__(

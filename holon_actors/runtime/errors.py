@@ -42,6 +42,8 @@ class EngineOverloaded(EngineError):
     slots.
     """
 
+    _symptom = "calls-are-slow-or-get-a-503"
+
     def __init__(self, queue_size: int, retry_after: float, *, by_rate: bool = False) -> None:
         super().__init__(
             f"the queue is full ({queue_size} executions queued); retry after {retry_after:.2g} s"

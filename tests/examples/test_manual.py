@@ -9,6 +9,9 @@ from importlib import import_module
 import pytest
 
 import holon_actors
+from holon_actors.cli.output.reporting import report
+from holon_actors.cli.settings import Settings
+from holon_actors.durable import StoreUnavailable
 from tests.examples import reference
 from tests.examples.pages import PAGES, REPOSITORY, blocks, page_name
 from tests.examples.shell import commands
@@ -145,6 +148,19 @@ def test_each_alert_links_to_a_section_on_troubleshooting():
     linked = re.findall(r"runbook: docs/troubleshooting\.md#(.+)", alerts)
     assert len(linked) == alerts.count("- alert:")
     assert set(linked) <= anchors(REPOSITORY / "docs/troubleshooting.md")
+
+
+def test_errors_link_to_sections_on_troubleshooting():
+    sources = "".join(file.read_text() for file in (REPOSITORY / "holon_actors").rglob("errors.py"))
+    linked = set(re.findall(r'_symptom = "(.+)"', sources))
+    assert len(linked) >= 6
+    assert linked <= anchors(REPOSITORY / "docs/troubleshooting.md")
+
+
+def test_a_command_prints_the_link_of_its_error(capsys):
+    report(StoreUnavailable("jobs.db", "the disk is full"), Settings())
+    printed = capsys.readouterr().err
+    assert printed.endswith("full (see docs/troubleshooting.md#the-store-is-unavailable)\n")
 
 
 def test_the_image_in_the_deployment_files_has_the_version_of_the_package():

@@ -18,7 +18,7 @@ from holon_actors.cli.exits import ExitCode, exit_code_of
 from holon_actors.cli.output.log_formats import log_line
 from holon_actors.cli.output.writing import json_line
 from holon_actors.cli.settings import Settings
-from holon_actors.errors import HolonError
+from holon_actors.errors import HolonError, see_manual
 from holon_actors.util.failed_task import failed_task_of
 from holon_actors.util.secret_errors import without_secrets
 
@@ -45,10 +45,12 @@ def report(error: BaseException, settings: Settings) -> int:
         _write(_as_json(error, message, code))
     else:
         for item in error.failed if isinstance(error, ItemsFailed) else ():
-            cause = ": ".join(filter(None, (item["type"], item["message"])))
-            note(f"item {item['index']} ({item['input']}): {cause}")
+            reason = ": ".join(filter(None, (item["type"], item["message"])))
+            note(f"item {item['index']} ({item['input']}): {reason}")
         is_hidden = not settings.debug and code == ExitCode.FAILED and _remote_traceback(error)
-        _write(f"error: {message}{' (--debug shows the traceback)' if is_hidden else ''}")
+        advice = " (--debug shows the traceback)" if is_hidden else ""
+        cause = error.error if isinstance(error, FlowFailed) else error
+        _write(f"error: {message}{advice}{see_manual(type(cause))}")
         if hint:
             _write(hint)
     return code

@@ -49,6 +49,8 @@ class NoLeader(RaftError, TimeoutError):
     `reason` is the last response from the members that the client tried.
     """
 
+    _symptom = "there-is-no-leader"
+
     def __init__(self, group: str, timeout_s: float, reason: str) -> None:
         super().__init__(
             f"no leader of the Raft group {group} responded within {timeout_s:g} s: {reason}"

@@ -16,7 +16,7 @@ from typing import TypeVar
 from holon_actors.durable.connection.idling import Cancellable
 from holon_actors.durable.errors import StoreUnavailable
 from holon_actors.durable.rows import keys, topics
-from holon_actors.errors import ConfigError
+from holon_actors.errors import ConfigError, see_manual
 from holon_actors.storage.notifications import can_notify
 from holon_actors.storage.shared_table import SharedTable, is_shared
 from holon_actors.storage.store import (
@@ -568,7 +568,8 @@ class StoreConnection:
 
     def _note_failure(self, operation: str, reason: str) -> None:
         if not self._failures:
-            _log.warning("store %s is unavailable, retrying: %s", self.store.name, reason)
+            text = "store %s is unavailable, retrying: %s" + see_manual(StoreUnavailable)
+            _log.warning(text, self.store.name, reason)
             self.failure = reason
         self._failures[operation] = reason
 

@@ -31,7 +31,7 @@ from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.host.receipts import Receipts
 from holon_actors.durable.replay import Call, Pause, Registry, Step, defines_another
 from holon_actors.durable.rows import Event, Head, JobInput, Outcome
-from holon_actors.errors import Rejected
+from holon_actors.errors import Rejected, see_manual
 from holon_actors.flows import Flow
 from holon_actors.runtime import Engine
 from holon_actors.runtime.errors import WrongIsolation
@@ -169,7 +169,8 @@ class Report:
             self.paused[head.flow, head.pause_reason or ""] += 1
             paused = JobPaused(head.id, head.pause_reason or "", head.step, head.error)
             with reported_to_sentry(paused, head.flow, head.id):
-                _log.warning("job %r is paused (%s): %s", head.id, head.pause_reason, head.error)
+                text = "job %r is paused (%s): %s" + see_manual(JobPaused)
+                _log.warning(text, head.id, head.pause_reason, head.error)
         elif head.stopped_at is not None:
             self.finished[head.flow, head.status] += 1
 
