@@ -17,6 +17,7 @@ from holon_actors.cli.commands import consume, coordinator, node, serve, worker
 from holon_actors.cli.commands.node import command as node_command
 from holon_actors.cli.main import cli
 from holon_actors.cli.options.configuration import SECRETS, VARIABLES
+from holon_actors.cli.servers import served_file
 
 DOCS = Path(__file__).parents[2] / "docs"
 FLOWS = "from holon_actors import flow\nadd = flow(max, name='add')\n"
@@ -44,8 +45,8 @@ def values(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
             found.update(more, name=name)
             return nullcontext()
 
-        monkeypatch.setattr(node.mesh, "MeshNode", started)
-        monkeypatch.setattr(node, "serve", serve)
+        monkeypatch.setattr(served_file.mesh, "MeshNode", started)
+        monkeypatch.setattr(served_file, "serve", serve)
         with node_command.make_context("node", list(args)) as ctx:
             node_command.invoke(ctx)
         return found

@@ -71,7 +71,7 @@ def test_schedules_are_listed_in_pages_and_as_text(holon, monkeypatch):
         ("put a --every 1s", "put NAME FLOW"),
         ("put a shop.py:report --every 1s --input customer=x", "customer"),
         ("put a shop.py:report --every 1s", "customer"),
-        ("delete a --every 1s", "--every is only for `holon schedules put`"),
+        ("delete a --every 1s", "--every is an option of `holon schedules put NAME FLOW`"),
         ("delete a", "there is no store"),
         ("remove a", "unknown verb"),
     ],

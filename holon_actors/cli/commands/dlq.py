@@ -17,6 +17,7 @@ from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.configuration import strongest
 from holon_actors.cli.options.durable import store_option
 from holon_actors.cli.options.params import DURATION, debug_option, json_option
+from holon_actors.cli.options.verbs import Verb, parse_verb
 from holon_actors.cli.output.reporting import shortened, visible
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import json_line, terminal_width
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
 
 Letter = dict[str, Any]  # as in the JSON output
 
-VERBS = ("list", "show", "replay", "drop")
+_VERBS = dict.fromkeys(("list", "show", "replay", "drop"), Verb("[ID...]"))
 _DONE = {"replay": "replayed", "drop": "dropped"}
 
 _EPILOG = """
@@ -44,7 +45,7 @@ JSON of `dlq --store`: a list of dead letters with `id`, `time`, `type`, `key`, 
 
 
 @click.command(name="dlq", cls=DetailedCommand, epilog=_EPILOG)
-@click.argument("words", nargs=-1, metavar=f"{'|'.join(VERBS)} [ID]...")
+@click.argument("words", nargs=-1, metavar=f"{'|'.join(_VERBS)} [ID]...")
 @partial(source_options, required=False)
 @store_option
 @click.option("--dlq", metavar="WHERE", help="Dead-letter topic or stream.")
@@ -84,9 +85,7 @@ def command(
     redelivers them to the group, and skips those that were already replayed. With --store, the
     dead letters are those of entities, and `replay` moves them back to their entities.
     """
-    verb, *ids = words or ("list",)
-    if verb not in VERBS:
-        raise click.UsageError(f"expected {', '.join(VERBS[:-1])} or {VERBS[-1]}, not {verb!r}")
+    verb, ids = parse_verb("dlq", _VERBS, words)
     store = _chosen_store(store_address, options)
 
     async def of_broker(ids: Sequence[str], acts: bool) -> list[Letter]:

@@ -13,7 +13,8 @@ from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.configuration import strongest
-from holon_actors.cli.options.durable import KEY_OPTIONS, reject, store_option
+from holon_actors.cli.options.durable import KEY_OPTIONS, store_option
+from holon_actors.cli.options.verbs import Verb, parse_verb
 from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.servers.served_flows import loaded_entities
 
@@ -21,20 +22,18 @@ if TYPE_CHECKING:
     from holon_actors.cli.stored_entities import StoredEntities
 
 
-# The words that follow each verb.
-VERBS = {
-    "list": ("TYPE", "[PREFIX]"),
-    "show": ("TYPE", "KEY"),
-    "history": ("TYPE", "KEY"),
-    "ask": ("TYPE", "KEY", "MESSAGE"),
-    "drop": ("TYPE", "KEY", "[ID...]"),
-    "check": ("FILE",),
-}
-# The options that only some verbs have.
-_OPTIONS = {
-    ("limit", "after"): ("list", "history"),
-    ("message_id", "file", "input_format", "max_input", *KEY_OPTIONS): ("ask",),
-    ("reminders",): ("drop",),
+_VERBS = {
+    "": Verb(),
+    "list": Verb("TYPE [PREFIX]", ("limit", "after")),
+    "show": Verb("TYPE KEY"),
+    "history": Verb("TYPE KEY", ("limit", "after")),
+    "ask": Verb(
+        "TYPE KEY MESSAGE",
+        ("message_id", "file", "input_format", "max_input", *KEY_OPTIONS),
+        hint="quote the MESSAGE if it has spaces",
+    ),
+    "drop": Verb("TYPE KEY [ID...]", ("reminders",)),
+    "check": Verb("FILE"),
 }
 _LISTED = 100
 _ASK_S = 30.0  # longer than a failover
@@ -131,8 +130,7 @@ def command(
     from holon_actors.cli.store_client import client_at  # noqa: PLC0415  # not for --help
     from holon_actors.cli.stored_entities import StoredEntities  # noqa: PLC0415  # as above
 
-    verb, *rest = words or ("",)
-    _check_words(verb, rest)
+    verb, rest = parse_verb("entities", _VERBS, words)
     if store_address is None:
         raise click.UsageError("specify --store")
     act = _action(verb, rest, access, options)
@@ -147,21 +145,6 @@ def command(
         code = run_interruptible(run())
     if code:
         click.get_current_context().exit(code)
-
-
-def _check_words(verb: str, rest: list[str]) -> None:
-    """Raise UsageError unless the arguments and options fit the verb."""
-    if verb not in VERBS and (verb or rest):
-        raise click.UsageError(f"expected one of {', '.join(VERBS)}, followed by its arguments")
-    wanted = VERBS.get(verb, ())
-    is_too_many = len(rest) > len(wanted) and verb != "drop"
-    if is_too_many or len(rest) < sum(not each.startswith("[") for each in wanted):
-        hint = ": quote the MESSAGE" if verb == "ask" and is_too_many else ""
-        raise click.UsageError(f"expected {verb} {' '.join(wanted)}{hint}")
-    for names, verbs in _OPTIONS.items():
-        if verb not in verbs:
-            forms = " and ".join(f"`holon entities {each}`" for each in verbs)
-            reject(names, f"is an option of {forms}")
 
 
 def _action(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -37,6 +37,7 @@ from holon_actors.cli.options.job_filters import (
     only_value,
 )
 from holon_actors.cli.options.params import input_format_option, max_input_option
+from holon_actors.cli.options.verbs import Verb, parse_verb
 from holon_actors.cli.output.job_views import (
     details_text,
     job_rows,
@@ -61,42 +62,39 @@ if TYPE_CHECKING:
 
 
 BAR_S = 0.2
-# The words that follow each verb.
-VERBS = {
-    **dict.fromkeys(("show", "result", "logs", "trace", "cancel", "stream"), ("ID",)),
-    "send": ("ID", "NAME"),
-    **dict.fromkeys(("resume", "fork", "terminate", "delete"), ("ID",)),
-    "count": (),
-    **dict.fromkeys(("suspend", "unsuspend"), ("FLOW",)),
-    "suspended": (),
-    "check": ("FILE",),
-    "export": ("ID", "PATH"),
-    "schedules": (),
-}
-_WORDS = {
-    "ID": "a job ID",
-    "NAME": "the name of an event",
-    "FLOW": "the name of a flow",
-    "FILE": "a file",
-    "PATH": "the file to write",
-}
-_OF_BOTH = ("", "show", "result", "cancel")
-_OF_COORDINATOR = ("logs", "trace")
-_BY_FILTER = ("cancel", "resume", "delete")  # instead of an ID
-_FILTERED = ("", "count", *_BY_FILTER)
-# The verbs with which scripts for 0.2.0 may repeat an option. The last one counts.
-_REPEATABLE = {"status": ("", "resume"), "flow": ("", "resume"), "job_key": ("send",)}
-# The options that only some verbs have; "" is the list.
-_OPTIONS = {
-    ("limit",): ("",),
-    ("status", "flow", "tag", "since", "until"): _FILTERED,
-    ("job_key",): (*_FILTERED, "send"),
-    ("dry_run",): _BY_FILTER,
-    ("after",): ("stream",),
-    ("follow",): ("logs",),
-    ("force",): ("resume", "fork"),
-    ("before", "new_id"): ("fork",),
-    ("source", "input_format", "max_input"): ("send",),
+
+
+@dataclass(frozen=True)
+class _JobVerb(Verb):
+    of: tuple[str, ...] = ("store",)  # whose jobs it works on
+    repeatable: tuple[str, ...] = ()  # scripts for 0.2.0 repeat these options; the last one counts
+
+
+_BOTH = ("store", "coordinator")
+_SELECTION = (*FILTERS, "dry_run")  # instead of an ID
+_FLOW_HINT = "FLOW is the name of a flow"
+_VERBS = {
+    "": _JobVerb("", ("limit", *FILTERS), of=_BOTH, repeatable=("status", "flow")),
+    "show": _JobVerb("ID", of=_BOTH),
+    "result": _JobVerb("ID", of=_BOTH),
+    "logs": _JobVerb("ID", ("follow",), of=("coordinator",)),
+    "trace": _JobVerb("ID", of=("coordinator",)),
+    "cancel": _JobVerb("[ID...]", _SELECTION, of=_BOTH),
+    "stream": _JobVerb("ID", ("after",)),
+    "send": _JobVerb(
+        "ID NAME", ("job_key", "source", "input_format", "max_input"), repeatable=("job_key",)
+    ),
+    "resume": _JobVerb("[ID...]", (*_SELECTION, "force"), repeatable=("status", "flow")),
+    "fork": _JobVerb("ID", ("force", "before", "new_id")),
+    "terminate": _JobVerb("ID"),
+    "delete": _JobVerb("[ID...]", _SELECTION),
+    "count": _JobVerb("", FILTERS),
+    "suspend": _JobVerb("FLOW", hint=_FLOW_HINT),
+    "unsuspend": _JobVerb("FLOW", hint=_FLOW_HINT),
+    "suspended": _JobVerb(),
+    "check": _JobVerb("FILE"),
+    "export": _JobVerb("ID PATH", hint="PATH is the file to write"),
+    "schedules": _JobVerb(),
 }
 
 _EPILOG = """
@@ -261,9 +259,9 @@ def command(
     With a store, cancel, resume and delete also take filters instead of an ID, and then apply to
     all jobs that match all filters.
     """
-    verb, *rest = words or ("",)
+    verb, rest = parse_verb("jobs", _VERBS, words)
     for name in FILTERS:
-        takes_last = verb in _REPEATABLE.get(name, ())
+        takes_last = name in _VERBS[verb].repeatable
         options[name] = only_value(name, options[name], takes_last=takes_last)
     store = store_or_coordinator(store_address, where)
     _check_words(verb, rest, options, has_store=store is not None)
@@ -279,38 +277,27 @@ def command(
 
 def _check_words(verb: str, rest: list[str], options: dict[str, Any], *, has_store: bool) -> None:
     """Raise UsageError unless the arguments and options are valid for the verb."""
-    if verb not in VERBS and (verb or rest):
-        raise click.UsageError(f"expected one of {', '.join(VERBS)}, followed by its arguments")
-    if has_store and verb in _OF_COORDINATOR:
+    if has_store and "store" not in _VERBS[verb].of:
         raise click.UsageError(f"`holon jobs {verb}` is for a coordinator: use `holon jobs show`")
-    if not has_store and verb not in (*_OF_BOTH, *_OF_COORDINATOR):
+    if not has_store and "coordinator" not in _VERBS[verb].of:
         raise click.UsageError(f"`holon jobs {verb}` {NEEDS_STORE}")
-    for names, verbs in _OPTIONS.items():
-        if verb not in verbs:
-            reject(names, f"is an option of {_forms_of(verbs)}")
     if not has_store:
         filters = [name for name in FILTERS if verb or name not in ("status", "flow")]
         reject([*filters, "dry_run"], NEEDS_STORE)
-    if has_store and verb in _BY_FILTER:
-        _check_selection(verb, rest, options)
-    elif verb and (len(rest) != len(VERBS[verb]) or (verb == "suspend" and not rest[0])):
-        wanted = " and ".join(_WORDS[each] for each in VERBS[verb]) or "nothing"
-        raise click.UsageError(f"expected {verb}, followed by {wanted}")
+    if "dry_run" in _VERBS[verb].options:
+        _check_selection(verb, rest, options, has_store=has_store)
+    if verb == "suspend" and not rest[0]:
+        raise click.UsageError(f"expected suspend FLOW: {_FLOW_HINT}")
     if verb == "fork" and options["before"] is None:
         raise click.UsageError("`holon jobs fork ID` needs --before STEP")
 
 
-def _forms_of(verbs: tuple[str, ...]) -> str:
-    first, *others = verbs
-    words = (first, *(() if others else VERBS.get(first, ())))
-    forms = [f"`{' '.join(('holon jobs', *words)).strip()}`", *(f"`{each}`" for each in others)]
-    return " and ".join(filter(None, (", ".join(forms[:-1]), forms[-1])))
-
-
-def _check_selection(verb: str, rest: list[str], options: dict[str, Any]) -> None:
+def _check_selection(
+    verb: str, rest: list[str], options: dict[str, Any], *, has_store: bool
+) -> None:
     has_filter = any(options[name] is not None for name in FILTERS)
     if len(rest) != (0 if has_filter else 1):
-        either = f"either a job ID or filters ({FILTER_FLAGS})"
+        either = f"either a job ID or filters ({FILTER_FLAGS})" if has_store else "a job ID"
         both = ", but not both" if has_filter else ""
         raise click.UsageError(f"expected {verb}, followed by {either}{both}")
     if verb == "resume" and options["status"] not in (None, "paused", "failed"):

@@ -10,7 +10,7 @@ from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.input.run_input import input_of, untyped_input_of
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options.command_group import DetailedCommand
-from holon_actors.cli.options.durable import reject, store_option
+from holon_actors.cli.options.durable import store_option
 from holon_actors.cli.options.params import (
     DURATION,
     debug_option,
@@ -19,6 +19,7 @@ from holon_actors.cli.options.params import (
     json_option,
     max_input_option,
 )
+from holon_actors.cli.options.verbs import Verb, parse_verb
 from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.servers.served_flows import flow_to_call
 from holon_actors.flows.inputs import NamedInput
@@ -28,12 +29,11 @@ if TYPE_CHECKING:
     from holon_actors.durable import Schedule
 
 
-# The words that follow each verb.
-_VERBS = {"list": ("[PREFIX]",), "put": ("NAME", "FLOW"), "delete": ("NAME",)}
 _OF_SCHEDULE = ("cron", "every", "tz", "catchup", "overlap", "key", "tags")
-_OPTIONS = {
-    "list": ("limit", "after"),
-    "put": (*_OF_SCHEDULE, "deadline", "sources", "input_format", "max_input"),
+_VERBS = {
+    "list": Verb("[PREFIX]", ("limit", "after")),
+    "put": Verb("NAME FLOW", (*_OF_SCHEDULE, "deadline", "sources", "input_format", "max_input")),
+    "delete": Verb("NAME"),
 }
 
 _EPILOG = """
@@ -88,25 +88,13 @@ def command(words: tuple[str, ...], store_address: str | None, **options: Any) -
                     Without --input, each job gets its scheduled time.
     delete NAME     Delete a stored schedule. Exits with 3 if there is none.
     """
-    verb, *rest = words or ("list",)
-    _check_words(verb, rest)
+    verb, rest = parse_verb("schedules", _VERBS, words)
     if store_address is None:
         raise click.UsageError("specify --store")
     schedule = _schedule_of(rest[0], rest[1], options) if verb == "put" else None
     with readable_logs():
         code = run_interruptible(_run(store_address, verb, "".join(rest[:1]), schedule, options))
     click.get_current_context().exit(code)
-
-
-def _check_words(verb: str, rest: list[str]) -> None:
-    if verb not in _VERBS:
-        raise click.UsageError(f"unknown verb {verb!r}: expected one of {', '.join(_VERBS)}")
-    wanted = _VERBS[verb]
-    if not sum(word[0] != "[" for word in wanted) <= len(rest) <= len(wanted):
-        raise click.UsageError(f"expected `holon schedules {verb} {' '.join(wanted)}`")
-    for other, names in _OPTIONS.items():
-        if other != verb:
-            reject(names, f"is only for `holon schedules {other}`")
 
 
 def _schedule_of(name: str, target: str, options: dict[str, Any]) -> Schedule:

@@ -10,6 +10,7 @@ import click
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import DURATION, debug_option, json_option
+from holon_actors.cli.options.verbs import Verb, parse_verb
 from holon_actors.cli.output.progress import progress_bar
 from holon_actors.cli.output.reporting import visible
 from holon_actors.cli.output.writing import json_line
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
     from holon_actors.storage.copy_support import CopyableStore
 
 
+_VERBS = {"copy": Verb("SOURCE TARGET"), "schema": Verb()}
 _HOW_TO_CONTINUE = (
     "The target is an incomplete copy, which Holon does not open: run this command again with"
     " --restart"
@@ -56,19 +58,18 @@ def command(
     `holon store schema` prints the SQL that creates a store in PostgreSQL, or adds what one lacks.
     It needs no server. Without --schema, the SQL follows the search path.
     """
-    if words == ("schema",):
+    verb, rest = parse_verb("store", _VERBS, words)
+    if verb == "schema":
         from holon_actors.storage.postgres_script import creation_script  # noqa: PLC0415  # slow
 
         sql = creation_script(schema)
         click.echo(json_line({"sql": sql}) if as_json else sql.rstrip())
         return
-    if len(words) != 3 or words[0] != "copy":  # they are not repeated, as one may have a password
-        raise click.UsageError("expected `holon store copy SOURCE TARGET` or `holon store schema`")
     if schema is not None:
         raise click.UsageError("--schema is for `holon store schema`: add ?schema=NAME to the URL")
     with ExitStack() as stack:
-        source = stack.enter_context(closing(_store_at(words[1], "SOURCE")))
-        target = stack.enter_context(closing(_store_at(words[2], "TARGET")))
+        source = stack.enter_context(closing(_store_at(rest[0], "SOURCE")))
+        target = stack.enter_context(closing(_store_at(rest[1], "TARGET")))
         report = _copy(source, target, timeout, restart=restart)
     text = (
         f"copied and verified {report.rows:,} rows ({report.bytes / 1e6:,.1f} MB)"

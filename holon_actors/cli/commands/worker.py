@@ -12,7 +12,6 @@ import click
 from click.core import ParameterSource
 
 from holon_actors.actors import ActorSystem
-from holon_actors.cli.commands.node import refusals_of_node
 from holon_actors.cli.input.loading import autouse_resources
 from holon_actors.cli.options.cluster import (
     addresses_of,
@@ -37,6 +36,7 @@ from holon_actors.cli.options.processes import (
     watchdog_s_of,
 )
 from holon_actors.cli.options.workers import uvloop_option, worker_options
+from holon_actors.cli.servers.served_file import refusals_of_node
 from holon_actors.cli.servers.served_flows import (
     flows_of_worker,
     warn_without_store,

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, fields
+from pathlib import PurePath
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from holon_actors.cli.options.configuration import option
+from holon_actors.cli.options.configuration import option, strongest
 from holon_actors.cli.options.idempotency_store import store_option
 from holon_actors.cli.options.params import DURATION
 
@@ -109,6 +111,51 @@ def node_options(function: F) -> F:
     for add in reversed(options):
         function = add(function)
     return function
+
+
+@dataclass(frozen=True, kw_only=True)
+class NodeOptions:
+    """The values of `node_options`, and the port. Only `holon node` has seeds and labels."""
+
+    name: str
+    instance: str | None
+    port: int | None
+    bind: str | None
+    advertise: str | None
+    key: str | None
+    authorized: str | None
+    insecure: bool
+    heartbeat: float
+    discovery: str | None
+    discovery_token_file: str | None
+    discovery_ca: str | None
+    discovery_cert: str | None
+    discovery_key: str | None
+    max_concurrency: int
+    drain_delay: float
+    store_members: dict[str, str] | str | None
+    seeds: tuple[str, ...] = ()
+    labels: tuple[str, ...] = ()
+
+    @classmethod
+    def of(cls, target: str, options: Mapping[str, Any]) -> NodeOptions:
+        """Pick the values out of all options of a command that serves the file of `target`."""
+        values = {each.name: options[each.name] for each in fields(cls) if each.name in options}
+        values["name"] = values["name"] or PurePath(target.partition(":")[0]).stem
+        values["drain_delay"] = values["drain_delay"] or 0.0
+        where = strongest(click.get_current_context(), "port", "bind")
+        values["port" if "bind" in where else "bind"] = None
+        return cls(**values)
+
+    @property
+    def has_mesh(self) -> bool:
+        """True if there is a port or an endpoint for a mesh node."""
+        return self.port is not None or self.bind is not None
+
+    @property
+    def is_protected(self) -> bool:
+        """True if other machines may be dialled."""
+        return bool(self.key or self.insecure)
 
 
 def curve_of(key: str | None, authorized: str | None) -> Curve | None:

@@ -226,12 +226,6 @@ class ServingOptions:
         values = {name: options[name] for name in SERVING}
         return cls(**values, dashboard=options.get("dashboard"))
 
-    @classmethod
-    def taken_from(cls, options: dict[str, Any]) -> ServingOptions:
-        """Remove the values from all options of a command."""
-        values = {name: options.pop(name) for name in SERVING}
-        return cls(**values, dashboard=options.pop("dashboard", None))
-
 
 _NO_OPTIONS = ("service", "captures_info", "dashboard")
 SERVING = tuple(field.name for field in fields(ServingOptions) if field.name not in _NO_OPTIONS)

@@ -1,0 +1,48 @@
+"""The verbs of commands such as `holon jobs VERB ARGUMENTS`, and the check of their words."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+import click
+
+from holon_actors.cli.options.durable import reject
+
+
+@dataclass(frozen=True)
+class Verb:
+    """What may follow a verb."""
+
+    words: str = ""  # as in the help, such as "TYPE [PREFIX]" or "[ID...]"
+    options: tuple[str, ...] = ()  # those that not every verb of the command has
+    hint: str = ""  # for the error about a wrong number of words
+
+
+def parse_verb(
+    command: str, verbs: Mapping[str, Verb], words: Sequence[str]
+) -> tuple[str, list[str]]:
+    """Return the verb, by default the first of `verbs`, and the words after it. Raises UsageError
+    for words or options that it does not take. No error repeats a word, as one may have a password.
+    """
+    name, *rest = words or (next(iter(verbs)),)
+    if name not in verbs or (rest and not name):
+        raise click.UsageError(f"unknown verb: expected one of {', '.join(filter(None, verbs))}")
+    verb = verbs[name]
+    for option in (each for other in verbs.values() for each in other.options):
+        if option not in verb.options:
+            reject([option], f"is an option of {_verbs_with(option, command, verbs)}")
+    wanted = verb.words.split()
+    is_too_many = len(rest) > len(wanted) and "..." not in verb.words
+    if is_too_many or len(rest) < sum(not each.startswith("[") for each in wanted):
+        hint = f": {verb.hint}" if verb.hint else ""
+        raise click.UsageError(f"expected {name} {verb.words or 'without arguments'}{hint}")
+    return name, rest
+
+
+def _verbs_with(option: str, command: str, verbs: Mapping[str, Verb]) -> str:
+    names = (name for name, verb in verbs.items() if option in verb.options)
+    first, *others = sorted(names, key=lambda name: bool(verbs[name].words))
+    usage = f"holon {command} {first} {'' if others else verbs[first].words}".strip()
+    *leading, last = (f"`{each}`" for each in (usage, *others))
+    return f"{', '.join(leading)} and {last}" if leading else last

@@ -1,0 +1,249 @@
+"""Serves the flows of a file in this process, for `holon node` and `holon serve`."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, nullcontext
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from holon_actors import mesh
+from holon_actors.actors import ActorSystem, InvalidAddress
+from holon_actors.cli.input.loading import autouse_resources
+from holon_actors.cli.options.cluster import naming_key_options
+from holon_actors.cli.options.durable import StoreSettings
+from holon_actors.cli.options.idempotency_store import store_of
+from holon_actors.cli.options.mesh import NodeOptions, curve_of, discovery_of
+from holon_actors.cli.servers.actor_host import ActorHost, in_cluster
+from holon_actors.cli.servers.served_flows import (
+    flows_and_actors,
+    flows_and_authenticator,
+    warn_without_store,
+)
+from holon_actors.cli.servers.serving import Announcement, ServingOptions, serve
+from holon_actors.cli.servers.socket_file import socket_endpoint
+from holon_actors.flows import Flow
+from holon_actors.runtime import Engine
+from holon_actors.serving import IdempotencyStore
+
+if TYPE_CHECKING:
+    from holon_actors.cli.options.protocols import ProtocolOptions
+    from holon_actors.cli.servers.served_process import ServedProcess
+    from holon_actors.cli.servers.server_group import ServerGroup
+    from holon_actors.durable import DurableEngine
+
+
+def serve_file(
+    target: str,
+    options: NodeOptions,
+    serving: ServingOptions,
+    settings: StoreSettings | None,
+    protocols: ProtocolOptions | None = None,
+    process: ServedProcess | None = None,
+    *,
+    uvloop: bool = False,
+) -> None:
+    """Serve until a signal comes. Without `protocols`, that is a mesh node, which also hosts the
+    actors of the file. `process` is given in a supervised process.
+    """
+    has_store = settings is not None
+    actors: list[str] = []
+    authenticate = None
+    if protocols is None:
+        flows, actors = flows_and_actors(target, has_store=has_store)
+    else:
+        flows, authenticate = flows_and_authenticator(
+            target, protocols.authenticate, has_store=has_store
+        )
+    file = _ServedFile(target, options, flows, _durable_engine(target, flows, settings))
+    serving = replace(serving, service=options.name)
+    with refusals_of_node():
+        if protocols is None:
+            serve(file.host, serving, partial(file.describe_host, actors), uvloop=uvloop)
+            return
+        make = partial(file.group, protocols, authenticate, process, serving.drain_timeout)
+        if process is None:
+            serve(make, serving, file.describe_group, uvloop=uvloop)
+        else:  # the supervising process has the health checks, and prints the addresses
+            serve(make, replace(serving, health=None), None, uvloop=uvloop)
+
+
+def _durable_engine(
+    target: str, flows: list[Flow[Any, Any]], settings: StoreSettings | None
+) -> DurableEngine | None:
+    """Return the engine for the jobs, schedules and entities of a file, or None without a store."""
+    if settings is None:
+        warn_without_store(target)
+        return None
+    from holon_actors.cli.servers.durable_file import DurableFile  # noqa: PLC0415  # only then
+
+    return DurableFile.of(target, flows).engine(**settings)
+
+
+@dataclass(frozen=True)
+class _ServedFile:
+    """A loaded file, which makes and describes its servers."""
+
+    target: str
+    options: NodeOptions
+    flows: list[Flow[Any, Any]]
+    durable: DurableEngine | None
+
+    @property
+    def names(self) -> list[str]:
+        return sorted({flow.meta.name for flow in self.flows})
+
+    @property
+    def entities(self) -> list[str]:
+        return [] if self.durable is None else sorted(self.durable._entities.types)
+
+    @asynccontextmanager
+    async def host(self) -> AsyncIterator[ActorHost]:
+        seeds = self.options.seeds
+        async with (
+            self._engine_and_store() as (engine, store),
+            self._node(engine, store) as node,
+            in_cluster(node.system, seeds) if seeds else nullcontext(),
+        ):
+            yield ActorHost(node)
+
+    @asynccontextmanager
+    async def group(
+        self,
+        protocols: ProtocolOptions,
+        authenticate: Callable[..., Any] | None,
+        process: ServedProcess | None,
+        drain_s: float,
+    ) -> AsyncIterator[ServerGroup]:
+        from holon_actors.cli.servers.served_process import SupervisedGroup  # noqa: PLC0415
+        from holon_actors.cli.servers.server_group import ServerGroup  # noqa: PLC0415  # not for --help
+
+        async with self._engine_and_store() as (engine, store):
+            found = protocols.servers(
+                process,
+                self.options.name,
+                flows=self.flows,
+                engine=engine,
+                idempotency_store=store if store is not None or process is None else process.store,
+                authenticate=authenticate,
+                store=self.durable,
+                drain_delay=self.options.drain_delay,
+            )
+            if self.options.has_mesh:
+                found["mesh"] = self._node(engine, store)
+            group = ServerGroup(engine, found)
+            if process is not None:
+                group = SupervisedGroup(engine, found, process, self.names, drain_s, self.entities)
+            async with group:
+                yield group
+
+    def describe_host(self, actors: list[str], host: ActorHost) -> Announcement:
+        node = host.node
+        fields = {"node": node.describe()["node"], "instance": node.instance}
+        lists = {"entities": self.entities, "actors": actors, "labels": sorted(node.system.labels)}
+        hosted = {kind: each for kind, each in lists.items() if each}
+        also = "".join(f"; {kind}: {', '.join(each)}" for kind, each in hosted.items())
+        served = ", ".join(self.names) or "no flows"
+        return Announcement(
+            f"{self.options.name} serves {served} at {node.endpoint}{also}",
+            {**fields, "address": node.endpoint, "flows": self.names, **hosted},
+        )
+
+    def describe_group(self, group: ServerGroup) -> Announcement:
+        name, instance = self.options.name, group.instance or self.options.instance
+        return announcement_of(group.addresses, self.names, self.entities, name, instance)
+
+    @asynccontextmanager
+    async def _engine_and_store(self) -> AsyncIterator[tuple[Engine, IdempotencyStore | None]]:
+        """Yield the engine of all servers, and the connection to `--idempotency-store`."""
+        options = self.options
+        security = curve_of(options.key, options.authorized)
+        async with (
+            self._system_of_entities() as system,
+            store_of(
+                options.store_members, options.name, security, insecure=options.insecure
+            ) as store,
+        ):
+            slots, resources = options.max_concurrency, autouse_resources(self.target)
+            engine = Engine(
+                max_concurrency=slots, queue_size=slots, system=system, resources=resources
+            )
+            yield engine, store
+
+    def _system_of_entities(self) -> AbstractAsyncContextManager[ActorSystem | None]:
+        """Give an engine without a mesh node a system, if it hosts entities or may ask them."""
+        options, durable = self.options, self.durable
+        if durable is None or options.has_mesh or not (self.entities or options.is_protected):
+            return nullcontext()
+        durable._given_system = ActorSystem(
+            options.name if options.key else "server",
+            bind=socket_endpoint() if self.entities else None,
+            security=curve_of(options.key, options.authorized),
+            insecure=options.insecure,
+            heartbeat=options.heartbeat,
+        )
+        return durable._given_system
+
+    def _node(self, engine: Engine, store: IdempotencyStore | None) -> mesh.MeshNode:
+        options = self.options
+        node = mesh.MeshNode(
+            options.name,
+            port=options.port,
+            bind=options.bind,
+            instance=options.instance,
+            flows=self.flows,
+            engine=engine,
+            discovery=discovery_of(
+                options.discovery,
+                token_file=options.discovery_token_file,
+                ca=options.discovery_ca,
+                cert=options.discovery_cert,
+                key=options.discovery_key,
+            ),
+            drain_delay=options.drain_delay,
+            advertise=options.advertise,
+            security=curve_of(options.key, options.authorized),
+            insecure=options.insecure,
+            heartbeat=options.heartbeat,
+            idempotency_store=store,
+            store=self.durable,
+        )
+        if options.labels:
+            node.system.labels = frozenset(options.labels)
+        if self.durable is not None and (self.entities or options.is_protected):
+            self.durable._given_system = node.system
+        return node
+
+
+def announcement_of(
+    addresses: dict[str, str],
+    flows: list[str],
+    entities: list[str],
+    service: str,
+    instance: str | None,
+) -> Announcement:
+    """Return what a server prints that has these addresses, by protocol."""
+    lines = [f"  {protocol} at {address}" for protocol, address in addresses.items()]
+    address = addresses.get("mesh") or next(iter(addresses.values()))
+    instance = instance or f"{socket.gethostname()}-{address.rpartition(':')[2]}"
+    fields = {"node": service, "instance": instance, "address": address, **addresses}
+    hosted = {"entities": entities} if entities else {}
+    lines += [f"  entities {', '.join(entities)}"] if entities else []
+    return Announcement(
+        "\n".join([f"serving {', '.join(flows) or 'no flows'}", *lines]),
+        fields | {"flows": flows} | hosted,
+    )
+
+
+@contextmanager
+def refusals_of_node() -> Iterator[None]:
+    """Turn what a node refuses into errors that name the options."""
+    try:
+        with naming_key_options():
+            yield
+    except InvalidAddress as error:  # of --name
+        raise click.UsageError(str(error)) from error
