@@ -262,6 +262,11 @@ def test_private_functions_of_asyncio_are_imported_from_one_module() -> None:
     assert found == ["holon_actors/util/asyncio_private.py"]
 
 
+def test_notes_are_added_with_the_function_that_works_on_frozen_errors() -> None:
+    bare = re.compile(r"\.add_note\(")
+    assert [str(path.relative_to(ROOT)) for path in SOURCES if bare.search(path.read_text())] == []
+
+
 # Besides `flows/`, which binds inputs, and `runtime/outcomes.py`, which classifies outcomes.
 KNOW_INPUT_ERRORS = {
     # They bind an input themselves.

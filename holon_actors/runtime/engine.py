@@ -36,7 +36,7 @@ from holon_actors.runtime import preparation
 from holon_actors.runtime.call_log import CallLog
 from holon_actors.runtime.engine_actors import EngineSupervisor
 from holon_actors.runtime.engine_state import EngineState
-from holon_actors.runtime.errors import EngineClosed, WrongIsolation, WrongThread, annotate
+from holon_actors.runtime.errors import EngineClosed, WrongIsolation, WrongThread
 from holon_actors.runtime.execution import Execution, PriorityLevel
 from holon_actors.runtime.flow_spans import offer_for_tracing
 from holon_actors.runtime.flow_watch import FlowWatch
@@ -64,6 +64,7 @@ from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.deprecation import deprecated
 from holon_actors.util.forks import new_rng
 from holon_actors.util.loop_clock import precise_clock
+from holon_actors.util.user_errors import add_note
 
 __all__ = ["Engine", "PriorityLevel"]
 
@@ -324,7 +325,7 @@ class Engine:
             except ResourceError as unclosed:
                 if error is None:
                     raise
-                annotate(error, f"also: {unclosed}")
+                add_note(error, f"also: {unclosed}")
 
     async def start(self) -> None:
         """Open the engine's resources and start the actors. Raises `ResourceError`, and
@@ -476,7 +477,7 @@ class Engine:
             await self.system.shutdown()
         self._state = "closed"
         for other in errors[1:]:
-            annotate(errors[0], f"also: {other}")
+            add_note(errors[0], f"also: {other}")
         if errors:
             raise errors[0]
         return self.stats()

@@ -16,7 +16,6 @@ import signal as _signal
 from typing import Any
 
 from holon_actors.errors import HolonError
-from holon_actors.util.user_errors import add_note
 from holon_actors.util.wire_names import wire_named
 
 
@@ -225,9 +224,6 @@ class RemoteFlowError(EngineError, RuntimeError):
         self.type_name = type_name
         self.message = message
         self.traceback = traceback
-
-
-annotate = add_note
 
 
 def signal_name(exit_code: int | None) -> str | None:

@@ -53,7 +53,6 @@ from holon_actors.runtime.errors import (
     UnpicklableInput,
     UnpicklableResult,
     WorkerCrashed,
-    annotate,
 )
 from holon_actors.runtime.execution import Execution, Outcome
 from holon_actors.runtime.node_timings import NodeTimings
@@ -61,6 +60,7 @@ from holon_actors.runtime.process_hop import ProcessHop, Stage
 from holon_actors.runtime.process_pool import FlowCodes
 from holon_actors.runtime.worker_process import WorkerDied, WorkerProcess
 from holon_actors.util.libraries import has_django
+from holon_actors.util.user_errors import add_note
 
 if TYPE_CHECKING:
     from holon_actors.flows.resources import Resource
@@ -389,7 +389,7 @@ class WorkerSlot:
             case "error":
                 error = _rebuilt(flow, worker.pid, reply)
                 if reply.type_name.endswith("PicklingError") and "__main__" in reply.message:
-                    annotate(error, ADVICE)
+                    add_note(error, ADVICE)
                 return False, error
             case "memory":
                 assert request.memory_bytes is not None
@@ -476,8 +476,8 @@ def _rebuilt(flow: str, pid: int, reply: WorkerReply) -> BaseException:
         try:
             return unpack_error(reply.value)
         except Exception as broken:  # noqa: BLE001  # as above; the description is used instead
-            annotate(error, f"the error cannot be deserialized: {type(broken).__name__}: {broken}")
-    annotate(error, f"in worker process {pid}:\n{reply.traceback.rstrip()}")
+            add_note(error, f"the error cannot be deserialized: {type(broken).__name__}: {broken}")
+    add_note(error, f"in worker process {pid}:\n{reply.traceback.rstrip()}")
     return error
 
 

@@ -24,7 +24,7 @@ from holon_actors.flows.resources import Resource
 from holon_actors.flows.retrying import asked_backoff
 from holon_actors.flows.running import earlier_attempts
 from holon_actors.runtime.call_log import CallLog
-from holon_actors.runtime.errors import ExecutionTimeout, WorkerCrashed, annotate
+from holon_actors.runtime.errors import ExecutionTimeout, WorkerCrashed
 from holon_actors.runtime.execution import Execution, OutsideWait, Status
 from holon_actors.runtime.hop_threads import current_scope
 from holon_actors.runtime.nesting import current_execution, held_permits
@@ -35,6 +35,7 @@ from holon_actors.runtime.stats import Counters
 from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.libraries import has_django, has_sentry
 from holon_actors.util.retry_log import RetryLog, cause_of, retry_text
+from holon_actors.util.user_errors import add_note
 
 T = TypeVar("T")
 
@@ -285,10 +286,10 @@ class Workload:
         else:
             delay_s = asked.seconds_from(unix_time())
         if execution.deadline is not None and now + delay_s >= execution.deadline:
-            annotate(error, "not retried: the deadline would pass before the next attempt")
+            add_note(error, "not retried: the deadline would pass before the next attempt")
             return False
         if self._ledger is not None and not self._ledger.take(now):
-            annotate(error, "not retried: the engine's retry budget is exhausted")
+            add_note(error, "not retried: the engine's retry budget is exhausted")
             return False
         self.counters.retries += 1
         self._log_retry(execution, error, recovery.max_retries + 1, delay_s)

@@ -33,6 +33,7 @@ from holon_actors.runtime.outcomes import (
     is_stop_request,
     outcome_of_error,
 )
+from holon_actors.util.user_errors import add_note
 from holon_actors.util.wire_names import wire_named
 
 Apply = Callable[[Any], Any]
@@ -57,7 +58,7 @@ def _described(error: BaseException) -> BaseException:
     text = "".join(traceback.format_exception(error))
     described = RemoteFlowError("", type_name(error), error_text(error), text)
     described.args = (f"{type_name(error)}: {error_text(error)}",)
-    described.add_note(f"{_place()}:\n{text.rstrip()}")
+    add_note(described, f"{_place()}:\n{text.rstrip()}")
     return described
 
 

@@ -16,6 +16,7 @@ from holon_actors.durable.admin import check_histories
 from holon_actors.durable.client import history_path
 from holon_actors.errors import ConfigError
 from holon_actors.serving.catalog import Flows
+from holon_actors.util.user_errors import add_note
 
 T = TypeVar("T")
 
@@ -41,9 +42,9 @@ def check_replay(path: str | os.PathLike[str], flows: Flows) -> None:
         return
     first, *others = errors
     for other in others[:_NOTED_MAX]:
-        first.add_note(str(other))
+        add_note(first, str(other))
     if others:
-        first.add_note(f"{len(errors)} of {len(files)} saved histories do not replay")
+        add_note(first, f"{len(errors)} of {len(files)} saved histories do not replay")
     raise first
 
 

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from holon_actors.util.user_errors import add_note
+
 _KEY = "_holon_failed_task"
 
 
@@ -25,7 +27,7 @@ class FailedTask(NamedTuple):
 def set_failed_task(error: BaseException, task: FailedTask) -> None:
     """Record `task` on `error`, and name it in a note for the traceback."""
     vars(error)[_KEY] = tuple(task)  # a plain tuple, as the error may be pickled or stored
-    vars(error).setdefault("__notes__", []).append(str(task))  # a frozen class rejects `add_note`
+    add_note(error, str(task))
 
 
 def failed_task_of(error: BaseException) -> FailedTask | None:

@@ -9,6 +9,7 @@ from types import TracebackType
 from typing import Any
 
 from holon_actors.util.secret_errors import without_secrets
+from holon_actors.util.user_errors import add_note
 
 TRACEBACK_TITLE = "Traceback (most recent call last):"
 
@@ -70,7 +71,7 @@ def short_error(error: BaseException) -> BaseException:
             details = [str(note) for note in getattr(error, "__notes__", ())]
             details += ["From: " + "".join(traceback.format_exception(e)) for e in _linked(error)]
             if details:
-                short.add_note(short_text("\n".join(details)))
+                add_note(short, short_text("\n".join(details)))
             return short.with_traceback(error.__traceback__)
     return error
 

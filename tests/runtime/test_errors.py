@@ -7,6 +7,7 @@ import pytest
 from holon_actors import runtime
 from holon_actors.errors import HolonError
 from holon_actors.runtime import errors
+from holon_actors.util.user_errors import add_note
 
 EXAMPLES: list[errors.EngineError] = [
     errors.EngineClosed("engine", "closed"),
@@ -56,7 +57,7 @@ def test_an_error_that_rejects_attributes_gets_its_note() -> None:
             raise AttributeError(name)
 
     error = Frozen()
-    errors.annotate(error, "a note")
+    add_note(error, "a note")
     assert error.__notes__ == ["a note"]
 
 

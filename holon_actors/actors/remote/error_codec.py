@@ -27,7 +27,7 @@ from holon_actors.actors.remote.error_records import RECORD, ErrorRecord, Reader
 from holon_actors.errors import ConfigError, HolonError, Rejected, builtin_base, rejection_class
 from holon_actors.util.secret_errors import without_secrets
 from holon_actors.util.tracebacks import application_frames
-from holon_actors.util.user_errors import traceback_entries
+from holon_actors.util.user_errors import add_note, traceback_entries
 from holon_actors.util.wire_names import former_names, other_spellings, stable_name
 
 E = TypeVar("E", bound=type[Exception])
@@ -194,8 +194,7 @@ def rebuild(value: Any) -> BaseException:
     if error is None:
         error = RemoteError(str(type_name), str(text), str(trace))
     if trace:
-        notes = vars(error).setdefault("__notes__", [])  # a frozen class rejects `add_note`
-        notes.append(f"{_ELSEWHERE}{trace}")
+        add_note(error, f"{_ELSEWHERE}{trace}")
     return error
 
 

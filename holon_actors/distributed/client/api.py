@@ -44,6 +44,7 @@ from holon_actors.serving.catalog import allow_hinted_classes
 from holon_actors.serving.errors import KeyReused
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_one_of, require
+from holon_actors.util.user_errors import add_note
 
 FOLLOW_S = 0.2  # between two requests for new lines of a log
 LISTED_MAX = 100_000  # jobs that a client fetches to filter them itself
@@ -129,7 +130,7 @@ def _target_of(served: Any, sends_code: bool) -> Target:
     try:
         tree = pack(composition.tree)
     except CodecError as error:
-        error.add_note(f"an argument in the composition {composition.text}")
+        add_note(error, f"an argument in the composition {composition.text}")
         raise
     leaves = {(leaf.meta.name, leaf.meta.version): leaf for leaf in composition.leaves}
     code = ",".join(map(code_of, leaves.values()))

@@ -39,6 +39,7 @@ from holon_actors.distributed.reports import NotLeading
 from holon_actors.jobs import JobError, JobTimeout
 from holon_actors.serving import OutcomeUnknown
 from holon_actors.util.random_source import RandomSource
+from holon_actors.util.user_errors import add_note
 
 COORDINATOR = "coordinator"
 ANSWER_S = 10.0
@@ -84,7 +85,7 @@ class Contact:
             self.send(piece)
         except CodecError as error:
             job.take_back(piece)
-            error.add_note(f"input of task {piece.start} of flow {job.opened.flow!r}")
+            add_note(error, f"input of task {piece.start} of flow {job.opened.flow!r}")
             raise
 
     @property

@@ -17,6 +17,7 @@ from holon_actors.distributed.messages import HoldJob
 from holon_actors.distributed.packed import Packed, pack, pack_parts, size_of
 from holon_actors.distributed.slices import sliced
 from holon_actors.distributed.table_slices import library_of
+from holon_actors.util.user_errors import add_note
 
 PIECE_BYTES_MAX = 4 * 2**20
 _PIECES = 256  # of a sequence, if it is long enough
@@ -42,7 +43,7 @@ def slice_size(data: Any, count: int, flow: str = "") -> tuple[int, int]:
         try:
             return _table_slice_size(data, count)
         except CodecError as error:
-            error.add_note(f"input of the tasks of flow {flow!r}")
+            add_note(error, f"input of the tasks of flow {flow!r}")
             raise
     size = getattr(data, "nbytes", None)
     if size is None:
@@ -77,7 +78,7 @@ def packed_items(
             yield packed, count
             first += count
     except CodecError as error:
-        error.add_note(f"input of task {first} of flow {flow!r}")
+        add_note(error, f"input of task {first} of flow {flow!r}")
         raise
 
 
@@ -86,7 +87,9 @@ def packed_others(others: dict[str, Any], flow: str, *, any_class: bool = False)
     try:
         return pack(others, any_class=any_class)
     except CodecError as error:
-        error.add_note(f"parameters of flow {flow!r} other than the partition: {', '.join(others)}")
+        add_note(
+            error, f"parameters of flow {flow!r} other than the partition: {', '.join(others)}"
+        )
         raise
 
 

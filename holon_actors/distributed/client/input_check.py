@@ -22,6 +22,7 @@ from holon_actors.flows.schema import coerce_input
 from holon_actors.flows.shape import entry_of
 from holon_actors.typed_values.adapters import runs_own_code
 from holon_actors.typed_values.setting_checks import check_encodable, check_seconds, require
+from holon_actors.util.user_errors import add_note
 
 _ID_MAX = 255  # all clients see it in the list of jobs
 _SAMPLE = 16  # elements of a partition: the workers check all
@@ -48,7 +49,7 @@ def check_opening(opening: OpenJob) -> None:
         try:
             pack(opening.context)
         except CodecError as error:
-            error.add_note(f"context of flow {opening.flow!r}")
+            add_note(error, f"context of flow {opening.flow!r}")
             raise
 
 
@@ -105,7 +106,7 @@ class InputCheck:
             try:
                 coerce_input(flow, item)
             except FlowInputError as error:
-                error.add_note(f"input of task {first + index} of flow {flow.meta.name!r}")
+                add_note(error, f"input of task {first + index} of flow {flow.meta.name!r}")
                 return index, error
         return None
 

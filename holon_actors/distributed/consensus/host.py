@@ -16,6 +16,7 @@ from holon_actors.distributed.consensus.storage import LogStore
 from holon_actors.errors import ConfigError, MissingExtra
 from holon_actors.storage import Disk, OsDisk
 from holon_actors.telemetry.metric_values import Readings
+from holon_actors.util.user_errors import add_note
 
 if TYPE_CHECKING:
     from holon_transports.security import Curve
@@ -86,7 +87,7 @@ class RaftHost:
             yield
         except (RaftError, MissingExtra) as error:
             if self._data_dir is not None:
-                error.add_note(f"the data directory is {Path(self._data_dir).absolute()}")
+                add_note(error, f"the data directory is {Path(self._data_dir).absolute()}")
             raise
 
     async def start(self) -> None:

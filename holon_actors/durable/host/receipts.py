@@ -27,6 +27,7 @@ from holon_actors.storage.app_connections import AppConnection, is_transient, sq
 from holon_actors.storage.shared_table import SharedTable, is_shared
 from holon_actors.storage.store import ABSENT, Row, Write
 from holon_actors.util.backoff import backoff_s
+from holon_actors.util.user_errors import add_note
 
 # From the receipt to the commit, after which the server ends the session: the lease, within these.
 _IDLE_MIN_S = 5.0
@@ -64,7 +65,7 @@ class _OpenReceipt(NamedTuple):
             await self.table.check(where, connection)
         except ConfigError as error:
             if await connection.execute("SHOW transaction_read_only") == ["on"]:
-                error.add_note(_READ_ONLY)
+                add_note(error, _READ_ONLY)
             raise
         await connection.start_step(self.stamp)
         if not connection.is_in_transaction:
@@ -86,9 +87,9 @@ class _OpenReceipt(NamedTuple):
 
     async def explain(self, connection: AppConnection, error: Exception) -> None:
         if sqlstate(error) == "25001" and connection.is_first_at_address:
-            error.add_note(_AFTER_CHECK)
+            add_note(error, _AFTER_CHECK)
         elif is_transient(error) and await connection.has_committed_step(self.stamp):
-            error.add_note(_HAS_COMMITTED)
+            add_note(error, _HAS_COMMITTED)
 
 
 class Receipts:

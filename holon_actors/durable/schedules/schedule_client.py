@@ -42,6 +42,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, FlowInputError
 from holon_actors.storage.store import Row, Write
 from holon_actors.typed_values.setting_checks import check_integer, require
+from holon_actors.util.user_errors import add_note
 
 
 class _Definition(NamedTuple):
@@ -129,7 +130,9 @@ def _definition_of(schedule: Schedule, registry: Registry) -> _Definition:
         try:
             job = new_job("", b"", flow, schedule._input_at(0, flow), name=registry.name_of(flow))
         except FlowInputError as error:
-            error.add_note(f"The input of schedule {schedule.name!r} is its `input=`, or its time.")
+            add_note(
+                error, f"The input of schedule {schedule.name!r} is its `input=`, or its time."
+            )
             raise
         if not schedule._has_input:
             warn_if_time_replaces_default(schedule.name, flow, registry.warned_schedules)
@@ -254,7 +257,7 @@ def declare(
         try:
             job_at(each, flows[each], 0, b"")
         except FlowInputError as error:
-            error.add_note(f"The input of schedule {each.name!r} is its `input=`, or its time.")
+            add_note(error, f"The input of schedule {each.name!r} is its `input=`, or its time.")
             raise
         if not each._has_input:
             warn_if_time_replaces_default(each.name, flows[each].flow, registry.warned_schedules)
