@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Generator
 from dataclasses import dataclass
-from typing import Any, Literal, Protocol, TypeVar, runtime_checkable
+from typing import Any, Literal, Protocol, TypeVar, get_args, runtime_checkable
 
 from holon_actors.actors import message
 from holon_actors.util.wire_names import wire_named
@@ -22,15 +22,7 @@ JobStatus = Literal[
 ]
 
 # The statuses that `jobs(status=)` accepts. No listed job is "unknown".
-STATUSES: tuple[JobStatus, ...] = (
-    "queued",
-    "running",
-    "waiting",
-    "paused",
-    "done",
-    "failed",
-    "cancelled",
-)
+STATUSES: tuple[JobStatus, ...] = tuple(each for each in get_args(JobStatus) if each != "unknown")
 FINISHED: frozenset[JobStatus] = frozenset({"done", "failed", "cancelled"})
 
 T_co = TypeVar("T_co", covariant=True)

@@ -17,6 +17,7 @@ from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.http.binding import Binding
 from holon_actors.integrations.http.operations import PARAMETERS_KEY
 from holon_actors.integrations.http.routes import Endpoint
+from holon_actors.jobs import STATUSES
 from holon_actors.serving.parameters import parameters_as_list
 from holon_actors.typed_values.arrays import reader_of
 from holon_actors.typed_values.files import BINARY, FileResponse
@@ -80,13 +81,12 @@ _PREFER = {
     "description": "With wait=SECONDS, the response is the result if the job finishes in time",
     "schema": {"type": "string", "examples": ["wait=10"]},
 }
-_STATUSES = ["queued", "running", "waiting", "paused", "done", "failed", "cancelled"]
 _JOB = {
     "type": "object",
     "properties": {
         "id": {"type": "string"},
         "flow": {"type": "string"},
-        "status": {"type": "string", "enum": _STATUSES},
+        "status": {"type": "string", "enum": [*STATUSES]},
         "progress": {"description": "The latest progress that the job has reported, or null"},
         "result": {"description": "The result of a job that is done"},
         "error": {"$ref": "#/components/schemas/Problem"},
