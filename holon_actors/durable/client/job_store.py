@@ -252,10 +252,9 @@ class JobStore:
         """Store a job whose id a schedule may be about to use. As the schedule's row guards all
         jobs with such ids, only one of the two writes is applied.
         """
-        write = attempt.write(self.connection.new_row_version())
-        puts = [(write.key, attempt.head.packed()), *write.puts]
-        guarded = Write(schedule.key, schedule.stamp, write.stamp, schedule.value, puts)
-        is_created = await job.commit(self.connection, attempt.head, guarded)
+        version = self.connection.new_row_version()
+        write = Write(schedule.key, schedule.stamp, version, schedule.value, attempt.puts(version))
+        is_created = await job.commit(self.connection, attempt.head, write)
         self._poll_soon()
         return is_created
 

@@ -109,10 +109,12 @@ class KeyedSubmits:
                 _replace(queued, new, now, how)
         if not queued.is_changed:
             return queued.head
-        write = queued.write(connection.new_row_version())
+        version = connection.new_row_version()
         if isinstance(queued, NewJob):
-            puts = [(write.key, queued.head.packed()), *write.puts]
-            write = Write(key, row.stamp if row else ABSENT, write.stamp, pack(job.head.id), puts)
+            expected = row.stamp if row else ABSENT
+            write = Write(key, expected, version, pack(job.head.id), queued.puts(version))
+        else:
+            write = queued.write(version)
         if await job.commit(connection, queued.head, write):
             return queued.head
         # As above, and another job may have followed it.

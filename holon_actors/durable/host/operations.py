@@ -415,8 +415,7 @@ def _placeholder(head: Head, write: Write, row_version: int) -> Write:
         return JobRows(deleted).write(row_version)
     # The row of `if_queued` is deleted with the job that it names, so that is another one.
     deleted.id = f"{head.id}-{row_version:x}"
-    own = JobRows(deleted).write(row_version)
-    puts = [(own.key, deleted.packed()), *own.puts]
+    puts = JobRows(deleted).puts(row_version)
     return Write(write.key, ABSENT, row_version, pack(deleted.id), puts)
 
 

@@ -274,6 +274,12 @@ class JobRows:
         head = self.head.packed()
         return Write(self._prefix + b"h", expected, row_version, head, puts, deletes, clears)
 
+    def puts(self, row_version: int) -> list[tuple[bytes, bytes]]:
+        """Like `write`, but return all rows of a new job, for a write that another row guards."""
+        write = self.write(row_version)
+        assert write.value is not None
+        return [(write.key, write.value), *write.puts]
+
     def _update_key_queue(
         self, key: str, before: dict[bytes, bytes], rows: dict[bytes, bytes | None], version: int
     ) -> None:

@@ -57,7 +57,5 @@ def rows_of_jobs(
     for job in jobs:
         options.apply_to(job.head)
         job.schedule(connection.ordered(connection.in_seconds(0)), timeout_s=options.timeout_s)
-        write = job.write(row_version)
-        rows[write.key] = job.head.packed()
-        rows.update(write.puts)
+        rows.update(job.puts(row_version))
     return list(rows.items())
