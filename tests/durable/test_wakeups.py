@@ -265,7 +265,7 @@ def test_after_a_slow_commit_a_blocking_submit_keeps_its_place_in_the_queue(tmp_
         direct._clock.observe(direct._read_at - 8, direct._read_at, now)
 
         ids = []
-        while not direct._last:  # the thread of the store may still be using its connection
+        while not direct._times.last:  # the store's thread may still be using its connection
             ids.append(jobs.submit(double, 1).id)
         (last,) = jobs.submit_many(double, [2])
 

@@ -18,7 +18,7 @@ from holon_actors.durable.client.forks import fork_job
 from holon_actors.durable.client.job_lists import position_of
 from holon_actors.durable.client.job_store import JobStore
 from holon_actors.durable.client.job_streams import Output, StreamPosition
-from holon_actors.durable.client.keyed_jobs import last_in_queue, time_in
+from holon_actors.durable.client.keyed_jobs import last_in_queue, time_behind
 from holon_actors.durable.client.many_submits import distinct_jobs
 from holon_actors.durable.client.new_jobs import (
     IfQueued,
@@ -45,7 +45,7 @@ from holon_actors.durable.client.reports import DurableJobDetails, allow_importe
 from holon_actors.durable.client.saved_histories import export_job
 from holon_actors.durable.client.transactions import BlockingCall, Transactions, staged_submit
 from holon_actors.durable.codec import load_error, values
-from holon_actors.durable.connection import StoreClock
+from holon_actors.durable.connection import IncreasingTimes, StoreClock
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.replay import Registry
 from holon_actors.durable.rows import Head, StagedCall, StagedEvent, schedule_of, topics
@@ -75,7 +75,7 @@ class DirectSubmits:
         self._local_time = time.monotonic
         self._clock = StoreClock()
         self._read_at = -math.inf
-        self._last = 0.0
+        self._times = IncreasingTimes()
         self._throttle = topics.Throttle()
 
     def submit(self, job: NewJob, options: SubmitOptions) -> Head | None:
@@ -91,7 +91,7 @@ class DirectSubmits:
     def _store_job(
         self, job: NewJob, options: SubmitOptions, connection: BlockingConnection
     ) -> Head | None:
-        now = self._last = max(self._time_for(job.head, options, connection), self._last + 2e-6)
+        now = self._times.next(self._time_for(job.head, options, connection))
         job.schedule(now, delay_s=options.delay_from(now), timeout_s=options.timeout_s)
         write = job.write(int.from_bytes(os.urandom(8)) >> 1 or 1)
         started = self._local_time()
@@ -113,8 +113,7 @@ class DirectSubmits:
         ranges = [] if head.key is None else [last_in_queue(head)]
         snapshot = connection.read(ranges, ())
         self._clock.observe(local, self._local_time(), snapshot.now)
-        behind = [time_in(ranges[0], row) + 2e-6 for rows in snapshot.rows for row in rows]
-        return max([snapshot.now, *behind])
+        return time_behind(ranges, snapshot)
 
 
 class DurableJob(Generic[T]):

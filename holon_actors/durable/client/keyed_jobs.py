@@ -9,9 +9,9 @@ from itertools import takewhile
 from weakref import WeakValueDictionary
 
 from holon_actors.durable.client.new_jobs import NewJob, SubmitOptions
-from holon_actors.durable.connection import StoreConnection
+from holon_actors.durable.connection import IncreasingTimes, StoreConnection
 from holon_actors.durable.rows import Head, JobRows, QueueState, keys, life_cycle, pack, unpack
-from holon_actors.storage.store import ABSENT, Range, Row, Write
+from holon_actors.storage.store import ABSENT, Range, Row, Snapshot, Write
 from holon_actors.util.backoff import backoff_s
 
 _POSTPONED_MAX = 10  # times the delay, from the first submit
@@ -34,7 +34,7 @@ class KeyedSubmits:
 
     def __init__(self, connection: StoreConnection) -> None:
         self._connection = connection
-        self._last = 0.0
+        self._times = IncreasingTimes()
         self._last_ranks: dict[Range, int] = {}  # also of submits that are still in flight
         self._bursts = WeakValueDictionary[bytes, _Burst]()
 
@@ -49,19 +49,14 @@ class KeyedSubmits:
         ranges = [*queues, *dict.fromkeys(ties.values())]
         snapshot = await self._connection.read(ranges)
         found = dict(zip(ranges, snapshot.rows, strict=True))
-        for wanted in queues:
-            self._last = max([self._last, *(time_in(wanted, row) for row in found[wanted])])
         ranks = self._last_ranks
         if len(ranks) > _RANKS_MAX:
             ranks.clear()
         for job, wanted in ties.items():
             stored = (unpack(row.value)[0] for row in found[wanted])
             job.rank = ranks[wanted] = max([ranks.get(wanted, -1), *stored]) + 1
-        times = []
-        for _ in submits:
-            self._last = max(snapshot.now, self._last + 2e-6)
-            times.append(self._last)
-        return times
+        now = time_behind([*queues], snapshot)
+        return [self._times.next(now) for _ in submits]
 
     async def create_unless_queued(self, job: NewJob, options: SubmitOptions) -> Head:
         """Return the caller's job in the queue that was submitted in this way and has not started,
@@ -139,9 +134,13 @@ def last_in_queue(head: Head) -> Range:
     return Range(prefix, keys.after(prefix), 1, reverse=True)
 
 
-def time_in(wanted: Range, row: Row) -> float:
-    """Return when the job of `last_in_queue` was due."""
-    return keys.time_of(row.key[len(wanted.start) :])
+def time_behind(queues: Sequence[Range], snapshot: Snapshot) -> float:
+    """Return the store's time, or a later one to be behind the jobs of some `last_in_queue`. These
+    are the first ranges of the snapshot.
+    """
+    found = zip(queues, snapshot.rows, strict=False)
+    due = (keys.time_of(row.key[len(queue.start) :]) for queue, rows in found for row in rows)
+    return max([snapshot.now, *(each + keys.TICK_S for each in due)])
 
 
 def _replace(queued: JobRows, new: NewJob, now: float, options: SubmitOptions) -> None:

@@ -233,7 +233,7 @@ class NewJob(JobRows):
         """
         if options.start_at is None or self.rank is None:
             return options.delay_from(now)
-        delay_s = max(options.start_at + self.rank * 2e-6 - now, 0.0)
+        delay_s = max(options.start_at + self.rank * keys.TICK_S - now, 0.0)
         if delay_s:
             prefix = self.last_rank_at(options.start_at).start
             rows.put(prefix + keys.number(self.rank) + self.head.nonce, pack(self.rank))

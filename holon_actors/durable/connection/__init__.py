@@ -22,6 +22,7 @@ from holon_actors.durable.connection.periodic_tasks import (
 from holon_actors.durable.connection.store_connection import (
     POLL_S,
     UNAVAILABLE_S,
+    IncreasingTimes,
     StoreClock,
     StoreConnection,
     connect,
@@ -40,6 +41,7 @@ __all__ = [
     "Cancellable",
     "DurableSupervisor",
     "Idle",
+    "IncreasingTimes",
     "PeriodicTask",
     "Renewal",
     "SharedReads",

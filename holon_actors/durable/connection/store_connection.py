@@ -92,6 +92,17 @@ class StoreClock:
         return -elapsed if elapsed < 0 else max(min(elapsed * _SLEW, _SLEW_MAX_S), elapsed * _DRIFT)
 
 
+class IncreasingTimes:
+    """Gives submits and messages times whose keys are in the order of the calls."""
+
+    last = 0.0
+
+    def next(self, now: float) -> float:
+        """Return `now`, or a little more, so that no two calls return the same microsecond."""
+        self.last = max(now, self.last + keys.TICK_S)
+        return self.last
+
+
 # Chooses the writes of each commit, so that no single write holds up the others.
 #
 # - Writes that share a key are committed in their order. Others may pass each other.
@@ -229,6 +240,7 @@ class StoreConnection:
         self.loop = loop = asyncio.get_running_loop()
         self.rng = _rng_of(loop)
         self.local_time = precise_clock(loop)
+        self.ordered = IncreasingTimes().next
         self.failure: str | None = None  # of the last commit, or else of the last read
         self.had_outage = False
         self.failed_commits = 0  # each of them may still be applied
@@ -242,7 +254,6 @@ class StoreConnection:
         self._batch: list[QueuedWrite] = []  # in flight
         self._committer: asyncio.Task[None] | None = None
         self._last_commit = (0.0, 0.0)  # when it started and finished
-        self._last_ordered = 0.0
         self._notifying = store if can_notify(store) else None
         self._throttle = topics.Throttle()
 
@@ -270,11 +281,6 @@ class StoreConnection:
         """Record the exact time of the store's clock, which only a simulation knows."""
         local = self.local_time()
         self._clock.observe(local, local, now)
-
-    def ordered(self, now: float) -> float:
-        """Return `now`, or a little more, so that no two calls return the same microsecond."""
-        self._last_ordered = max(now, self._last_ordered + 2e-6)
-        return self._last_ordered
 
     def call_at(self, due: float, callback: Callable[[], None], context: Context) -> Cancellable:
         """Call back when the store's clock should have reached a time, or else in an hour."""

@@ -91,12 +91,12 @@ class WriteBuffer:
         """Apply the effects of a turn. The store's time is between `now` and `latest`."""
         head = self.head
         for to, data, version in effects.messages:
-            head.sent_at = max(now, head.sent_at + 2e-6)
+            head.sent_at = max(now, head.sent_at + keys.TICK_S)
             message = Stored(data, head.sent_at, [*self.name], version=version, trace=effects.trace)
             self._put_all(entity_layouts.delivery(to, message, self._unique()))
         self.submitted = []
         for job in effects.jobs:
-            head.sent_at = max(now, head.sent_at + 2e-6)
+            head.sent_at = max(now, head.sent_at + keys.TICK_S)
             submitted = Submitted(job.head.packed(), job.given.packed(), [*self.name])
             key = entity_layouts.OUTBOX + keys.time(head.sent_at) + self._unique()
             self.put(key, submitted.packed())
@@ -247,7 +247,7 @@ class WriteBuffer:
         rows = {}
         if head.wake_at is not None:
             # A little later, so that the rounding of the key cannot make it early.
-            due = keys.time(max(head.wake_at, 0) + 2e-6)
+            due = keys.time(max(head.wake_at, 0) + keys.TICK_S)
             rows[entity_layouts.timers(head.type) + due + keys.text(head.key)] = pack(head.key)
         elif head.owner is not None and head.is_empty:
             key = self.name.under(entity_layouts.EMPTY_HEADS + keys.text(head.owner))

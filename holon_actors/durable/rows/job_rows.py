@@ -119,7 +119,7 @@ def _index_rows(head: Head) -> dict[bytes, bytes]:
         rows.update(_waiting_rows(head))
         if (due := _due_at(head)) is not None:
             # A little later, so that the rounding of the key cannot make it early.
-            rows[keys.TIMERS + keys.time(max(due, 0) + 2e-6) + name] = reference
+            rows[keys.TIMERS + keys.time(max(due, 0) + keys.TICK_S) + name] = reference
     return rows
 
 

@@ -58,6 +58,8 @@ TIMED_NOTICES = b"z"
 TIMERS = b"s"
 TURNS = ""  # the name of their lane
 
+TICK_S = 2e-6  # times that differ by this have different keys, although `time` rounds them
+
 _TEXT_MAX = 96  # bytes; PostgreSQL limits the size of an index entry
 _NUMBER_MAX = 2**63
 _PRIORITY_ZERO = 2**62
@@ -267,7 +269,7 @@ def notices(flow: str, key: str | None) -> bytes:
 
 def timed_notice(at: float, flow: str, key: str) -> bytes:
     """Return the key of a notice for a time. It is a little later, as the key rounds the time."""
-    return TIMED_NOTICES + time(at + 2e-6) + text(flow) + text(key)
+    return TIMED_NOTICES + time(at + TICK_S) + text(flow) + text(key)
 
 
 def owned(engine: str) -> bytes:
