@@ -77,6 +77,7 @@ class JobStreams:
     ) -> None:
         self._connection = connection
         self._without_slot = without_slot
+        context = Context() if context is None else context
         self._pages = OutputPages(connection, context)
         self._polls = OutputPolls(connection, context)
 

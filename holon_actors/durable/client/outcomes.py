@@ -9,9 +9,10 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from contextvars import Context
 from dataclasses import replace
+from functools import partial
 from itertools import count
 
-from holon_actors.durable.connection import POLL_S, Sleeper, StoreConnection
+from holon_actors.durable.connection import POLL_S, Sleeper, StoreConnection, Waiters
 from holon_actors.durable.rows import Head, Outcome, Peers, keys, topics, unpack
 from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED, JobNotFound
@@ -90,9 +91,7 @@ class Outcomes:
         self, connection: StoreConnection, context: Context | None, is_local: Callable[[str], bool]
     ) -> None:
         self._connection = connection
-        self._context = context
-        self._waiting: dict[str, list[asyncio.Future[FinalState]]] = {}
-        self._poller: asyncio.Task[None] | None = None
+        self._waiters = Waiters[str, FinalState](connection, context)
         self._sleeper = Sleeper(connection, topics.RESULTS)
         self._first_seen: dict[str, float] = {}  # by flow: when a caller first waited for a claim
         self._checked: set[str] = set()  # the flows of jobs that were queued for long
@@ -105,27 +104,14 @@ class Outcomes:
         """
         sleeper = self._sleeper
         if self._is_local(job_id):
-            return await self._wait(job_id, POLL_S)
+            return await self._waiters.wait(job_id, partial(self._poll, POLL_S))
         with sleeper.listening():  # before the first read, so that no notification is missed
             wakeups = sleeper.wakeups
             if (found := await self.read_final(job_id)) is not None:
                 return found
             if sleeper.wakeups != wakeups:
                 sleeper.wake()
-            return await self._wait(job_id, _FIRST_POLL_S)
-
-    async def _wait(self, job_id: str, first_s: float) -> FinalState:
-        future: asyncio.Future[FinalState] = self._connection.loop.create_future()
-        self._waiting.setdefault(job_id, []).append(future)
-        if self._poller is None:
-            context = None if self._context is None else self._context.copy()
-            self._poller = self._connection.loop.create_task(self._poll(first_s), context=context)
-        try:
-            return await future
-        finally:
-            self._waiting[job_id].remove(future)
-            if not self._waiting[job_id]:
-                del self._waiting[job_id]
+            return await self._waiters.wait(job_id, partial(self._poll, _FIRST_POLL_S))
 
     async def read_final(self, job_id: str) -> FinalState | None:
         """Return a job if it has finished or paused. Raises as `wait` does."""
@@ -139,40 +125,32 @@ class Outcomes:
 
     def notify(self, head: Head, outcome: Outcome | None) -> None:
         """Take the last write of a job that ran on this loop."""
-        for future in self._waiting.get(head.id, ()) if _is_final(head) else ():
-            if not future.done():
-                future.set_result((head, outcome))
+        if _is_final(head) and (futures := self._waiters.futures.get(head.id)):
+            self._waiters.resolve(futures, (head, outcome))
 
     def close_if_idle(self) -> None:
         """Cancel the polling task, unless a caller waits."""
-        if self._poller is not None and not self._waiting:
-            self._poller.cancel()
-            self._poller = None
+        self._waiters.close_if_idle()
 
     async def _poll(self, delay_s: float) -> None:
-        task = asyncio.current_task()
         connection = self._connection
+        waiting = self._waiters.futures
         took_s = math.inf
         at_least_s = 0.0
-        try:
-            for polls in count(1):
-                await self._sleeper.sleep(at_least_s, delay_s, took_s)
-                if not self._waiting:
-                    return
-                waiting = {
-                    job_id: list(futures)
-                    for job_id, futures in self._waiting.items()
-                    if polls % _POLLS_FOR_LOCAL == 0 or not self._is_local(job_id)
-                }
-                delay_s = min(2 * delay_s, POLL_S)
-                at_least_s = len(waiting) / _JOBS_PER_S
-                started = connection.local_time()
-                await self._notify_all(waiting)
-                has_seen_all = len(waiting) == len(self._waiting)
-                took_s = connection.local_time() - started if has_seen_all else math.inf
-        finally:
-            if self._poller is task:
-                self._poller = None
+        for polls in count(1):
+            await self._sleeper.sleep(at_least_s, delay_s, took_s)
+            if not waiting:
+                return
+            due = {
+                job_id: list(futures)
+                for job_id, futures in waiting.items()
+                if polls % _POLLS_FOR_LOCAL == 0 or not self._is_local(job_id)
+            }
+            delay_s = min(2 * delay_s, POLL_S)
+            at_least_s = len(due) / _JOBS_PER_S
+            started = connection.local_time()
+            await self._notify_all(due)
+            took_s = connection.local_time() - started if len(due) == len(waiting) else math.inf
 
     async def _notify_all(self, waiting: dict[str, list[asyncio.Future[FinalState]]]) -> None:
         """Check the jobs. An outage only delays callers: their jobs continue after it."""
@@ -182,11 +160,8 @@ class Outcomes:
         except Exception as error:  # noqa: BLE001  # the callers get it
             states = [error] * len(waiting)
         for futures, state in zip(waiting.values(), states, strict=True):
-            for future in (each for each in futures if not each.done()):
-                if isinstance(state, Exception):
-                    future.set_exception(state)
-                elif _is_final(state[0]):
-                    future.set_result(state)
+            if isinstance(state, Exception) or _is_final(state[0]):
+                self._waiters.resolve(futures, state)
         for state in states:
             if not isinstance(state, Exception):
                 await self._warn_if_unclaimed(state[0])

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextvars import Context
+from itertools import chain
 from typing import NamedTuple
 
-from holon_actors.durable.connection import POLL_S, Sleeper, StoreConnection
+from holon_actors.durable.connection import POLL_S, Sleeper, StoreConnection, Waiters
 from holon_actors.durable.rows import Head, keys, output_rows, topics, unpack
 from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED
@@ -50,32 +51,18 @@ def version_range(job_id: str) -> Range:
 class OutputPolls:
     """Polls the jobs that have a waiting reader. Without one, it has no task."""
 
-    def __init__(self, connection: StoreConnection, context: Context | None) -> None:
+    def __init__(self, connection: StoreConnection, context: Context) -> None:
         self._connection = connection
-        self._context = context
-        self._waiting: dict[str, dict[asyncio.Future[None], Version]] = {}
-        self._poller: asyncio.Task[None] | None = None
+        self._waiters = Waiters[tuple[str, Version], None](connection, context)
         self._sleeper = Sleeper(connection, topics.OUTPUT | topics.RESULTS)
 
     async def wait(self, job_id: str, version: Version) -> None:
         """Return when a job may no longer have a version. Raises `ConfigError`."""
-        loop = self._connection.loop
-        future: asyncio.Future[None] = loop.create_future()
-        readers = self._waiting.setdefault(job_id, {})
-        readers[future] = version
         self._sleeper.wake()  # the job may have changed since the reader has seen it
-        if self._poller is None:
-            context = Context() if self._context is None else self._context.copy()
-            self._poller = loop.create_task(self._poll(), context=context)
         try:
-            await future
+            await self._waiters.wait((job_id, version), self._poll)
         finally:
-            del readers[future]
-            if not readers:
-                del self._waiting[job_id]
-            if not self._waiting and self._poller is not None:
-                self._poller.cancel()
-                self._poller = None
+            self._waiters.close_if_idle()
 
     async def _poll(self) -> None:
         connection = self._connection
@@ -83,7 +70,8 @@ class OutputPolls:
         took_s = math.inf
         with self._sleeper.listening():
             while True:
-                at_least_s = max(len(self._waiting) / _JOBS_PER_S, _GAP_S)
+                job_ids = {job_id for job_id, _ in self._waiters.futures}
+                at_least_s = max(len(job_ids) / _JOBS_PER_S, _GAP_S)
                 await self._sleeper.sleep(at_least_s, delay_s, took_s)
                 started = connection.local_time()
                 has_found = await self._notify_all()
@@ -92,22 +80,18 @@ class OutputPolls:
 
     async def _notify_all(self) -> bool:
         """Wake the readers whose jobs have changed. Returns whether there were any."""
-        waiting = {job_id: [*readers.items()] for job_id, readers in self._waiting.items()}
+        waiting = {key: [*readers] for key, readers in self._waiters.futures.items()}
+        ranges = {job_id: version_range(job_id) for job_id, _ in waiting}
         try:
-            snapshot = await self._connection.read([*map(version_range, waiting)])
+            snapshot = await self._connection.read([*ranges.values()])
         except Exception as error:  # noqa: BLE001  # the readers get it
-            for future, _ in (each for readers in waiting.values() for each in readers):
-                if not future.done():
-                    future.set_exception(error)
+            self._waiters.resolve(chain(*waiting.values()), error)
             return False
-        has_found = False
-        for readers, rows in zip(waiting.values(), snapshot.rows, strict=True):
-            current = _version_in(rows)
-            for future, version in readers:
-                if version != current and not future.done():
-                    future.set_result(None)
-                    has_found = True
-        return has_found
+        current = dict(zip(ranges, map(_version_in, snapshot.rows), strict=True))
+        changed = (each for (job_id, seen), each in waiting.items() if seen != current[job_id])
+        readers = [future for future in chain(*changed) if not future.done()]
+        self._waiters.resolve(readers, None)
+        return bool(readers)
 
 
 def _version_in(rows: Sequence[Row]) -> Version | None:
@@ -139,78 +123,44 @@ class _Wanted(NamedTuple):
         return version_range(self.job_id), progress, output_rows.chunks_after(*self)
 
 
-_Readers = list[asyncio.Future[Page | None]]
-
-
 class OutputPages:
     """Has one request in flight at a time. Readers at the same position get the same page."""
 
-    def __init__(self, connection: StoreConnection, context: Context | None) -> None:
+    def __init__(self, connection: StoreConnection, context: Context) -> None:
         self._connection = connection
-        self._context = context
-        self._queue: dict[_Wanted, _Readers] = {}
-        self._reader_count = 0
-        self._task: asyncio.Task[None] | None = None
+        self._waiters = Waiters[_Wanted, Page | None](connection, context)
 
     async def read(self, job_id: str, after: int, chunks: int) -> Page | None:
         """Return the page behind an id, or None if there is no such job. Raises `ConfigError`."""
-        loop = self._connection.loop
-        future: asyncio.Future[Page | None] = loop.create_future()
-        self._queue.setdefault(_Wanted(job_id, after, chunks), []).append(future)
-        self._reader_count += 1
-        if self._task is None or self._task.done():
-            context = Context() if self._context is None else self._context.copy()
-            self._task = loop.create_task(self._serve(), context=context)
         try:
-            return await future
+            return await self._waiters.wait(_Wanted(job_id, after, chunks), self._serve)
         finally:
-            self._reader_count -= 1
-            if future.cancelled():
-                self._forget(_Wanted(job_id, after, chunks), future)
-
-    def _forget(self, wanted: _Wanted, future: asyncio.Future[Page | None]) -> None:
-        """Forget a reader that has given up, as an outage may last for any number of them."""
-        readers = self._queue.get(wanted, [])
-        if future in readers:
-            readers.remove(future)
-            if not readers:
-                del self._queue[wanted]
-        if not self._reader_count and self._task is not None:
-            self._task.cancel()
-            self._task = None
+            self._waiters.close_if_idle()
 
     async def _serve(self) -> None:
+        resolve = self._waiters.resolve
         while batch := self._take_batch():
             try:
                 ranges = [each for wanted in batch for each in wanted.ranges()]
                 rows = (await self._connection.read(ranges)).rows
             except Exception as error:  # noqa: BLE001  # the readers get it
-                for readers in batch.values():
-                    _notify(readers, error)
+                resolve(chain(*batch.values()), error)
                 continue
             for at, (wanted, readers) in enumerate(batch.items()):
                 try:
-                    _notify(readers, _page_of(wanted, *rows[3 * at : 3 * at + 3]))
+                    resolve(readers, _page_of(wanted, *rows[3 * at : 3 * at + 3]))
                 except Exception as error:  # noqa: BLE001  # a damaged row concerns one job
-                    _notify(readers, error)
+                    resolve(readers, error)
 
-    def _take_batch(self) -> dict[_Wanted, _Readers]:
+    def _take_batch(self) -> dict[_Wanted, Iterable[asyncio.Future[Page | None]]]:
         taken = []
         chunks = 0
-        for wanted in self._queue:
+        for wanted in self._waiters.futures:
             chunks += wanted.chunks
             if chunks > _CHUNKS_MAX:
                 break
             taken.append(wanted)
-        return {wanted: self._queue.pop(wanted) for wanted in taken}
-
-
-def _notify(readers: _Readers, result: Page | Exception | None) -> None:
-    for future in (each for each in readers if not each.done()):
-        if isinstance(result, Exception):
-            future.set_exception(result)
-        else:
-            future.set_result(result)
+        return {wanted: self._waiters.futures.pop(wanted) for wanted in taken}
 
 
 def _page_of(

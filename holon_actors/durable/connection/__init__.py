@@ -18,6 +18,7 @@ from holon_actors.durable.connection.periodic_tasks import (
     SharedReads,
     Sleeper,
     Subscription,
+    Waiters,
 )
 from holon_actors.durable.connection.store_connection import (
     POLL_S,
@@ -49,6 +50,7 @@ __all__ = [
     "StoreClock",
     "StoreConnection",
     "Subscription",
+    "Waiters",
     "connect",
     "current_engine",
     "idling",

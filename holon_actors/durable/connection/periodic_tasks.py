@@ -7,10 +7,10 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from contextvars import Context, copy_context
-from typing import Any
+from typing import Any, Generic, TypeVar
 
 from holon_actors.durable.connection.idling import Idle, park
 from holon_actors.durable.connection.store_connection import StoreConnection
@@ -19,6 +19,9 @@ from holon_actors.storage.notifications import MISSED, can_notify
 from holon_actors.storage.store import Range, Snapshot
 
 _BUSY_POLL_S = 0.01
+
+K = TypeVar("K")
+T = TypeVar("T")
 
 _log = logging.getLogger("holon_actors.durable")
 
@@ -115,6 +118,48 @@ class Sleeper:
         finally:
             timer.cancel()
         self._is_due.clear()
+
+
+class Waiters(Generic[K, T]):
+    """The callers that one task serves, by what they wait for. The first one starts the task."""
+
+    def __init__(self, connection: StoreConnection, context: Context | None) -> None:
+        self.futures: dict[K, dict[asyncio.Future[T], None]] = {}  # the task may take some out
+        self._loop = connection.loop
+        self._context = context
+        self._count = 0
+        self._task: asyncio.Task[None] | None = None
+
+    async def wait(self, key: K, serve: Callable[[], Coroutine[Any, Any, None]]) -> T:
+        """Return the result that the task, which runs `serve`, has for a key."""
+        future: asyncio.Future[T] = self._loop.create_future()
+        futures = self.futures.setdefault(key, {})
+        futures[future] = None
+        self._count += 1
+        if self._task is None or self._task.done():
+            context = None if self._context is None else self._context.copy()
+            self._task = self._loop.create_task(serve(), context=context)
+        try:
+            return await future
+        finally:
+            self._count -= 1
+            del futures[future]
+            if not futures and self.futures.get(key) is futures:
+                del self.futures[key]
+
+    def close_if_idle(self) -> None:
+        """Cancel the task, unless a caller waits."""
+        if self._task is not None and not self._count:
+            self._task.cancel()
+            self._task = None
+
+    def resolve(self, futures: Iterable[asyncio.Future[T]], result: T | Exception) -> None:
+        """Give a result or an error to those callers that still wait."""
+        for future in (each for each in futures if not each.done()):
+            if isinstance(result, Exception):
+                future.set_exception(result)
+            else:
+                future.set_result(result)
 
 
 # The asyncio tasks of an engine, which stop with it at the latest, and their shared reads.
