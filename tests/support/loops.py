@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import time
 import weakref
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -19,5 +20,9 @@ def results_on_new_loops(call: Callable[[int], Awaitable[Any]], count: int = 3) 
 
     results = [asyncio.run(request(number)) for number in range(count)]
     gc.collect()
+    deadline = time.monotonic() + 30
+    while loops and time.monotonic() < deadline:  # a thread may still hold its last request
+        time.sleep(0.01)
+        gc.collect()
     assert not loops
     return results
