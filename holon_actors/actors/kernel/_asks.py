@@ -1,4 +1,4 @@
-"""Time limits of pending asks.
+"""Time limits of pending asks, and of the calls of Raft clients.
 
 Asks with the same time limit expire in the order in which they were made. One timer per time limit
 is therefore enough: it is set for the oldest ask. An ask costs one entry in a dictionary instead of
@@ -21,11 +21,14 @@ if TYPE_CHECKING:
 # its limit (the time left until a deadline) has a new one for each ask, and these must not pile up.
 _KEPT = 32
 
+# Makes the error for the target, the message and the time limit of an ask that has expired.
+_ErrorOf = Callable[[Any, Any, float], Exception]
+
 
 class _Bucket:
     """The pending asks of one time limit, oldest first."""
 
-    __slots__ = ("_drop", "_kept", "_loop", "_timeout_s", "_timer", "pending")
+    __slots__ = ("_drop", "_error_of", "_kept", "_loop", "_timeout_s", "_timer", "pending")
 
     def __init__(
         self,
@@ -33,20 +36,24 @@ class _Bucket:
         timeout_s: float,
         drop: Callable[[float], object],
         kept: bool,
+        error_of: _ErrorOf,
     ) -> None:
         self._loop = loop
         self._timeout_s = timeout_s
         self._drop = drop
+        self._error_of = error_of
         self._kept = kept  # stays after its last ask has ended, until the timer fires
         self._timer: asyncio.TimerHandle | None = None
-        self.pending: dict[asyncio.Future[Any], tuple[float, ActorRef[Any], Any]] = {}
+        self.pending: dict[asyncio.Future[Any], tuple[float, Any, Any]] = {}
 
-    def add(self, answer: asyncio.Future[Any], ref: ActorRef[Any], message: Any) -> None:
+    def add(self, answer: asyncio.Future[Any], ref: Any, message: Any) -> float:
+        """Add an ask, and return its deadline by the loop's clock."""
         # NaN counts as 0: the event loop's heap of timers would lose its order by it.
         deadline = self._loop.time() + (self._timeout_s if self._timeout_s > 0 else 0.0)
         self.pending[answer] = (deadline, ref, message)
         if self._timer is None:
             self._timer = self._loop.call_at(deadline, self._expire)
+        return deadline
 
     def discard(self, answer: asyncio.Future[Any]) -> None:
         """Remove an ask that has ended."""
@@ -69,7 +76,7 @@ class _Bucket:
         for answer, ref, message in expired:
             del self.pending[answer]
             if not answer.done():
-                answer.set_exception(_timed_out(ref, message, self._timeout_s))
+                answer.set_exception(self._error_of(ref, message, self._timeout_s))
         if not self.pending:
             self._drop(self._timeout_s)
 
@@ -86,10 +93,11 @@ def _timed_out(ref: ActorRef[Any], message: Any, timeout_s: float) -> AskTimeout
 class AskDeadlines:
     """The pending asks of one system, grouped by time limit."""
 
-    __slots__ = ("_buckets", "_loop")
+    __slots__ = ("_buckets", "_error_of", "_loop")
 
-    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, error_of: _ErrorOf = _timed_out) -> None:
         self._loop = loop
+        self._error_of = error_of
         self._buckets: dict[float, _Bucket] = {}
 
     def bucket(self, timeout_s: float) -> _Bucket:
@@ -97,7 +105,7 @@ class AskDeadlines:
         bucket = self._buckets.get(timeout_s)
         if bucket is None:
             kept = len(self._buckets) < _KEPT
-            bucket = _Bucket(self._loop, timeout_s, self._drop, kept)
+            bucket = _Bucket(self._loop, timeout_s, self._drop, kept, self._error_of)
             self._buckets[timeout_s] = bucket
         return bucket
 

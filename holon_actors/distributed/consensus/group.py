@@ -13,9 +13,8 @@ from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel.component import LIMITED_RESTARTS, Component
 from holon_actors.actors.remote.endpoints import absolute_url
 from holon_actors.distributed.consensus.apply.outcomes import Refusal
-from holon_actors.distributed.consensus.client.base_client import BaseClient
+from holon_actors.distributed.consensus.client.base_client import BaseClient, checked_timeout
 from holon_actors.distributed.consensus.client.client import RaftClient
-from holon_actors.distributed.consensus.client.deadlines import checked_timeout
 from holon_actors.distributed.consensus.client.request_sender import RequestSender, member_name
 from holon_actors.distributed.consensus.client.targets import Targets
 from holon_actors.distributed.consensus.errors import ChangeRefused, MemberStopped, RaftError

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_transports.errors import CodecError
 
+from holon_actors.actors.kernel._asks import AskDeadlines
 from holon_actors.distributed.consensus.apply.outcomes import (
     NOT_YET,
     CommandOutcome,
@@ -22,7 +23,6 @@ from holon_actors.distributed.consensus.apply.outcomes import (
     Refusal,
     value_of,
 )
-from holon_actors.distributed.consensus.client.deadlines import Deadlines, checked_timeout
 from holon_actors.distributed.consensus.client.pipelines import (
     Batch,
     ClientCall,
@@ -65,6 +65,13 @@ _AGAIN = frozenset({NOT_LEADER, NO_LEADER, NOT_READY, TRANSFERRING, LOST_LEADERS
 _SPECIAL = frozenset({PackedResult, Failure, Refusal})
 
 
+def checked_timeout(timeout_s: float) -> float:
+    """A time limit that clocks can count with: what is over already is 0. Raises `ConfigError`."""
+    if math.isnan(timeout_s):
+        raise ConfigError("timeout=nan: expected a number of seconds or None")
+    return max(0.0, timeout_s)
+
+
 class BaseClient:
     """The calls of one client of a group. After `close` the client accepts no more calls."""
 
@@ -83,9 +90,9 @@ class BaseClient:
             lease: ReadPipeline(system, sender, settings, numbers, lease) for lease in (False, True)
         }
         self._waits = WaitPipeline(system, sender, settings, numbers)
-        self._command_deadlines = Deadlines[ClientCall](system.loop, self._command_expired)
-        self._read_deadlines = Deadlines[ClientCall](system.loop, self._read_expired)
-        self._wait_deadlines = Deadlines[ClientCall](system.loop, self._wait_expired)
+        self._command_deadlines = AskDeadlines(system.loop, self._command_expired)
+        self._read_deadlines = AskDeadlines(system.loop, self._read_expired)
+        self._wait_deadlines = AskDeadlines(system.loop, self._wait_expired)
 
     async def propose(self, command: Any, timeout: float | None) -> Any:
         """See `RaftGroup.propose`."""
@@ -99,13 +106,14 @@ class BaseClient:
         """Like `propose`, but without a task. `then` gets the result or the error, unless the error
         is raised at once.
         """
-        timeout_s, deadlines = self._limit(None), self._command_deadlines
+        timeout_s = self._limit(None)
         call = self._commands.take(command)
+        bucket = self._command_deadlines.bucket(timeout_s)
         if timeout_s != math.inf:
-            call.ends_at = deadlines.add(call, timeout_s)
+            call.ends_at = bucket.add(call.answer, call, None)
 
         def answered(answer: asyncio.Future[CommandOutcome]) -> None:
-            deadlines.discard(call, timeout_s)
+            bucket.discard(call.answer)
             if answer.cancelled():
                 call.batch.give_up(call)
                 return
@@ -188,7 +196,7 @@ class BaseClient:
         for pipeline in (*self._reads.values(), self._waits):
             pipeline.close(lambda batch: NoLeader(self._group, 0.0, "the client was closed"))
         for deadlines in (self._command_deadlines, self._read_deadlines, self._wait_deadlines):
-            deadlines.close()
+            deadlines.cancel()
         session = self._commands.session
         if session:
             self._sender.tell(CloseSession(session))
@@ -201,14 +209,15 @@ class BaseClient:
         return timeout_s if timeout_s > 0.0 else checked_timeout(timeout_s)
 
     async def _outcome(
-        self, call: ClientCall, deadlines: Deadlines[ClientCall], timeout_s: float
+        self, call: ClientCall, deadlines: AskDeadlines, timeout_s: float
     ) -> CommandOutcome:
+        bucket = deadlines.bucket(timeout_s)
         if timeout_s != math.inf:
-            call.ends_at = deadlines.add(call, timeout_s)
+            call.ends_at = bucket.add(call.answer, call, None)
         try:
             return await call.answer
         finally:
-            deadlines.discard(call, timeout_s)
+            bucket.discard(call.answer)
             if not call.answer.done() or call.answer.cancelled():
                 call.batch.give_up(call)
 
@@ -234,13 +243,11 @@ class BaseClient:
         reason = outcome.reason if type(outcome) is Refusal else f"{outcome!r:.80}"
         return NoAnswer(f"no session was opened: {reason}", maybe=False)
 
-    def _command_expired(self, call: ClientCall, timeout_s: float) -> None:
-        if call.answer.done():
-            return
+    def _command_expired(self, call: ClientCall, _message: None, timeout_s: float) -> Exception:
         batch = call.batch
         batch.give_up(call)
         reason = "no response has arrived yet" if batch.asking else batch.reason
-        call.answer.set_exception(self._unanswered(batch, timeout_s, reason))
+        return self._unanswered(batch, timeout_s, reason)
 
     def _unanswered(self, batch: Batch, timeout_s: float, reason: str) -> NoLeader | OutcomeUnknown:
         kind = OutcomeUnknown if batch.maybe or batch.asking else NoLeader
@@ -255,13 +262,10 @@ class BaseClient:
         error.__cause__ = stopped.cause
         return error
 
-    def _read_expired(self, call: ClientCall, timeout_s: float) -> None:
-        if not call.answer.done():
-            call.batch.give_up(call)
-            error = self._no_answer(NoLeader, timeout_s, call.batch.reason)
-            call.answer.set_exception(error)
+    def _read_expired(self, call: ClientCall, _message: None, timeout_s: float) -> Exception:
+        call.batch.give_up(call)
+        return self._no_answer(NoLeader, timeout_s, call.batch.reason)
 
-    def _wait_expired(self, call: ClientCall, timeout_s: float) -> None:
-        if not call.answer.done():
-            call.batch.give_up(call)
-            call.answer.set_exception(NotYet())
+    def _wait_expired(self, call: ClientCall, _message: None, timeout_s: float) -> Exception:
+        call.batch.give_up(call)
+        return NotYet()
