@@ -27,7 +27,8 @@ def parse_verb(
     """
     name, *rest = words or (next(iter(verbs)),)
     if name not in verbs or (rest and not name):
-        raise click.UsageError(f"unknown verb: expected one of {', '.join(filter(None, verbs))}")
+        *leading, last = filter(None, verbs)
+        raise click.UsageError(f"unknown verb: expected one of {', '.join(leading)} or {last}")
     verb = verbs[name]
     for option in (each for other in verbs.values() for each in other.options):
         if option not in verb.options:
