@@ -19,7 +19,7 @@ from holon_transports.transport import Transport
 
 from holon_actors.actors.kernel._asks import AskDeadlines
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._dispatcher import Dispatcher, Watchdog
+from holon_actors.actors.kernel._dispatcher import Dispatcher, LoopWatchdog
 from holon_actors.actors.kernel._log import KernelLog
 from holon_actors.actors.kernel._tasks import HandlerTasks, TaskStarter
 from holon_actors.actors.kernel._threads import ThreadCell
@@ -90,7 +90,7 @@ class RealPlatform:
         report_slow: Callable[[Cell, float, int], None],
         log: KernelLog,
     ) -> Dispatcher:
-        return Dispatcher(system.loop, context, system.slow_handler, report_slow, Watchdog(log))
+        return Dispatcher(system.loop, context, system.slow_handler, report_slow, LoopWatchdog(log))
 
     def tasks(self, system: ActorSystem, context: Context) -> HandlerTasks:
         return TaskStarter(system.loop, context)

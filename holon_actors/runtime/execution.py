@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from holon_actors.flows import Flow
     from holon_actors.flows.read_once import Readers
     from holon_actors.runtime.isolation import Placement
-    from holon_actors.runtime.planner import Limits, Permit, SlotLease
+    from holon_actors.runtime.planner import ExecutionLimits, Permit, SlotLease
     from holon_actors.runtime.workload import Workload
 
 
@@ -65,7 +65,7 @@ WAITING_MAX = 1_000
 _init = asyncio.Future.__init__
 _set_result: Callable[[Any, Any], None] = asyncio.Future.set_result
 
-Outcome = tuple[bool, Any]  # (True, result) or (False, error)
+AttemptOutcome = tuple[bool, Any]  # (True, result) or (False, error)
 
 
 # Waits of a flow for events outside of its engine, such as the result of another service.
@@ -196,7 +196,7 @@ class Execution(asyncio.Future[T]):
         self.waiting = False
         self.placement: Placement | None = None  # None for a run that executions share
         # For flows with a `max_concurrency`: see `planner.py`.
-        self.limits: Limits | None = None
+        self.limits: ExecutionLimits | None = None
         self.permits: tuple[Permit, ...] = ()
         self.parked = False
         self.pause: OutsideWait | None = None  # while it waits at a stage: see `workload.py`
@@ -370,7 +370,7 @@ def perform(execution: Execution[Any]) -> Any:
     return result
 
 
-async def drive(execution: Execution[Any]) -> Outcome:
+async def drive(execution: Execution[Any]) -> AttemptOutcome:
     """Run a flow in the current task, which has the context of the execution.
 
     Errors are returned and not raised, as a task that raises `SystemExit` would end the loop. Only

@@ -23,7 +23,7 @@ from holon_actors.flows.function_calls import thread_work
 from holon_actors.flows.stages import StageCancelled
 from holon_actors.flows.stopping import Stop, stops
 from holon_actors.runtime.errors import EngineClosed
-from holon_actors.runtime.execution import Outcome
+from holon_actors.runtime.execution import AttemptOutcome
 from holon_actors.runtime.hop_threads import CancelScope, HopThreads, current_scope
 from holon_actors.runtime.nesting import current_execution, held_permits
 from holon_actors.runtime.planner import Permit
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 Call = Callable[[Any], Any]
 # To be awaited on the engine's loop. It returns the error of a stage and does not raise it, as
 # StopIteration, SystemExit and CancelledError cannot pass through a task.
-Hop = Callable[[Any], Coroutine[Any, Any, Outcome]]
+Hop = Callable[[Any], Coroutine[Any, Any, AttemptOutcome]]
 
 _IDLE_THREADS_MIN = 32
 
@@ -64,14 +64,16 @@ class Hops:
         self._processes = processes
         name = f"holon-{workload.name}-stage"
         self._threads = HopThreads(name, self._loop, max(slots, _IDLE_THREADS_MIN), exiting)
-        self._running: dict[asyncio.Future[Outcome], Callable[[], object]] = {}  # how to stop each
+        self._running: dict[
+            asyncio.Future[AttemptOutcome], Callable[[], object]
+        ] = {}  # how to stop each
         self._is_closed = False
         self.was_used = False
 
     # --- the hops themselves, on the event loop ---
 
     @staticmethod
-    async def on_loop(call: Callable[[Any], Awaitable[Any]], value: Any) -> Outcome:
+    async def on_loop(call: Callable[[Any], Awaitable[Any]], value: Any) -> AttemptOutcome:
         """Await a call."""
         try:
             return True, await call(value)
@@ -82,7 +84,7 @@ class Hops:
                 raise
             return False, error
 
-    async def in_thread(self, call: Call, value: Any, *, is_async: bool = False) -> Outcome:
+    async def in_thread(self, call: Call, value: Any, *, is_async: bool = False) -> AttemptOutcome:
         """Run a call in a thread. An async one gets an event loop there."""
         if self._is_closed:
             return False, EngineClosed(self._workload.name, "closed")
@@ -92,13 +94,13 @@ class Hops:
         done = self._threads.run(partial(context.run, _attempt, partial(_in, scope, work), value))
         return await self._until(done, scope.cancel)
 
-    async def in_process(self, stage: Stage, limit: Limit | None, value: Any) -> Outcome:
+    async def in_process(self, stage: Stage, limit: Limit | None, value: Any) -> AttemptOutcome:
         """Run a stage in a worker process: in one of its own, if it has a limit."""
         quota = self._own_quota() if limit is None else None
         async with quota or nullcontext():
             return await self._in_process(stage, limit, value)
 
-    async def _in_process(self, stage: Stage, limit: Limit | None, value: Any) -> Outcome:
+    async def _in_process(self, stage: Stage, limit: Limit | None, value: Any) -> AttemptOutcome:
         pool = self._processes.of(limit)
         loads = stage if stage.resources else None
         slot = await pool.take(loads)
@@ -113,7 +115,7 @@ class Hops:
             return False, EngineClosed(self._workload.name, "closed")
         return outcome
 
-    async def within(self, limit_s: float, name: str, call: Call, value: Any) -> Outcome:
+    async def within(self, limit_s: float, name: str, call: Call, value: Any) -> AttemptOutcome:
         """Run a sync call in a thread, and give it up after `limit_s` seconds."""
         try:
             async with asyncio.timeout(limit_s):
@@ -121,7 +123,9 @@ class Hops:
         except TimeoutError:
             return False, FlowTimeout(name, limit_s)
 
-    async def _until(self, done: asyncio.Future[Outcome], stop: Callable[[], object]) -> Outcome:
+    async def _until(
+        self, done: asyncio.Future[AttemptOutcome], stop: Callable[[], object]
+    ) -> AttemptOutcome:
         """Wait for a hop. It keeps the slot and the permits of this context until it is done."""
         self.was_used = True
         execution, permits = self._own_execution(), held_permits.get()
@@ -169,7 +173,7 @@ class Hops:
             return _unwrapped(await hop(value))
         return _unwrapped(await asyncio.wrap_future(self._start(hop, value)))
 
-    def _start(self, hop: Hop, value: Any) -> concurrent.futures.Future[Outcome]:
+    def _start(self, hop: Hop, value: Any) -> concurrent.futures.Future[AttemptOutcome]:
         scope = current_scope.get() or CancelScope()
         if scope.is_cancelled or self._is_closed:
             raise StageCancelled
@@ -204,7 +208,7 @@ class Hops:
             self._release(permits)
             held_permits.set(outer)
 
-    async def _acquire(self, limits: Sequence[Limit], permits: list[Permit]) -> Outcome:
+    async def _acquire(self, limits: Sequence[Limit], permits: list[Permit]) -> AttemptOutcome:
         for limit, permit in zip(limits, permits, strict=True):
             turn = self._loop.create_future()
             permit.on_granted = partial(_set_unless_done, turn)
@@ -275,7 +279,7 @@ class Hops:
             branches.cancel_after(-1)
         return branches.results()
 
-    async def _branch(self, piece: Callable[[], Any]) -> Outcome:
+    async def _branch(self, piece: Callable[[], Any]) -> AttemptOutcome:
         return await self.in_thread(_run_piece, piece)
 
 
@@ -285,7 +289,7 @@ class _Branches:
     """
 
     def __init__(self) -> None:
-        self._running: dict[int, concurrent.futures.Future[Outcome]] = {}
+        self._running: dict[int, concurrent.futures.Future[AttemptOutcome]] = {}
         self._ended: queue.SimpleQueue[int] = queue.SimpleQueue()
         self._results: dict[int, Any] = {}
         self._failure: tuple[int, BaseException] | None = None
@@ -308,7 +312,7 @@ class _Branches:
             self._take()
         return self._failure is None or position < self._failure[0]
 
-    def add(self, position: int, future: concurrent.futures.Future[Outcome]) -> None:
+    def add(self, position: int, future: concurrent.futures.Future[AttemptOutcome]) -> None:
         self._running[position] = future
         future.add_done_callback(lambda _: self._ended.put(position))
 
@@ -322,7 +326,7 @@ class _Branches:
         if future is not None:  # else it was cancelled here
             self.settle(position, _outcome_of(future))
 
-    def settle(self, position: int, outcome: Outcome) -> None:
+    def settle(self, position: int, outcome: AttemptOutcome) -> None:
         succeeded, value = outcome
         if succeeded:
             self._results[position] = value
@@ -344,7 +348,7 @@ def _run_piece(piece: Callable[[], Any]) -> Any:
     return piece()
 
 
-def _attempt(call: Call, value: Any) -> Outcome:
+def _attempt(call: Call, value: Any) -> AttemptOutcome:
     try:
         return True, call(value)
     except BaseException as error:  # noqa: BLE001  # handed to the composition
@@ -372,14 +376,14 @@ def _run_own_loop(call: Call, scope: CancelScope, value: Any) -> Any:
         return runner.run(run())
 
 
-def _outcome_of(future: concurrent.futures.Future[Outcome]) -> Outcome:
+def _outcome_of(future: concurrent.futures.Future[AttemptOutcome]) -> AttemptOutcome:
     try:
         return future.result()
     except concurrent.futures.CancelledError:
         raise StageCancelled from None
 
 
-def _unwrapped(outcome: Outcome) -> Any:
+def _unwrapped(outcome: AttemptOutcome) -> Any:
     succeeded, value = outcome
     if succeeded:
         return value

@@ -24,7 +24,7 @@ from holon_actors.flows.wiring import rooted
 from holon_actors.runtime.errors import WrongIsolation
 from holon_actors.runtime.hop_threads import CancelScope, current_scope
 from holon_actors.runtime.nesting import current_execution
-from holon_actors.runtime.planner import Limits, Pace
+from holon_actors.runtime.planner import ExecutionLimits, Pace
 from holon_actors.runtime.process_hop import Stage, place_of_whole
 from holon_actors.typed_values.setting_checks import check_one_of
 
@@ -47,7 +47,7 @@ class Placement:
 
     isolation: str  # of the execution, with "auto" resolved
     apply: Call  # what the execution calls, unless it runs in a process
-    limits: Limits | None = None
+    limits: ExecutionLimits | None = None
     pool: Limit | None = None  # whose processes run it
     resources: tuple[Resource[Any], ...] = ()  # that it needs in the engine's process
     opens_first: bool = False  # it is sync and on the loop, and could not wait for them
@@ -186,7 +186,7 @@ class IsolationResolver:
         # A generator runs while its items are read, after its own stage has returned.
         own = {each.settings.limit for each in (outcome_chain(flow) if streams else (flow,))}
         held = summary.limits if isolation == "process" else summary.limits & own
-        limits = Limits(staging.in_order(held), tuple(summary.limits - held))
+        limits = ExecutionLimits(staging.in_order(held), tuple(summary.limits - held))
         placement = Placement(isolation, flow.apply, limits if summary.limits else None)
         if isolation == "process":
             placement.pool = staging.pool_of(flow)

@@ -57,7 +57,7 @@ _UNKNOWN_S = 1.0  # the answer before anything has finished
 # flow itself, which have not started, and executions that have reached it as a stage.
 
 
-class Limits(NamedTuple):
+class ExecutionLimits(NamedTuple):
     """The limits that concern an execution."""
 
     own: tuple[Limit, ...]  # it needs their permits to start, in this order
@@ -70,7 +70,7 @@ class Limited(Protocol):
     rank: tuple[float, int] | None
     waiting: bool
     nested: bool
-    limits: Limits | None
+    limits: ExecutionLimits | None
     permits: tuple[Permit, ...]  # those that it has, and the one that it waits for
     parked: bool  # it waits here, and not in the queue
 
@@ -161,7 +161,7 @@ class Gates(Generic[L]):
             gate.enter(permit, at_stage=at_stage)
         return permit.is_granted
 
-    def is_full(self, limits: Limits) -> bool:
+    def is_full(self, limits: ExecutionLimits) -> bool:
         """Return whether a new job with these limits would have to wait for one of them."""
         gates = (self._gates.get(limit) for limit in (*limits.own, *limits.of_stages))
         return any(gate is not None and not gate.free for gate in gates)
@@ -468,7 +468,7 @@ class Planner(Generic[J]):
         self._completion_rate = CompletionRate(now)
         self._slice_limit = dict.fromkeys(_SLICED, 1)
 
-    def check_room(self, now: float, limits: Limits | None = None) -> None:
+    def check_room(self, now: float, limits: ExecutionLimits | None = None) -> None:
         """Raise `EngineOverloaded` if another job would have to wait, and the queue has no place
         for it. Jobs that wait for a limit or a batch take places too.
         """

@@ -20,8 +20,8 @@ from holon_actors.flows.durations import Duration
 from holon_actors.flows.read_once import readers_of
 from holon_actors.runtime.errors import EngineOverloaded
 from holon_actors.runtime.execution import (
+    AttemptOutcome,
     Execution,
-    Outcome,
     PriorityLevel,
     begin,
     drive,
@@ -279,7 +279,7 @@ async def _run_on_loop(state: EngineState, execution: Execution[Any], lease: Any
     before = current_execution.get()
     current_execution.set(execution)
     interrupt = None
-    outcome: Outcome
+    outcome: AttemptOutcome
     try:
         outcome = await steps_in(execution.context, drive(execution))
     except KeyboardInterrupt as error:  # a Ctrl-C, as `drive` returns all other errors

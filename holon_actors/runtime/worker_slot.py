@@ -54,7 +54,7 @@ from holon_actors.runtime.errors import (
     UnpicklableResult,
     WorkerCrashed,
 )
-from holon_actors.runtime.execution import Execution, Outcome
+from holon_actors.runtime.execution import AttemptOutcome, Execution
 from holon_actors.runtime.node_timings import NodeTimings
 from holon_actors.runtime.process_hop import ProcessHop, Stage
 from holon_actors.runtime.process_pool import FlowCodes
@@ -96,7 +96,9 @@ class WorkerSlot:
         self._rss_at_start = 0
         self._resources = 0  # that the process has open
         self._loaded: set[Resource[Any]] = set()  # that a request to prepare has opened
-        self._loading: asyncio.Task[Outcome] | None = None  # it outlasts a caller who gives up
+        self._loading: asyncio.Task[AttemptOutcome] | None = (
+            None  # it outlasts a caller who gives up
+        )
         self._being_loaded: set[Resource[Any]] = set()
         self._is_shut_down = False
         self._settings = engine_state.process_settings
@@ -116,7 +118,7 @@ class WorkerSlot:
         execution: Call,
         loads: Stage | None,
         add_spans: Callable[[list[Any], float], None] | None = None,
-    ) -> Outcome:
+    ) -> AttemptOutcome:
         """Run one execution or stage in the worker process. `add_spans` takes the spans of a stage,
         and the time when it was sent.
 
@@ -160,7 +162,7 @@ class WorkerSlot:
         execution: Call,
         loads: Stage | None,
         add_spans: Callable[[list[Any], float], None] | None,
-    ) -> Outcome:
+    ) -> AttemptOutcome:
         if self._loading is not None:
             await _wait_unless_withdrawn(execution, self._loading)
         if loads is None and not self.is_started and (self._codes.resources or has_django()):
@@ -191,20 +193,20 @@ class WorkerSlot:
     def _has_loaded(self, stage: Stage) -> bool:
         return self.is_started and self._loaded.issuperset(stage.resources)
 
-    async def _load(self, stage: Stage) -> Outcome:
+    async def _load(self, stage: Stage) -> AttemptOutcome:
         try:
             return await self._prepare(stage)
         finally:
             self._loading = None
 
-    async def prepare(self, stage: Stage) -> Outcome:
+    async def prepare(self, stage: Stage) -> AttemptOutcome:
         """Start the process, and open the resources of a stage in it."""
         await self._wait_retired()
         if self._loading is not None:
             await asyncio.wait([self._loading])
         return await self._prepare(stage)
 
-    async def _prepare(self, stage: Stage) -> Outcome:
+    async def _prepare(self, stage: Stage) -> AttemptOutcome:
         call = ProcessHop(stage, None, None, self._loop.time())
         succeeded, error = await self._request(call, None, "prepare")
         if succeeded:
@@ -213,7 +215,7 @@ class WorkerSlot:
 
     async def _request(
         self, execution: Call, add_spans: Callable[[list[Any], float], None] | None, action: str
-    ) -> Outcome:
+    ) -> AttemptOutcome:
         try:
             code = self._codes.code_of(execution.flow)
             value = _pack_input(execution)
@@ -379,7 +381,7 @@ class WorkerSlot:
         worker: WorkerProcess,
         request: WorkerRequest,
         reply: WorkerReply,
-    ) -> Outcome:
+    ) -> AttemptOutcome:
         flow = execution.flow.meta.name
         if request.memory_bytes is not None:
             await self._retire_bloated(worker, request.memory_bytes)
@@ -414,7 +416,7 @@ class WorkerSlot:
             await self.close()
 
 
-async def _wait_unless_withdrawn(call: Call, task: asyncio.Task[Outcome]) -> None:
+async def _wait_unless_withdrawn(call: Call, task: asyncio.Task[AttemptOutcome]) -> None:
     if not call.withdrawn:
         gave_up = task.get_loop().create_future()
         call.stop = gave_up.cancel
@@ -461,7 +463,7 @@ def _direct_job_output(execution: Call, worker: WorkerProcess) -> tuple[int, int
     return worker.job_output.direct_to(sink, retries) if hasattr(sink, "codec") else None
 
 
-def _result(flow: str, reply: WorkerReply) -> Outcome:
+def _result(flow: str, reply: WorkerReply) -> AttemptOutcome:
     try:
         return True, unpack(reply.value)
     except Exception as error:  # noqa: BLE001  # user code may run, and raise anything, while unpickling

@@ -12,7 +12,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 
 from holon_actors.flows.stages import Limit
 from holon_actors.runtime.errors import EngineOverloaded
-from holon_actors.runtime.planner import SLICE_S, Limits, Pace, Permit, Planner, SlotLease
+from holon_actors.runtime.planner import SLICE_S, ExecutionLimits, Pace, Permit, Planner, SlotLease
 from holon_actors.runtime.rate_limit import RateLimit, TokenBucket
 from tests.support.soak import runs
 
@@ -25,7 +25,7 @@ class Job:
     is_quick: bool = False
     rank: tuple[float, int] | None = None
     waiting: bool = False
-    limits: Limits | None = None
+    limits: ExecutionLimits | None = None
     permits: tuple[Permit, ...] = ()
     parked: bool = False
     is_done: bool = False
@@ -73,7 +73,7 @@ def test_each_free_slot_gets_one_job_as_long_as_nothing_is_known_about_them() ->
 @pytest.mark.parametrize("is_limited", [False, True])
 def test_a_job_that_is_over_makes_room_before_its_lease_is_finished(is_limited: bool) -> None:
     planner = make(max_concurrency=4 if is_limited else 1, queue_size=1)
-    limits = Limits((Limit.of(1),), ()) if is_limited else None  # type: ignore[arg-type]
+    limits = ExecutionLimits((Limit.of(1),), ()) if is_limited else None  # type: ignore[arg-type]
     for _ in range(2):
         planner.push(Job(limits=limits), 0, 0.0)
     (lease,) = planner.plan(0.0, False).grants

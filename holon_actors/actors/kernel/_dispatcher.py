@@ -62,7 +62,7 @@ _GAPS = (7, 12, 3, 9, 14, 5, 10, 4)
 # lock, and may see old values. It therefore reports a handler only after seeing it twice.
 
 
-class Watchdog:
+class LoopWatchdog:
     """Watches the event loop's thread for one dispatcher."""
 
     __slots__ = (
@@ -194,7 +194,7 @@ class Dispatcher:
         context: Context,
         slow_s: float,
         report_slow: Callable[[Cell, float, int], None],
-        watchdog: Watchdog,
+        watchdog: LoopWatchdog,
     ) -> None:
         self._loop = loop
         self.clock = _clock_of(loop)
