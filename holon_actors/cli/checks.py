@@ -31,6 +31,7 @@ REQUIREMENTS = {
     "click": "click",
     "cloudpickle": "cloudpickle",
     "cronsim": "cronsim",
+    "graphviz": "graphviz",
     "msgpack": "msgpack",
     "psutil": "psutil",
     "pydantic": "pydantic",
@@ -58,7 +59,6 @@ EXTRAS = {
     "agents": {"pydantic-ai-slim": "pydantic_ai"},
     "viz": {
         "aiohttp": "aiohttp",
-        "graphviz": "graphviz",
         "prometheus-client": "prometheus_client",
         "opentelemetry-api": "opentelemetry.trace",
         "opentelemetry-sdk": "opentelemetry.sdk.trace",
@@ -75,7 +75,7 @@ EXTRAS = {
 if sys.platform != "linux":
     del EXTRAS["raft"]["caio"]
 
-# What each extra is good for. The others are for later versions.
+# What each extra is good for.
 USES = {
     "raft": "faster Raft groups",
     "mesh": "service discovery with DNS and Zeroconf",
@@ -94,9 +94,6 @@ USES = {
     "ray": "running flows on a Ray cluster",
     "dask": "running flows on a Dask cluster",
 }
-_UNUSED = "nothing uses it yet"
-# Distributions for later versions in extras that are used: they may be missing.
-FOR_LATER = frozenset({"graphviz"})
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -158,13 +155,11 @@ def _requirement(distribution: str, module: str) -> Finding:
 
 def _extra(extra: str, modules: dict[str, str]) -> Finding:
     name = f"extra {extra}"
-    use = USES.get(extra, _UNUSED)
-    modules = {dist: modules[dist] for dist in modules if _installed(dist) or dist not in FOR_LATER}
+    use = USES[extra]
     missing = [dist for dist in modules if not _installed(dist)]
     if missing:
         detail = f"{', '.join(missing)} not installed: pip install 'holon-actors[{extra}]'"
-        detail = f"{use}; {detail}" if extra in USES else use
-        return Finding(name=name, status="absent", detail=detail)
+        return Finding(name=name, status="absent", detail=f"{use}; {detail}")
 
     found = [_import_problem(module) or _age_problem(dist) for dist, module in modules.items()]
     problems = [problem for problem in found if problem]

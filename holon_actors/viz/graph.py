@@ -16,14 +16,15 @@ from typing import TYPE_CHECKING, Any, Literal, get_args
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.runtime import Span
-from holon_actors.viz.dot import to_dot
-from holon_actors.viz.drawing import Drawing
+from holon_actors.viz.drawing import Box, Drawing, Item, Subgraph
 from holon_actors.viz.errors import GraphvizFailed, GraphvizMissing
 from holon_actors.viz.flow_drawing import draw
 from holon_actors.viz.mermaid import to_mermaid
 from holon_actors.viz.node_times import node_times
 
 if TYPE_CHECKING:
+    from graphviz import Digraph
+
     from holon_actors.actors import ActorSystem
     from holon_actors.distributed.consensus import RaftGroup
     from holon_actors.mesh import MeshNode, Router
@@ -84,25 +85,64 @@ def render(drawing: Drawing, data: Any, form: Format) -> str:
             return to_svg(to_dot(drawing))
 
 
+def to_dot(drawing: Drawing) -> str:
+    """Return `drawing` as DOT."""
+    from graphviz import Digraph  # noqa: PLC0415  # only for DOT and SVG
+
+    font = {"fontname": "Helvetica"}
+    graph = Digraph(
+        _literal(drawing.title),
+        graph_attr={"rankdir": "LR", **font},
+        node_attr={"shape": "box", "style": "rounded,filled", "fillcolor": "white", **font},
+        edge_attr={"fontsize": "10", **font},
+    )
+    _add_item(graph, drawing.item)
+    for arrow in drawing.arrows:
+        graph.edge(arrow.source, arrow.target, _literal(arrow.label) or None)
+    return str(graph).rstrip("\n")
+
+
+def _add_item(graph: Digraph, item: Item) -> None:
+    match item:
+        case Subgraph(id=name, title=title, items=items):
+            with graph.subgraph(name=f"cluster_{name}") as cluster:
+                cluster.attr(label=_literal(title), style="rounded", color="gray")
+                for inner in items:
+                    _add_item(cluster, inner)
+        case Box(id=name, shape="point"):
+            graph.node(name, "", shape="circle", width="0.12", fillcolor="black")
+        case Box(id=name, lines=lines, shape=shape, fill=fill):
+            form = {"shape": "diamond", "style": "filled"} if shape == "decision" else {}
+            graph.node(name, _literal(*lines), fillcolor=fill or None, **form)
+
+
+def _literal(*lines: str) -> str:
+    """Return `lines` as one label, in which Graphviz finds no escape, entity or HTML."""
+    from graphviz import escape, nohtml  # noqa: PLC0415  # as above
+
+    label: str = nohtml("\\n".join(escape(line.replace("&", "&amp;")) for line in lines))
+    return label
+
+
 def to_svg(dot_text: str) -> str:
     """Return the SVG that Graphviz draws. Raises `GraphvizMissing` and `GraphvizFailed`."""
-    program = shutil.which("dot")
-    if program is None:
+    from graphviz.backend import execute  # noqa: PLC0415  # `graphviz.pipe` has no timeout
+
+    if shutil.which("dot") is None:
         raise GraphvizMissing
     try:
-        ran = subprocess.run(  # noqa: S603 - the program the user's own PATH names
-            [program, "-Tsvg"],
+        svg: str = execute.run_check(
+            ["dot", "-Tsvg"],
             input=dot_text,
-            capture_output=True,
             encoding="utf-8",
+            capture_output=True,
+            quiet=True,
             timeout=DRAWING_TIMEOUT_S,
-            check=False,
-        )
+        ).stdout
     except subprocess.TimeoutExpired as error:
         raise GraphvizFailed(f"timed out after {DRAWING_TIMEOUT_S:g} s") from error
-    except OSError as error:
+    except subprocess.CalledProcessError as error:
+        raise GraphvizFailed(error.stderr.strip() or f"exit status {error.returncode}") from None
+    except (OSError, execute.ExecutableNotFound) as error:
         raise GraphvizFailed(str(error)) from error
-
-    if ran.returncode != 0:
-        raise GraphvizFailed(ran.stderr.strip() or f"exit status {ran.returncode}")
-    return ran.stdout.rstrip("\n")
+    return svg.rstrip("\n")

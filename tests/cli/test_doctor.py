@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from holon_actors.cli import checks
-from holon_actors.cli.checks import EXTRAS, FOR_LATER, REQUIREMENTS, USES
+from holon_actors.cli.checks import EXTRAS, REQUIREMENTS, USES
 
 ROOT = Path(__file__).parents[2]
 PYPROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
@@ -27,7 +27,7 @@ def test_every_requirement_and_extra_of_the_package_is_checked():
         assert set(modules) == names(extras[extra]), extra
 
 
-def test_an_extra_has_a_use_if_something_imports_it():
+def test_every_extra_has_a_use_and_something_imports_its_packages():
     paths = [*(ROOT / "holon_actors").rglob("*.py"), *(ROOT / "transports").rglob("*.py")]
     source = "\n".join(path.read_text() for path in paths)
     imported = set(re.findall(r"^ *(?:from|import) (\w+)", source, re.MULTILINE))
@@ -35,7 +35,8 @@ def test_an_extra_has_a_use_if_something_imports_it():
     imported.add("cramjam")  # by aiokafka
     for extra, modules in EXTRAS.items():
         used = {dist for dist, module in modules.items() if module.split(".")[0] in imported}
-        assert used == (set(modules) - FOR_LATER if extra in USES else set()), extra
+        assert used == set(modules), extra
+    assert set(USES) == set(EXTRAS)
 
 
 @pytest.mark.usefixtures("_leaves_no_process")
@@ -67,18 +68,11 @@ def test_a_broken_requirement_is_exit_1_and_named(holon, monkeypatch):
 
 def test_an_extra_that_is_not_there_is_no_fault_and_says_how_to_get_it(holon, monkeypatch):
     nothing = {"no-such-distribution": "nothing"}
-    monkeypatch.setattr(checks, "EXTRAS", {"yaml": nothing, "later": nothing})
+    monkeypatch.setattr(checks, "EXTRAS", {"yaml": nothing})
     ended = holon("doctor")
     assert ended.code == 0
     assert "input in YAML; no-such-distribution not installed" in ended.out
     assert "pip install 'holon-actors[yaml]'" in ended.out
-    assert "extra later        nothing uses it yet\n" in ended.out
-
-
-def test_a_package_that_nothing_uses_yet_is_not_missed(monkeypatch):
-    monkeypatch.setattr(checks, "FOR_LATER", {"no-such-distribution"})
-    found = checks._extra("viz", {"no-such-distribution": "nothing", "click": "click"})
-    assert (found.status, "no-such" in found.detail) == ("ok", False)
 
 
 @pytest.mark.parametrize(("bound", "status"), [("999", "broken"), ("7.1.0", "ok")])

@@ -15,7 +15,8 @@ from holon_actors import flows
 from holon_actors.errors import ConfigError
 from holon_actors.flows import flow
 from holon_actors.viz import GraphvizFailed, GraphvizMissing, visualize
-from holon_actors.viz.graph import to_svg
+from holon_actors.viz.drawing import Arrow, Box, Drawing, Subgraph
+from holon_actors.viz.graph import to_dot, to_svg
 
 needs_dot = pytest.mark.skipif(
     shutil.which("dot") is None and not os.environ.get("HOLON_REQUIRE_SERVICES"),
@@ -36,19 +37,24 @@ pipeline = inc | flows.parallel(left=inc.retry(2), right=nasty) | flows.map(inc)
 
 def test_dot_text_is_exactly_this():
     assert visualize(inc | nasty, "dot") == (
-        'digraph "pipe" {\n'
-        "    rankdir=LR\n"
-        '    fontname="Helvetica"\n'
-        '    node [shape=box, style="rounded,filled", fillcolor="white", fontname="Helvetica"]\n'
-        '    edge [fontname="Helvetica", fontsize=10]\n'
-        "    subgraph cluster_n0 {\n"
-        '        label="pipe"; style="rounded"; color="gray"\n'
-        '        n1 [label="inc\\n(x: int) -> int"]\n'
-        '        n2 [label="a\\"b\\\\n<i>&amp;amp;#35; `end` {x} |y| \\\\\\n(x: int) -> int"]\n'
-        "    }\n"
-        "    n1 -> n2\n"
+        "digraph pipe {\n"
+        "\tgraph [fontname=Helvetica rankdir=LR]\n"
+        '\tnode [fillcolor=white fontname=Helvetica shape=box style="rounded,filled"]\n'
+        "\tedge [fontname=Helvetica fontsize=10]\n"
+        "\tsubgraph cluster_n0 {\n"
+        "\t\tcolor=gray label=pipe style=rounded\n"
+        '\t\tn1 [label="inc\\n(x: int) -> int"]\n'
+        '\t\tn2 [label="a\\"b\\\\n<i>&amp;amp;#35; `end` {x} |y| \\\\\\n(x: int) -> int"]\n'
+        "\t}\n"
+        "\tn1 -> n2\n"
         "}"
     )
+
+
+@pytest.mark.parametrize("text", ["<b>x</b>", "a:b:n", "node"])
+def test_a_text_that_looks_like_html_a_port_or_a_keyword_is_quoted(text):
+    frame = Subgraph("all", text, (Box("n0", (text,)),))
+    assert to_dot(Drawing(text, frame, (Arrow("n0", "n0", text),))).count(f'"{text}"') == 4
 
 
 def test_mermaid_text_is_exactly_this():

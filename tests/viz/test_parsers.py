@@ -14,9 +14,9 @@ from hypothesis import strategies as st
 
 from holon_actors import ActorSnapshot
 from holon_actors.runtime import Span
-from holon_actors.viz.dot import to_dot
 from holon_actors.viz.drawing import Box, Drawing, Item, Subgraph
 from holon_actors.viz.flow_drawing import draw
+from holon_actors.viz.graph import to_dot
 from holon_actors.viz.mermaid import to_mermaid
 from holon_actors.viz.system_drawing import draw_actors, draw_mesh, draw_raft
 from tests.viz.made_flows import NAMES, Made, made_flows

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from holon_actors.storage.copy_support import CopyableStore
 
 
-_VERBS = {"copy": Verb("SOURCE TARGET"), "schema": Verb()}
+_VERBS = {"copy": Verb("SOURCE TARGET", hint="the other verb is schema"), "schema": Verb()}
 _HOW_TO_CONTINUE = (
     "The target is an incomplete copy, which Holon does not open: run this command again with"
     " --restart"
