@@ -3,6 +3,7 @@
 The exception alone cannot ensure that: cleanup may replace it, and a thread never gets it. So the
 code that can stop a run adds a `Stop` to its context, and combinators check those before they start
 a part. `Task.cancelling` is not enough either: before Python 3.13, a `TaskGroup` leaves it raised.
+A direct call can be cancelled by any code, so it gets its `Stop` when that happens.
 """
 
 from __future__ import annotations
@@ -10,13 +11,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
+from functools import partial
 from threading import get_ident
 from typing import TYPE_CHECKING, Any, Self
 
 from holon_actors.flows.stages import StageCancelled
 
 if TYPE_CHECKING:
-    from asyncio import Task
+    from asyncio import Task, TaskGroup
 
 stops: ContextVar[tuple[Stop, ...]] = ContextVar("holon_stops", default=())
 
@@ -26,7 +28,7 @@ class Stop:
     Otherwise it applies to tasks that were cancelled, so not to those behind an `asyncio.shield`.
     """
 
-    __slots__ = ("_is_due", "_token", "thread")
+    __slots__ = ("_is_due", "thread")
 
     def __init__(self, is_due: Callable[[], object], *, in_thread: bool = False) -> None:
         self._is_due = is_due
@@ -39,13 +41,55 @@ class Stop:
         return cancellations() > 0 if self.thread is None else self.thread == get_ident()
 
     def __enter__(self) -> Self:
-        self._token = stops.set((*stops.get(), self))
+        stops.set((*stops.get(), self))
         return self
 
     def __exit__(self, *error: object) -> None:
         self._is_due = bool  # never, for tasks that outlive the block
-        with suppress(ValueError):  # the garbage collector closes a coroutine in any context
-            stops.reset(self._token)
+        if self in (known := stops.get()):  # the garbage collector closes a coroutine anywhere
+            stops.set(tuple(stop for stop in known if stop is not self))
+
+
+class DirectCall:
+    """Awaits a coroutine. Once its task is cancelled no part starts, even if the running function
+    swallows the cancellation. Call `finish` at its end.
+    """
+
+    # As a slot, `__next__` resumes the coroutine without a call of Python code.
+    __slots__ = ("__next__", "_before", "_groups", "_stop", "watched")
+
+    def __init__(self, watched: Any) -> None:
+        self.watched, self.__next__ = watched, watched.__await__().__next__
+        self._before = cancellations()
+        self._groups: frozenset[TaskGroup] = frozenset()  # that have waited at a cancellation
+        self._stop: Stop | None = None
+
+    def __await__(self) -> Any:
+        return self
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.watched, name)
+
+    def throw(self, *error: Any) -> Any:
+        """Raise an error in the coroutine."""
+        if cancellations() > self._before:
+            from asyncio import current_task  # noqa: PLC0415
+
+            from holon_actors.util.asyncio_private import exiting_groups  # noqa: PLC0415
+
+            self._groups |= exiting_groups(self.watched)
+            self._stop = self._stop or Stop(partial(self._is_cancelled, current_task())).__enter__()
+        return self.watched.throw(*error)
+
+    def _is_cancelled(self, task: Task[Any] | None) -> bool:
+        from holon_actors.util.asyncio_private import has_cancelled_owner  # noqa: PLC0415
+
+        return cancellations(task) > self._before + sum(map(has_cancelled_owner, self._groups))
+
+    def finish(self) -> None:
+        """Remove the stop, if there is one."""
+        if self._stop is not None:
+            self._stop.__exit__()
 
 
 @contextmanager

@@ -15,7 +15,7 @@ from holon_actors.flows.errors import add_note, failure_path, set_failure_path
 from holon_actors.flows.function_calls import FunctionCalls, running_function
 from holon_actors.flows.probe import active_probe
 from holon_actors.flows.stages import summary_of
-from holon_actors.flows.stopping import raise_if_stopped, stops, without_due_stops
+from holon_actors.flows.stopping import DirectCall, raise_if_stopped, stops, without_due_stops
 
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
@@ -241,12 +241,21 @@ def _rooted_sync(call: SyncCall, flow: Flow[Any, Any]) -> SyncCall:
 
 
 def _rooted_async(call: AsyncCall, flow: Flow[Any, Any]) -> AsyncCall:
+    has_parts = bool(flow.body.parts)
+
     async def root(value: Any) -> Any:
         try:
             if stops.get() and _is_cleanup():
                 with without_due_stops():
                     return await call(value)
-            return await call(value)
+            work = call(value)
+            if not has_parts or isinstance(running_function.get(), FunctionCalls):
+                return await work  # an engine has its own stops
+            direct = DirectCall(work)
+            try:
+                return await direct
+            finally:
+                direct.finish()
         except Exception as error:
             note_path(error, flow)
             raise

@@ -8,8 +8,9 @@ Other modules import them from here. The exception is the simulation's loop, whi
 from __future__ import annotations
 
 import asyncio
+import gc
 import sys
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextvars import Context
 from functools import partial
 from types import FrameType, FunctionType
@@ -122,8 +123,20 @@ def uncancel_owner(group: asyncio.TaskGroup) -> None:
     """Take back the cancellation with which a failed task has woken the owner of its group in
     `__aexit__`. Python does that itself from 3.13 on.
     """
-    if sys.version_info < (3, 13) and group._parent_cancel_requested:  # type: ignore[attr-defined]
+    if has_cancelled_owner(group):
         owner_of(group).uncancel()
+        group._parent_cancel_requested = False  # type: ignore[attr-defined]
+
+
+def has_cancelled_owner(group: asyncio.TaskGroup) -> bool:
+    """Return whether a group may have left a cancellation for `uncancel_owner`."""
+    return sys.version_info < (3, 13) and bool(group._parent_cancel_requested)  # type: ignore[attr-defined]
+
+
+def exiting_groups(work: Any) -> set[asyncio.TaskGroup]:
+    """Return the group, if any, in whose `__aexit__` a suspended coroutine waits."""
+    groups = {task_group_in(frame) for frame in suspended_frames(work)}
+    return {group for group in groups if group is not None}
 
 
 def take_over(future: asyncio.Future[Any]) -> None:
@@ -139,3 +152,22 @@ def is_exiting(group: asyncio.TaskGroup) -> bool:
 def has_exited(group: asyncio.TaskGroup) -> bool:
     """Return whether the body and all tasks of a group have finished."""
     return is_exiting(group) and not group._tasks
+
+
+def suspended_frames(work: Any) -> Iterator[FrameType]:
+    """Yield the frames of a suspended coroutine and of those that it awaits."""
+    while work is not None:
+        if hasattr(work, "cr_frame"):
+            frame, work = work.cr_frame, work.cr_await
+        elif hasattr(work, "gi_frame"):
+            frame, work = work.gi_frame, work.gi_yieldfrom
+        elif hasattr(work, "ag_frame"):
+            frame, work = work.ag_frame, work.ag_await
+        else:  # such as the result of `__await__`, which has no attribute for what it wraps
+            frame, work = None, next(filter(_is_suspendable, gc.get_referents(work)), None)
+        if frame is not None:
+            yield frame
+
+
+def _is_suspendable(value: object) -> bool:
+    return any(hasattr(type(value), name) for name in ("cr_frame", "gi_frame", "ag_frame"))

@@ -12,8 +12,8 @@ from holon_actors.durable.replay.tasks import (
     handler_depth,
     is_supported,
     running_depth,
-    suspended_frames,
 )
+from holon_actors.util.asyncio_private import suspended_frames
 
 SHAPES = []
 _REPEATS = 50  # so that the interpreter specializes the code

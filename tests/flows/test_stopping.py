@@ -188,3 +188,78 @@ def test_a_shared_run_keeps_its_resource_when_its_first_caller_leaves(share):
             return await second
 
     assert run_virtual(main()) == "open"
+
+
+async def swallows(value):
+    with suppress(asyncio.CancelledError):
+        await asyncio.sleep(10)
+    return value
+
+
+async def survives_a_group(value):
+    async def fail():
+        raise OSError
+
+    with suppress(ExceptionGroup):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(fail())
+    return value
+
+
+async def survives_a_group_in_a_stream(value):
+    async def items():
+        yield await survives_a_group(value)
+
+    return [item async for item in items()]
+
+
+async def survives_a_timeout(value):
+    with suppress(TimeoutError):
+        async with asyncio.timeout(0.1):
+            await asyncio.sleep(10)
+    return value
+
+
+async def fails(_):
+    raise OSError
+
+
+HARMLESS = [
+    survives_a_group,
+    survives_a_group_in_a_stream,
+    survives_a_timeout,
+    flows.parallel([fails, fails]).fallback(flows.identity),
+]
+
+
+@pytest.mark.parametrize("first", [flows.identity, *HARMLESS])
+@pytest.mark.parametrize(
+    "then",
+    [
+        lambda record: flow(swallows) | record,
+        lambda record: flow(swallows).timeout(60) | record,
+        lambda record: flows.when(swallows, record),
+        lambda record: flows.tap(swallows) | flows.parallel([record, record]),
+    ],
+    ids=["pipe", "timeout", "when", "parallel"],
+)
+def test_nothing_starts_after_a_function_has_swallowed_the_cancellation_of_a_direct_call(
+    first, then
+):
+    calls = []
+    made = flow(first) | then(lambda value: calls.append(value))
+    assert run_virtual(cancelled_after(1, made(1))).cancelled()
+    assert not calls
+
+
+@pytest.mark.parametrize("first", HARMLESS)
+def test_a_cancellation_that_a_function_has_caused_itself_stops_nothing(first):
+    assert run_virtual((flow(first) | first | flows.constant("done"))(1)) == "done"
+
+
+def test_a_direct_call_that_has_swallowed_a_cancellation_returns_and_stops_no_later_one():
+    async def calls():
+        made = flows.sleep(0) | swallows
+        return await made(1), await made(2)
+
+    assert run_virtual(cancelled_after(1, calls())).result() == (1, 2)

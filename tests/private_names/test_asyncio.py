@@ -187,7 +187,9 @@ async def test_the_cancellation_by_a_failed_task_of_a_group_is_taken_back() -> N
     with pytest.raises(ExceptionGroup):
         async with asyncio.TaskGroup() as group:
             group.create_task(fail())
+    assert private.has_cancelled_owner(group) == asyncio.current_task().cancelling()
     private.uncancel_owner(group)
+    assert not private.has_cancelled_owner(group)
     assert asyncio.current_task().cancelling() == 0
 
 

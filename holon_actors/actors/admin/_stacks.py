@@ -165,7 +165,7 @@ def _next(awaitable: Any) -> Any:
     if driven is not None:
         return frame.f_locals.get(driven)
     if isinstance(awaitable, CoroutineType):
-        return awaitable.cr_await
+        return getattr(awaitable.cr_await, "watched", awaitable.cr_await)  # of a flow's call
     if isinstance(awaitable, GeneratorType):
         return awaitable.gi_yieldfrom
     return awaitable.ag_await

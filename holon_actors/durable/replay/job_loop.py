@@ -22,7 +22,7 @@ from typing import Any, NoReturn
 import holon_actors
 from holon_actors.durable.replay.calls import current_place
 from holon_actors.durable.replay.matching import Timer
-from holon_actors.durable.replay.tasks import JobTask, TaskObserver, suspended_frames
+from holon_actors.durable.replay.tasks import JobTask, TaskObserver
 from holon_actors.flows.function_calls import is_executor_inline
 from holon_actors.runtime.errors import FlowExited
 from holon_actors.util.asyncio_private import (
@@ -35,6 +35,7 @@ from holon_actors.util.asyncio_private import (
     set_running_loop,
     shielded_in,
     silence_destruction,
+    suspended_frames,
 )
 from holon_actors.util.interrupts import EXITS, is_from_user
 

@@ -19,7 +19,7 @@ from holon_actors.durable.replay.calls import (
     current_place,
     run_at,
 )
-from holon_actors.durable.replay.tasks import current_job_task, suspended_frames
+from holon_actors.durable.replay.tasks import current_job_task
 from holon_actors.durable.rows import JobRecord
 from holon_actors.errors import OutcomeUnknown
 from holon_actors.flows import Flow
@@ -27,6 +27,7 @@ from holon_actors.flows._body import AsyncCall
 from holon_actors.flows.combinators.failure import RetryBody
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.retrying import AttemptNumbers, Backoff
+from holon_actors.util.asyncio_private import suspended_frames
 
 ATTEMPTS_KEPT = 4
 

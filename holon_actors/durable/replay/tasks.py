@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import dis
-import gc
 from collections.abc import Generator, Iterable, Iterator
 from contextlib import suppress
 from functools import cache
@@ -17,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import holon_actors
 from holon_actors.errors import ConfigError
-from holon_actors.util.asyncio_private import gathered_by
+from holon_actors.util.asyncio_private import gathered_by, suspended_frames
 
 if TYPE_CHECKING:
     from holon_actors.durable.replay.calls import Barrier, Call
@@ -301,22 +300,3 @@ def tasks_behind(future: asyncio.Future[Any]) -> Iterator[JobTask]:
         yield from future.subtree()
     for each in gathered_by(future):
         yield from tasks_behind(each)
-
-
-def suspended_frames(work: Any) -> Iterator[FrameType]:
-    """Yield the frames of a suspended coroutine and of those that it awaits."""
-    while work is not None:
-        if hasattr(work, "cr_frame"):
-            frame, work = work.cr_frame, work.cr_await
-        elif hasattr(work, "gi_frame"):
-            frame, work = work.gi_frame, work.gi_yieldfrom
-        elif hasattr(work, "ag_frame"):
-            frame, work = work.ag_frame, work.ag_await
-        else:  # such as the result of `__await__`, which has no attribute for what it wraps
-            frame, work = None, next(filter(_is_suspendable, gc.get_referents(work)), None)
-        if frame is not None:
-            yield frame
-
-
-def _is_suspendable(value: object) -> bool:
-    return any(hasattr(type(value), name) for name in ("cr_frame", "gi_frame", "ag_frame"))
