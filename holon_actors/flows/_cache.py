@@ -63,7 +63,8 @@ def is_read_once(result: Any) -> bool:
     cursor or subscription does not count: it is cached to be kept open.
     """
     parts = [part.value if type(part) is Response else part for part in _parts_of(result)]
-    return any((found := readers_of(part, "")) and found.has_iterator for part in parts)
+    found = (readers_of(part, "", is_complete=True) for part in parts)
+    return any(each and each.has_iterator for each in found)
 
 
 def _parts_of(result: Any) -> Iterator[Any]:

@@ -1,18 +1,23 @@
 """Gives an input that can be read only once to several readers or attempts, each from its start.
 
 A file is rewound. An iterator keeps its latest items, and a reader that needs an older one fails.
+
+Much plain data is searched to its end only if there is a second reader: for an attempt, that is
+after a failure. It is too late then to keep any items, so what may have been read counts as lost.
 """
 
 from __future__ import annotations
 
+import gc
 import sys
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import suppress
 from copy import copy
 from functools import lru_cache, partial
+from inspect import GEN_CREATED, getgeneratorstate, isgenerator
 from io import SEEK_END
-from itertools import islice
+from itertools import compress, islice
 from operator import getitem, setitem
 from threading import RLock
 from typing import Any
@@ -30,6 +35,10 @@ _LOST = (
     "the input can be read only once, and an earlier reader has used it up (at most"
     f" {ITEMS_MAX:,} items or {BYTES_MAX >> 20} MiB are kept); pass a list"
 )
+_FOUND_LATE = (
+    "the input can be read only once, and the failed attempt may have used it (it comes after much"
+    " other data, so its items were not kept); pass a list"
+)
 
 # Takes `is_last`. None refers to its `Readers`, as a cycle would keep a generator open.
 Maker = Callable[[bool], Any]
@@ -44,6 +53,7 @@ class _Source:
         self.count = self.size = 0
         self.end: BaseException | None = None  # what each reader gets after the last item
         self.owner: object = None  # the reader that has bypassed `kept`
+        self.why_lost = _LOST
         self.lock = RLock()
         self.turn: Any = None  # the lock of async readers
 
@@ -108,7 +118,7 @@ class _Reader(_View):
 
     def _check(self, holds: bool = True) -> None:
         if not holds or self._source.is_lost(self._at, self):
-            raise FlowInputError(self._source.label, None, _LOST)
+            raise FlowInputError(self._source.label, None, self._source.why_lost)
 
     def _is_ahead(self) -> bool:
         self._check()
@@ -214,28 +224,70 @@ class Readers:
     gets the same dicts, lists and models, so that each sees what the earlier ones have changed.
     """
 
-    def __init__(self, value: Any, label: str, together: bool) -> None:
-        self._label, self._together = label, together
+    def __init__(
+        self, value: Any, label: str, together: bool, known: dict[int, Maker | None] | None = None
+    ) -> None:
+        """With the makers that are `known` already, by id, all of the value is searched."""
+        self._label, self._together, self._is_complete = label, together, known is not None
         self._starts: list[tuple[_Source, int]] = []
-        self._seen: dict[int, Maker | None] = {}
+        self._seen = known or {}
+        self.skipped: list[Any] = []  # the parts that were not searched to their end
         self.has_iterator = False
-        self.make = self._maker(value, 0)
+        try:
+            made = self._maker(value, 0)
+        except RecursionError:
+            reason = "the input is nested too deeply to share an iterator or a file in it"
+            raise FlowInputError(label, None, f"{reason}; pass a list") from None
+        self.is_plain = made is None
+        self._make = made or (lambda _: value)
 
     def next(self, *, is_last: bool = False) -> Any:
         """Return the input of another reader. With `is_last`, all others have finished."""
-        assert self.make is not None
-        return self.make(is_last)
+        return self._make(is_last)
+
+    def last(self) -> Any:
+        """Return the input of the last reader. A part that is lost fails when it is read."""
+        value, lost = self.next(is_last=True), {id(each): self._lost(each) for each in self.used()}
+        return Readers(value, self._label, True, lost).next(is_last=True) if lost else value
 
     def can_repeat(self, error: BaseException) -> bool:
         """Return whether another attempt would get the whole input. If not, `error` says so."""
         is_lost = any(source.is_lost(at) for source, at in self._starts)
-        if is_lost:
-            add_note(error, f"not retried: {_LOST}")
-        return not is_lost
+        if is_lost or self.used():
+            add_note(error, f"not retried: {_LOST if is_lost else _FOUND_LATE}")
+            return False
+        return True
+
+    def hidden(self) -> list[Any]:
+        """Return the iterators and files in the skipped parts."""
+        found, parts = [], self.skipped
+        seen: set[int] = set()
+        while classes := set(filter(_kind_of, set(map(type, parts)))):  # by level, for speed
+            parts = [*compress(parts, map(classes.__contains__, map(type, parts)))]
+            new = dict(zip(map(id, parts), parts, strict=True))
+            for key in seen.intersection(new):
+                del new[key]
+            seen.update(new)
+            if read := {cls for cls in classes if _kind_of(cls) in ("iterator", "file")}:
+                found += [new.pop(key) for key in [*new] if type(new[key]) in read]
+            parts = gc.get_referents(*new.values())
+        return [each for each in found if readers_of(each, self._label) or _is_rewindable(each)]
+
+    def used(self) -> list[Any]:
+        """Return those of them that may have been read."""
+        return [each for each in self.hidden() if not _is_at_start(each)]
+
+    def _lost(self, items: Any) -> Maker | None:
+        source = _Source(items, self._label)
+        source.owner, source.why_lost = source, _FOUND_LATE
+        return lambda _: (_AsyncReader if hasattr(items, "__anext__") else _SyncReader)(source, 0)
 
     def _maker(self, value: Any, depth: int) -> Maker | None:
         kind = _kind_of(type(value))  # type: ignore[arg-type]
-        if kind is None or depth > 6:
+        if kind is None:
+            return None
+        if depth > 6 and not self._is_complete:
+            self.skipped.append(value)
             return None
         if id(value) not in self._seen:
             self._seen[id(value)] = None  # it may contain itself
@@ -291,7 +343,8 @@ class Readers:
         return make
 
     def _of_upload(self, upload: Any) -> Maker | None:
-        file_for = self._of_file(upload.file, is_shared=True)
+        known = self._seen.get(id(upload.file)) if self._is_complete else None
+        file_for = known or self._of_file(upload.file, is_shared=True)
 
         def make(is_last: bool) -> Any:
             assert file_for is not None
@@ -309,6 +362,10 @@ class Readers:
             entries: Any = [(name, getattr(value, name, None)) for name in names]
         else:
             entries = value.items() if isinstance(value, dict) else enumerate(value)
+            items = value.values() if isinstance(value, dict) else value
+            if not self._is_complete and _SCALARS.issuperset(map(type, islice(items, 1000))):
+                self.skipped += [value] if len(value) > 1000 else []
+                return None
         makers: dict[Any, Maker] = {}
         given: dict[Any, Any] = {}
         effort = 0
@@ -319,11 +376,28 @@ class Readers:
                 makers[key], given[key] = maker, item
             else:
                 effort += 50 if isinstance(value, list) else 10
-            if effort > 1000 and not makers:  # much plain data is not searched to its end
+            if effort > 1000 and not makers and not self._is_complete:
+                self.skipped.append(value)
                 break
         if not makers:
             return None
         return partial(_filled, value, makers, None if self._together else given)
+
+
+def _is_rewindable(file: Any) -> bool:
+    """Return whether a file that looks like an output may be an input that was read to its end."""
+    with suppress(AttributeError, ValueError):
+        return bool(file.readable() and file.seekable())
+    return False
+
+
+def _is_at_start(items: Any) -> bool:
+    """Return whether an iterator or a file is known to be unread."""
+    if type(items) in _IN_MEMORY:
+        return bool(items.__reduce__()[2:] == (0,))
+    with suppress(AttributeError, OSError):
+        return getgeneratorstate(items) == GEN_CREATED if isgenerator(items) else not items.tell()
+    return False
 
 
 def _filled(
@@ -346,25 +420,52 @@ def _filled(
     return made
 
 
-def readers_of(value: Any, label: str, *, together: bool = False) -> Readers | None:
-    """Return the readers of a value, or None if it can be given to all as it is."""
+def readers_of(
+    value: Any,
+    label: str,
+    *,
+    together: bool = False,
+    is_complete: bool = False,
+    plain: list[Any] | None = None,
+) -> Readers | None:
+    """Return the readers of a value, or None if it can be given to all as it is. Without `together`
+    or `is_complete` they are attempts, which have to use `can_repeat` or `last`. A loop keeps
+    in `plain` the large parts that were searched in its previous round, to skip them.
+    """
     cls: Any = type(value)
     if cls in _SCALARS or _kind_of(cls) is None:
         return None
     if cls is dict or cls is list or cls is tuple:
         items = value.values() if cls is dict else value
-        if _SCALARS.issuperset(map(type, islice(items, 1000))):
+        if len(items) <= 1000 and _SCALARS.issuperset(map(type, items)):
             return None
     readers = Readers(value, label, together)
-    return None if readers.make is None else readers
+    if readers.skipped and (together or is_complete):
+        parts, known = readers.skipped, {*map(id, plain or ())}
+        readers.skipped = [part for part in parts if id(part) not in known]
+        if readers.hidden():
+            readers, parts = Readers(value, label, together, {}), []
+        readers.skipped = []
+        if plain is not None:
+            plain[:] = parts
+    return None if readers.is_plain and not readers.skipped else readers
 
 
-def in_turn(value: Any, label: str) -> tuple[Any, Callable[[], Any]]:
+def in_turn(
+    value: Any, label: str, plain: list[Any] | None = None, *, is_complete: bool = True
+) -> tuple[Any, Callable[[], Any]]:
     """Return the input of a first reader, and what makes that of the second one after it."""
-    readers = readers_of(value, label)
+    readers = readers_of(value, label, is_complete=is_complete, plain=plain)
     if readers is None:
         return value, lambda: value
-    return readers.next(), partial(readers.next, is_last=True)
+    return readers.next(), readers.last
+
+
+def may_be_used(value: Any) -> bool:
+    """Return whether a value that a reader got as it is may have lost items."""
+    readers = Readers(None, "", together=False)
+    readers.skipped = [value]
+    return bool(readers.used())
 
 
 def inputs_for(count: int, value: Any, label: str) -> list[Any]:

@@ -5,7 +5,6 @@ import csv
 import io
 import pickle
 import threading
-import time
 import tracemalloc
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -16,9 +15,11 @@ from pydantic import BaseModel
 
 from holon_actors import ConfigError, Engine, FlowTimeout, flow, flows
 from holon_actors.flows import FlowInputError
-from holon_actors.flows.read_once import ITEMS_MAX
+from holon_actors.flows.clock import using_clock
+from holon_actors.flows.read_once import ITEMS_MAX, Readers
 from holon_actors.runtime import ErrorRecovery
 from holon_actors.typed_values.files import FileResponse, UploadFile
+from tests.support.flow_clock import FakeClock
 
 LINES = [b"a\n", b"b\n", b"c\n"]
 
@@ -87,6 +88,103 @@ async def test_each_reader_gets_the_whole_input(name, as_):
         for kind, (make, read) in INPUTS.items():
             made = COMPOSITIONS[name](of_one(read), as_)
             assert await engine.execute(made, make()) == LINES, kind
+
+
+def nested(value, depth):
+    return nested([value], depth - 1) if depth else value
+
+
+def innermost(value):
+    while isinstance(value, list | dict | Box):
+        value = value.rows if isinstance(value, Box) else value[-1]
+    return value
+
+
+HIDING_PLACES = {
+    "after numbers": lambda items: [*range(2_000), items],
+    "after fields": lambda items: {**dict.fromkeys(range(2_000)), -1: Box(items)},
+    "after rows": lambda items: [*({"id": n} for n in range(50)), [items]],
+    "deep": lambda items: nested(items, 30),
+}
+ATTEMPTS = {"retry", "engine", "fallback"}
+
+
+def read_hidden(value):
+    found = innermost(value)
+    return list(found.file if isinstance(found, UploadFile) else found)
+
+
+@pytest.mark.parametrize("name", sorted(COMPOSITIONS.keys() - ATTEMPTS))
+@pytest.mark.parametrize("place", HIDING_PLACES)
+async def test_each_reader_gets_the_whole_input_behind_other_data(name, place):
+    async with Engine() as engine:
+        for kind in ("generator", "iterator", "file", "upload"):
+            made = COMPOSITIONS[name](read_hidden, awaited)
+            assert await engine.execute(made, HIDING_PLACES[place](INPUTS[kind][0]())) == LINES
+
+
+@pytest.mark.parametrize("name", sorted(ATTEMPTS))
+@pytest.mark.parametrize("place", HIDING_PLACES)
+@pytest.mark.parametrize("kind", ["generator", "iterator", "file", "upload"])
+async def test_an_input_behind_other_data_is_given_again_only_if_unread(name, place, kind):
+    failures = [ConnectionError()]
+
+    def fails_first(value):
+        if failures:
+            raise failures.pop()
+        return read_hidden(value)
+
+    recovery = ErrorRecovery(delay=0) if name == "engine" else None
+    async with Engine(error_recovery=recovery) as engine:
+        used, unread = (HIDING_PLACES[place](INPUTS[kind][0]()) for _ in range(2))
+        with pytest.raises((ConnectionError, FlowInputError), match="its items were not kept"):
+            await engine.execute(COMPOSITIONS[name](read_hidden, awaited), used)
+        made = COMPOSITIONS[name](read_hidden, lambda _: fails_first)
+        assert await engine.execute(made, unread) == LINES
+
+
+def test_a_fallback_that_ignores_a_lost_input_runs():
+    either = flows.fallback(failing_once(read_hidden), lambda value: len(value))
+    assert either([*range(2_000), lines()]) == 2_001
+
+
+def test_large_plain_data_is_retried_and_shared_as_it_is():
+    rows = [{"id": n, "deep": nested(n, 9)} for n in range(100)]
+    rows.append(rows)
+    assert flows.retry(failing_once(id), delay=0)(rows) == id(rows)
+    assert flows.parallel([id, id])(rows) == [id(rows)] * 2
+
+
+def test_much_data_is_not_searched_by_an_attempt_that_succeeds_or_in_each_round(monkeypatch):
+    searched, hidden = [], Readers.hidden
+    monkeypatch.setattr(Readers, "hidden", lambda r: searched.extend(r.skipped) or hidden(r))
+    rows = list(range(2_000))
+    assert flows.retry(len)(rows) == flows.fallback(len, len)(rows) == 2_000
+    assert not searched
+    flows.loop(lambda state: [state[0] + 1, rows], lambda state: state[0] < 9)([0, rows])
+    assert searched == [rows]
+
+
+async def test_a_batch_and_a_rate_limit_give_each_attempt_the_whole_input():
+    def read_all(inputs: list[Iterable[bytes]]):
+        return [list(each) for each in inputs]
+
+    def read_all_failing_once():
+        attempt = failing_once(read_all)
+
+        def typed(inputs: list[Iterable[bytes]]):
+            return attempt(inputs)
+
+        return typed
+
+    for make in (lines, lambda: LINES, lambda: iter(LINES), INPUTS["file"][0]):
+        for made in (
+            flows.batch(read_all_failing_once(), 2, 60).retry(1, delay=0),
+            flows.batch(flows.retry(read_all_failing_once(), 1, delay=0), 2, 60),
+            flows.rate_limit(failing_once(list), "100/s").retry(1, delay=0),
+            flows.rate_limit(flows.retry(failing_once(list), 1, delay=0), "100/s"),
+        ):
+            assert await asyncio.gather(made(make()), made(make())) == [LINES, LINES]
 
 
 def of_one(read):
@@ -199,6 +297,33 @@ async def test_a_generator_that_a_plain_function_returns_is_recovered(name):
         assert [item async for item in items] == [0, 1, 2]
 
 
+@pytest.mark.parametrize("name", sorted(RECOVERIES.keys() - {"engine"}))
+async def test_an_async_generator_that_a_plain_function_returns_is_recovered(name):
+    early, late = (source_failing_at(at, "async generator") for at in (0, 1))
+    items = RECOVERIES[name](flow(lambda count: early(count)))(3)
+    assert [item async for item in items] == [0, 1, 2]
+    items = RECOVERIES[name](flow(lambda count: late(count)))(3)
+    assert await anext(items) == 0
+    with pytest.raises(ConnectionError):
+        await anext(items)
+
+
+@pytest.mark.parametrize(
+    "start",
+    [
+        lambda source: flows.result(lambda count: source(count))(3).value,
+        lambda source: flows.retry(lambda rows: source(len([*rows])), delay=0)(lines()),
+        lambda source: flows.retry(failing_once(source), 1, delay=0)(3),
+    ],
+    ids=["result", "a used input", "a used retry"],
+)
+async def test_an_async_generator_that_cannot_be_recovered_says_so(start):
+    source = source_failing_at(0, "async generator")
+    with pytest.raises(ConnectionError, match="make that an async generator"):
+        await anext(start(source))
+    assert [item async for item in start(source)] == [0, 1, 2]
+
+
 def test_result_gives_the_error_before_the_first_item():
     tried = flows.result(source_failing_at(0, "generator"))
     assert isinstance(tried(3).error, ConnectionError)
@@ -228,10 +353,14 @@ async def test_an_async_fallback_recovers_a_generator_that_stays_in_one_thread()
 
 @pytest.mark.parametrize("isolation", ["auto", "thread"])
 async def test_a_timeout_ends_a_generator_that_a_plain_function_returns(isolation):
-    slow = flow(lambda count: (time.sleep(0.01) for _ in range(count)), isolation=isolation)
-    async with Engine() as engine:
-        with pytest.raises(FlowTimeout):
-            _ = [item async for item in engine.stream(slow.timeout(0.05), 20)]
+    clock = FakeClock()
+    slow = flow(lambda count: (clock.sleep(40) for _ in range(count)), isolation=isolation)
+    with using_clock(clock):
+        async with Engine() as engine:
+            items = engine.stream(slow.timeout(100), 20)
+            assert [await anext(items), await anext(items)] == [None, None]
+            with pytest.raises(FlowTimeout):
+                await anext(items)
 
 
 @pytest.mark.parametrize("make", [lines, lambda: iter(LINES)])

@@ -190,9 +190,10 @@ class LoopBody(Body):
         label = wiring.label
 
         def run(value: Any) -> Any:
-            value, again = in_turn(single(value, label), label)
+            plain: list[Any] = []
+            value, again = in_turn(single(value, label), label, plain)
             while holds(value):
-                value, again = in_turn(call(again()), label)
+                value, again = in_turn(call(again()), label, plain)
             return again()
 
         return run
@@ -202,9 +203,10 @@ class LoopBody(Body):
         label = wiring.label
 
         async def run(value: Any) -> Any:
-            value, again = in_turn(single(value, label), label)
+            plain: list[Any] = []
+            value, again = in_turn(single(value, label), label, plain)
             while await holds(value):
-                value, again = in_turn(await call(again()), label)
+                value, again = in_turn(await call(again()), label, plain)
             return again()
 
         return run

@@ -335,7 +335,7 @@ class FallbackBody(Body):
         first, other = wiring.calls
 
         def run(value: Any) -> Any:
-            value, again = in_turn(value, wiring.label)
+            value, again = in_turn(value, wiring.label, is_complete=False)
             try:
                 return first(value)
             except Exception:  # noqa: BLE001  any failure is what it is for
@@ -347,7 +347,7 @@ class FallbackBody(Body):
         first, other = wiring.calls
 
         async def run(value: Any) -> Any:
-            value, again = in_turn(value, wiring.label)
+            value, again = in_turn(value, wiring.label, is_complete=False)
             before = cancellations()
             try:
                 return await first(value)

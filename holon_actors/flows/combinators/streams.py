@@ -15,11 +15,13 @@ from types import AsyncGeneratorType, GeneratorType
 from typing import Any, TypeVar, cast
 
 from holon_actors.flows._body import AsyncCall, Body, SyncCall, Wiring, lift
-from holon_actors.flows.errors import FlowOutputError
+from holon_actors.flows.errors import FlowOutputError, add_note
 from holon_actors.flows.read_once import readers_of
+from holon_actors.flows.running import earlier_attempts
 from holon_actors.flows.shape import is_generator, outcome_chain
 
 B = TypeVar("B", bound=type[Body])
+_NOT_COVERED = "not handled: a plain function returns the stream; make that an async generator"
 
 
 def covers_first_item(cls: B) -> B:
@@ -36,11 +38,25 @@ def covers_first_item(cls: B) -> B:
 
     @wraps(plain_sync)
     def sync(body: Body, wiring: Wiring[SyncCall]) -> SyncCall:
+        (first, *others), label = wiring.calls, wiring.label
+
+        def later(made: Any, value: Any) -> Any:
+            pending = [made]
+            calls = [lambda given: pending.pop() if pending else first(given), *others]
+            awaited: Any = [partial(_started_async, lift(call)) for call in calls]
+            whole = plain_async(body, cast("Any", replace(wiring, calls=awaited)))
+            return _later_async(partial(whole, value), label)
+
+        def start_first(value: Any) -> Any:
+            # A sync attempt cannot wait for an item, so recovery goes on when the stream is read.
+            if type(made := first(value)) is not AsyncGeneratorType:
+                return _with_first(made)
+            return later(made, value) if _can_go_on(body, value) else _noted(made)
+
         if body.kind == "result" or not is_generator(body.parts[0].flow):
             # Only the call tells whether there is a stream to return, so it starts at once.
-            calls = [partial(_started, call) for call in wiring.calls]
+            calls = [start_first, *(partial(_started, call) for call in others)]
             return plain_sync(body, replace(wiring, calls=calls))
-        (first, *others), label = wiring.calls, wiring.label
 
         def run(value: Any) -> Any:
             # The first generator is made now, and nothing of it runs until it is read.
@@ -60,9 +76,7 @@ def covers_first_item(cls: B) -> B:
 
             calls, again = [attempt, *others], value if readers is None else readers.next()
             if isasyncgen(made):
-                awaited: Any = [partial(_started_async, lift(call)) for call in calls]
-                whole = plain_async(body, cast("Any", replace(wiring, calls=awaited)))
-                return _later_async(partial(whole, again), label)
+                return later(made, again)
             started = replace(wiring, calls=[partial(_started, call) for call in calls])
             start = partial(plain_sync(body, started), again)
             return _later(start, label) if isgenerator(made) else start()
@@ -72,6 +86,24 @@ def covers_first_item(cls: B) -> B:
     cls.sync, cls.asynchronous = sync, asynchronous  # type: ignore[method-assign, assignment]
     cls.starts_generators = True
     return cls
+
+
+def _can_go_on(body: Body, value: Any) -> bool:
+    """Return whether a body has all its attempts and its whole input left after a call."""
+    if body.kind == "result" or (body.kind == "retry" and earlier_attempts.get()):
+        return False
+    return body.kind == "on_error" or readers_of(value, "", is_complete=True) is None
+
+
+def _noted(made: Any) -> Any:
+    async def start() -> Any:
+        try:
+            return await _started_async(lift(lambda _: made), None)
+        except Exception as error:
+            add_note(error, _NOT_COVERED)
+            raise
+
+    return _later_async(start, "")
 
 
 def _is_in_thread(flow: Any) -> bool:
