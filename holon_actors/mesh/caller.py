@@ -31,6 +31,7 @@ from holon_actors.actors.system import is_simulated
 from holon_actors.errors import ConfigError
 from holon_actors.flows import FlowInputError, current_context
 from holon_actors.flows.inputs import NO_INPUT
+from holon_actors.flows.read_once import may_be_used
 from holon_actors.flows.running import current_caller
 from holon_actors.mesh.attempts import AttemptResult, may_retry, outcome_of
 from holon_actors.mesh.balancing import HealthOutcome, Pick
@@ -83,6 +84,14 @@ class CallState:
     json: str = ""  # see `serving.Call`
     named: bool = False  # as above
     limit_s: float = 0.0  # the seconds from the begin to the deadline
+    sent: CallFlow | None = None  # the latest message
+
+    @property
+    def input(self) -> Any:
+        """The input to send. The codec replaces iterators of pydantic in a message by lists."""
+        if self.sent is not None:
+            return self.sent.input
+        return None if self.data is NO_INPUT else self.data
 
     @property
     def pinned_key(self) -> str | None:
@@ -119,7 +128,7 @@ class CallState:
             raise error
         if isinstance(error, CodecError) and is_undelivered(error):
             self.rejected += (self.sent_to,)
-        elif not isinstance(error, FlowInputError):
+        elif not isinstance(error, FlowInputError) or may_be_used(self.input):
             raise error
         elif offer.types is not None:  # the node has tried all its versions
             self.rejected += (offer, *(each for each, _ in self.found.offers.get(self.sent_to, ())))
@@ -425,10 +434,10 @@ class Caller:
         trace = current_trace.get()
         context = current_context()
         execution = current_execution.get()
-        return CallFlow(
+        calling.sent = CallFlow(
             next(self._numbers),
             calling.found.flow,
-            None if calling.data is NO_INPUT else calling.data,
+            calling.input,
             calling.version_for_node(),
             None if left_s == math.inf else left_s,
             calling.key and calling.key_for_node(),
@@ -444,6 +453,7 @@ class Caller:
             baggage="" if trace is None else trace.baggage,
             caller=current_caller.get(),
         )
+        return calling.sent
 
     async def check_retry(self, calling: CallState, pick: Pick, end: AttemptResult) -> None:
         """Return once the call may go to another endpoint, or raise why it has failed."""
@@ -457,6 +467,10 @@ class Caller:
         again = may_retry(end, calling.lost, at_most_once=calling.at_most_once)
         if end.kind == "lost" and not again and calling.at_most_once:
             raise OutcomeUnknown(found.flow)
+        if end.kind == "lost" and may_be_used(calling.input):  # by a node of the same system
+            error = OutcomeUnknown(found.flow)
+            error.add_note("not retried: the input can be read only once; pass a list")
+            raise error
         overloaded = end.reason == Code.OVERLOADED.value
         never_there = end.kind == "not begun" and not overloaded
         # A call that never got there adds no load, so it needs no budget.

@@ -13,6 +13,7 @@ from holon_actors.actors.kernel.component import Component
 from holon_actors.errors import ConfigError
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.inputs import NO_INPUT
+from holon_actors.flows.read_once import may_be_used
 from holon_actors.mesh.balancing import Balancer, BalancerSettings, StrategyName
 from holon_actors.mesh.balancing.pool import check_strategy
 from holon_actors.mesh.caller import Caller, CallState
@@ -223,7 +224,7 @@ async def hedged(caller: Caller, calling: CallState) -> Any:
     try:
         await asyncio.wait(tasks, timeout=found.most_s)
         nodes = () if first.done() else found.best_offers(calling.data, calling.rejected)
-        if len(nodes) > 1 and caller.may_repeat(calling):
+        if len(nodes) > 1 and not may_be_used(calling.input) and caller.may_repeat(calling):
             tried = [*calling.tried, calling.sent_to]
             tasks.append(loop.create_task(caller.run(replace(calling, tried=tried, urls=[]))))
         while True:

@@ -9,11 +9,14 @@ import signal
 import subprocess
 import sys
 import weakref
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from holon_actors import Engine, flow
-from holon_actors.integrations.grpc import GrpcClient, GrpcServer
+from holon_actors.integrations.grpc import GrpcClient, GrpcServer, GrpcServerUnreachable
 from tests.serving.starts import Starts
 from tests.support.waiting import until
 
@@ -100,3 +103,36 @@ async def test_a_client_serves_one_event_loop_after_another() -> None:
             call = client.call("add", {"x": number, "y": 1})
             assert await asyncio.to_thread(asyncio.run, call) == number + 1
         assert not client._services._states
+
+
+async def test_a_client_does_not_repeat_a_started_call_whose_connection_breaks() -> None:
+    calls: list[int] = []
+    links: list[asyncio.StreamWriter] = []
+
+    @flow
+    async def pay(amount: int) -> int:
+        calls.append(amount)
+        if len(calls) == 1:
+            for link in links:
+                link.transport.abort()
+        return amount
+
+    async def pump(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with suppress(ConnectionError), closing(writer):
+            while data := await reader.read(65_536):
+                writer.write(data)
+
+    async def forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        replies, requests = await asyncio.open_connection("127.0.0.1", server.port)
+        links.extend((writer, requests))
+        await asyncio.gather(pump(reader, requests), pump(replies, writer))
+
+    async with (
+        GrpcServer(flows=[pay], port=0) as server,
+        await asyncio.start_server(forward, "127.0.0.1", 0) as proxy,
+        GrpcClient(f"127.0.0.1:{proxy.sockets[0].getsockname()[1]}") as client,
+    ):
+        with pytest.raises(GrpcServerUnreachable):
+            await client.call("pay", 1)
+        assert await client.call("pay", 2) == 2  # so a retry would have reached the server
+    assert calls == [1, 2]
