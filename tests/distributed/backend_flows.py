@@ -7,11 +7,16 @@ import os
 import sys
 import time
 from pathlib import Path
+from random import random
 from typing import Any
+from uuid import uuid4
 
 import numpy as np
 
 from holon_actors import flow, flows, needs, resource
+from holon_actors.flows._naming import new_token
+from holon_actors.flows.clock import current_clock
+from holon_actors.runtime.nesting import current_execution
 
 
 @resource
@@ -107,3 +112,10 @@ async def sum_of_squares(url: str, count: int) -> int:
 
     async with Coordinator(backend=url) as coordinator:
         return sum([each async for each in coordinator.map(square, range(count))])
+
+
+@flow
+def draws(_: int) -> list[Any]:
+    time.sleep(0.02)  # so that no worker takes all tasks
+    jitter = current_clock().random(), current_execution.get().host._rng.random()
+    return [os.getpid(), random(), str(uuid4()), repr(new_token()), *jitter]

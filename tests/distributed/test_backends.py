@@ -24,6 +24,7 @@ from tests.distributed.backend_flows import (
     die_for_good,
     die_once,
     doubled,
+    draws,
     fail_at,
     labelled,
     models,
@@ -234,3 +235,11 @@ async def test_a_script_brings_its_classes_and_modules(foreign: Foreign, tmp_pat
         text=True,
     )
     assert done.returncode == 0, done.stderr
+
+
+async def test_workers_share_no_random_state_identity_or_jitter(coordinator: Coordinator) -> None:
+    drawn: list[Any] = []
+    while len({each[0] for each in drawn}) < 2:
+        drawn += [each async for each in coordinator.map(draws, range(8))]
+    for values in list(zip(*drawn, strict=True))[1:]:
+        assert len(set(values)) == len(drawn)

@@ -10,14 +10,16 @@ import pytest
 PROGRAM = """
 import os, random
 from holon_actors import Engine
+from holon_actors.distributed import Worker
 from holon_actors.flows._naming import new_token
 from holon_actors.integrations.redis import RedisLock
 
 lock = RedisLock(url="redis://127.0.0.1:1", name="report")
 engine, seeded = Engine(), Engine(rng=random.Random(7))
+worker = Worker(flows=[abs], bind="tcp://127.0.0.1:0")
 if os.fork():
     os.wait()
-print(lock._owner, engine._rng.random(), new_token()[1], seeded._rng.random())
+print(worker.name, lock._owner, engine._rng.random(), new_token()[1], seeded._rng.random())
 """
 
 
@@ -25,4 +27,4 @@ print(lock._owner, engine._rng.random(), new_token()[1], seeded._rng.random())
 def test_a_forked_child_shares_only_what_the_user_has_seeded() -> None:
     output = subprocess.check_output([sys.executable, "-c", PROGRAM], text=True)
     child, parent = (line.split() for line in output.splitlines())
-    assert [a == b for a, b in zip(child, parent, strict=True)] == [False, False, False, True]
+    assert [a == b for a, b in zip(child, parent, strict=True)] == [False] * 4 + [True]

@@ -27,14 +27,15 @@ _log = logging.getLogger("holon_actors")
 class GilWatch:
     """Watches from `start` until `stop`, or until it has warned."""
 
-    def __init__(self, engine: Engine, worker: str) -> None:
+    def __init__(self, engine: Engine) -> None:
         self._engine = engine
-        self._worker = worker
+        self._worker = ""
         self._stopping = threading.Event()
         self._thread: threading.Thread | None = None
 
-    def start(self) -> None:
+    def start(self, worker: str) -> None:
         """Start, unless processes would be no faster, or threads cannot be measured."""
+        self._worker = worker
         if (
             self._engine.state == "running"
             and not is_simulated(self._engine.system.loop)

@@ -166,7 +166,7 @@ class Worker(FlowHost):
             )
         _check_settings(isolation, max_tasks, engine)
         slots = max_concurrency or _slots_of(engine)
-        self.name = name or f"{socket.gethostname()}-{os.getpid()}"
+        self._name = name
         self.labels = _checked_labels(labels)
         self._catalog = Catalog(flows)
         self._slots = slots
@@ -183,7 +183,7 @@ class Worker(FlowHost):
             self._engine._process_settings.count_tasks = count_tasks
         self._limit_reached = asyncio.Event()
         self._kept = KeptResults()
-        self._gil_watch = GilWatch(self._engine, self.name)
+        self._gil_watch = GilWatch(self._engine)
         self._use_system(
             system,
             "worker",
@@ -194,6 +194,15 @@ class Worker(FlowHost):
             heartbeat=heartbeat,
         )
         self._actor: Component | None = None
+
+    @property
+    def name(self) -> str:
+        """The given name, or one of the host and the current process, which a fork changes."""
+        return self._name or f"{socket.gethostname()}-{os.getpid()}"
+
+    @name.setter
+    def name(self, name: str) -> None:
+        self._name = name
 
     @property
     def endpoint(self) -> str | None:
@@ -225,7 +234,7 @@ class Worker(FlowHost):
             replace=True,
             on_replace=self._on_replace,
         )
-        self._gil_watch.start()
+        self._gil_watch.start(self.name)
         self._begin(server)
 
     def _on_replace(self) -> None:
