@@ -1,5 +1,6 @@
 """What an entity stores, and what it is handed later, is what its handlers saw."""
 
+import logging
 from dataclasses import dataclass, field, make_dataclass
 from typing import Annotated, Any
 
@@ -140,6 +141,51 @@ def stored_fee(**fields):
 @message(name="tests.values.Fee")
 class Fee:
     cents: int = 0
+
+
+def test_a_message_that_is_read_without_a_removed_field_warns_once(caplog):
+    inbox.load_ask(stored_fee(cents=5), None)
+    assert not caplog.messages
+    for cents in (1, 2):
+        assert inbox.load_ask(stored_fee(cents=cents, tip=3), None) == [Fee(cents)]
+    (warning,) = caplog.messages
+    assert "tests.values.Fee" in warning
+    assert "tip" in warning
+
+
+class Line(BaseModel):
+    counts: list[int] = []
+
+
+@dataclass
+class Orders:
+    every: dict[str, Any] = field(default_factory=dict)
+    latest: Any = None
+
+    def __post_init__(self):
+        self._cache = self.every
+
+
+class Desk(Entity[Orders]):
+    def receive(self, message, sender):
+        made = {"model": Line(), "list": [1], "frozen": Credit(1), "tuple": (1, 2)}[message[0]]
+        self.state.every[str(len(self.state.every))] = [(made,)]
+        self.state.latest = made if message[1] else None
+
+
+@pytest.mark.parametrize("made", ["model", "list", "frozen", "tuple"])
+@simulated
+async def test_a_state_that_refers_twice_to_a_mutable_object_warns_once(world, monkeypatch, made):
+    warned = []
+    log = logging.getLogger("holon_actors.durable")
+    monkeypatch.setattr(log, "warning", lambda text, *args: warned.append(text % args))
+    await world.start(entities=[Desk])
+    desk = world.client.ref(Desk, "a")
+    await desk.ask((made, False))
+    assert not warned
+    await desk.ask((made, True))
+    await desk.ask((made, True))
+    assert "".join(warned).count("twice") == (made in ("model", "list"))
 
 
 def test_a_message_or_an_event_does_not_lose_a_renamed_field():

@@ -70,7 +70,7 @@ async def test_errors_that_differ_for_every_message_are_a_few_problems(world, mo
         raise ValueError(data.hex())
 
     await store(world, "ada", [values.dump(Deposit(number)) for number in range(50)])
-    monkeypatch.setattr(values, "load_message", load)
+    monkeypatch.setattr(values, "load_exact", load)
 
     assert [each.count for each in (await check(world)).problems] == [1, 1, 1, 1, 1, 45]
 

@@ -14,6 +14,8 @@ is, and one further down makes the state unreadable.
 from __future__ import annotations
 
 import dataclasses
+import gc
+import logging
 import re
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator
@@ -49,6 +51,7 @@ STATE_BYTES_MAX = 1024 * 1024
 _INCIDENTAL = re.compile(r"(?<![\w.])[A-Za-z_][\w.<>]*\.(?=\w)| at 0x[0-9a-f]+")
 _INLINE = frozenset({str, float, bool, type(None)})
 _DICTS = frozenset({dict, defaultdict, Counter, OrderedDict})
+_MUTABLE = _DICTS | {list, set, deque, bytearray}
 _UNSET = object()
 _NO_HINT = 0  # the checksum of a field that its next reader has to validate
 
@@ -104,6 +107,7 @@ class EntityType:
         self._checks: dict[str, Callable[[Any], Any]] = {}
         self._attributes = {*self._hints}  # and those that a constructor has derived from them
         self.derived = _unhinted_containers(self._state_class)  # and the public ones of those
+        self._has_warned = False  # of a shared object
         self._note_attributes(self.new_state().state)
         for hook in ("started", "receive", "stopped"):
             if generator_kind(getattr(cls, hook)) is not None:
@@ -150,6 +154,19 @@ class EntityType:
                 f"the state of entity {self.name} has {len(data):,} bytes, and the limit is 1 MB"
             )
         return data
+
+    def warn_of_shared(self, entity: Name, state: Any) -> None:
+        """Warn, once for each type, if a dumped state refers twice to an object that can change."""
+        if self._has_warned:
+            return
+        if shared := _shared_class([getattr(state, name, None) for name in self._hints]):
+            self._has_warned = True
+            logging.getLogger("holon_actors.durable").warning(
+                "%s: the state refers to one %s twice. After a reload these are two copies, and a"
+                " change to one misses the other: store it once and refer to it by a key",
+                entity,
+                shared.__name__,
+            )
 
     def _check_attributes(self, state: Any) -> None:
         for name in sorted(_attributes_of(state).keys() - self._attributes):
@@ -402,6 +419,35 @@ def _field_of(state: Any, name: str) -> Any:
         return value
     values.dump(state, any_class=True)  # replaces it, or raises `CodecError`
     return getattr(state, name)
+
+
+def _shared_class(parts: list[Any]) -> type | None:
+    """Return the class of a mutable object that is twice in these values, which have no cycle."""
+    seen: set[int] = set()
+    while classes := set(map(type, parts)) - _INLINE - {int}:  # by level, for speed
+        level, parts = parts, []
+        for cls in classes:
+            alike = [each for each in level if type(each) is cls]
+            names, is_mutable = _fields_and_mutability(cls)
+            if is_mutable:
+                expected = len(seen) + len(alike)
+                seen.update(map(id, alike))
+                if len(seen) < expected:
+                    return cls
+            if cls in _MUTABLE or issubclass(cls, tuple):
+                parts += gc.get_referents(*alike)
+            parts += [getattr(each, name, None) for name in names for each in alike]
+    return None
+
+
+@cache
+def _fields_and_mutability(cls: Any) -> tuple[list[str], bool]:
+    if dataclasses.is_dataclass(cls) and not issubclass(cls, Enum):  # type: ignore[arg-type]
+        is_frozen = cls.__dataclass_params__.frozen  # type: ignore[union-attr]
+        return [each.name for each in dataclasses.fields(cls)], not is_frozen
+    if hasattr(cls, "model_fields"):
+        return [*cls.model_fields], not cls.model_config.get("frozen")
+    return [], cls in _MUTABLE
 
 
 def _stored(value: Any, *, any_class: bool = False) -> Any:
