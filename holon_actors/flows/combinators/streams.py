@@ -55,7 +55,7 @@ def covers_first_item(cls: B) -> B:
 
         if body.kind == "result" or not is_generator(body.parts[0].flow):
             # Only the call tells whether there is a stream to return, so it starts at once.
-            calls = [start_first, *(partial(_started, call) for call in others)]
+            calls: list[SyncCall] = [start_first, *(partial(_started, call) for call in others)]
             return plain_sync(body, replace(wiring, calls=calls))
 
         def run(value: Any) -> Any:
