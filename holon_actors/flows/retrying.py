@@ -62,7 +62,7 @@ class AttemptNumbers:
             current_retries.reset(self._retries_token)
 
 
-class Backoff(NamedTuple):
+class RetryWait(NamedTuple):
     """The wait before a retry: for a duration, or until a time."""
 
     seconds: float | None
@@ -115,7 +115,7 @@ class RetryAfter(HolonError):
         return None if self.holon_until is None else datetime.fromisoformat(self.holon_until)
 
 
-def asked_backoff(error: BaseException | None, layer: object = None) -> Backoff | None:
+def asked_backoff(error: BaseException | None, layer: object = None) -> RetryWait | None:
     """Return the wait that an error asks for. There is none once another layer than `layer` has
     given up on it.
     """
@@ -131,8 +131,8 @@ def asked_backoff(error: BaseException | None, layer: object = None) -> Backoff 
     except (TypeError, ValueError):
         return None
     if until is None:
-        return Backoff(checked.seconds)
-    return Backoff(None, (until - datetime.fromtimestamp(0, UTC)).total_seconds())
+        return RetryWait(checked.seconds)
+    return RetryWait(None, (until - datetime.fromtimestamp(0, UTC)).total_seconds())
 
 
 def give_up(error: BaseException, layer: object) -> None:

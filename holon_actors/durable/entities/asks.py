@@ -16,7 +16,7 @@ from holon_actors.durable.entities.effects import asking_entity
 from holon_actors.durable.entities.json_messages import load_ask
 from holon_actors.durable.entities.messages import MOVED, AskEntity, Reply, failed
 from holon_actors.durable.entities.turn_spans import TurnSpan
-from holon_actors.durable.entities.turns import Handled, Outcome
+from holon_actors.durable.entities.turns import Handled, TurnOutcome
 from holon_actors.durable.entities.used_ids import reused
 from holon_actors.durable.errors import PoisonMessage
 from holon_actors.durable.rows import SendId, Stored, UsedId, entity_layouts, keys, pack, unpack
@@ -293,10 +293,10 @@ class Asks:
         return self._conclude_later(turn, load, outcome)
 
     async def _conclude_later(
-        self, turn: Turn, load: partial[object], outcome: Outcome | Awaitable[Outcome]
+        self, turn: Turn, load: partial[object], outcome: TurnOutcome | Awaitable[TurnOutcome]
     ) -> None:
         activation = self._activation
-        result = outcome if isinstance(outcome, Outcome) else await activation.finish(outcome)
+        result = outcome if isinstance(outcome, TurnOutcome) else await activation.finish(outcome)
         if isinstance(result, Handled):
             self._conclude(turn, result)
         elif await activation.moves_to_other_code(load, result):

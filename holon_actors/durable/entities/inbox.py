@@ -16,7 +16,7 @@ from holon_actors.durable.codec import dump_error, error_text, values
 from holon_actors.durable.entities.entity import JobUpdate
 from holon_actors.durable.entities.json_messages import load_ask
 from holon_actors.durable.entities.turn_spans import TurnSpan
-from holon_actors.durable.entities.turns import Handled, Outcome
+from holon_actors.durable.entities.turns import Handled, TurnOutcome
 from holon_actors.durable.entities.used_ids import reused
 from holon_actors.durable.errors import PoisonMessage
 from holon_actors.durable.rows import Reminder, SendId, Stored, UsedId, entity_layouts, keys
@@ -215,7 +215,7 @@ class Inbox:
             outcome = span.handle(activation.turns, load, due.stored.sender)
         elif outcome is None:
             outcome = activation.turns.handle(load, due.stored.sender, has_caller=False)
-        if not isinstance(outcome, Outcome):
+        if not isinstance(outcome, TurnOutcome):
             outcome = await activation.finish(outcome)
         if isinstance(outcome, Handled):
             self._consume(due, page, is_applied=True)

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from contextvars import copy_context
 from typing import Any, Literal
 
-from holon_actors.durable.entities.turns import Handled, Outcome, Turns
+from holon_actors.durable.entities.turns import Handled, TurnOutcome, Turns
 from holon_actors.durable.rows import Name
 from holon_actors.telemetry.tracer import Tracer, current_tracer
 from holon_actors.trace_context import TraceContext, current_trace
@@ -41,7 +41,7 @@ class TurnSpan:
 
     def handle(
         self, turns: Turns, load: Callable[[], Any], sender: Any
-    ) -> Outcome | Awaitable[Outcome]:
+    ) -> TurnOutcome | Awaitable[TurnOutcome]:
         """Call `Turns.handle` within the span."""
 
         def load_and_name() -> Any:
@@ -54,9 +54,9 @@ class TurnSpan:
         context.run(current_tracer.set, self._tracer)
         has_caller = self._delivery == "ask"
         outcome = context.run(turns.handle, load_and_name, sender, has_caller=has_caller)
-        return self._finish(outcome) if isinstance(outcome, Outcome) else self._wait(outcome)
+        return self._finish(outcome) if isinstance(outcome, TurnOutcome) else self._wait(outcome)
 
-    async def _wait(self, handler: Awaitable[Outcome]) -> Outcome:
+    async def _wait(self, handler: Awaitable[TurnOutcome]) -> TurnOutcome:
         try:
             outcome = await handler
         except BaseException:  # the entity is lost
@@ -64,7 +64,7 @@ class TurnSpan:
             raise
         return self._finish(outcome)
 
-    def _finish(self, outcome: Outcome) -> Outcome:
+    def _finish(self, outcome: TurnOutcome) -> TurnOutcome:
         if isinstance(outcome, Handled):
             outcome.effects.trace = self._own._parts()
         self._record(None if isinstance(outcome, Handled) else outcome)

@@ -65,7 +65,7 @@ class Handled:
     effects: Effects
 
 
-Outcome = Handled | Exception
+TurnOutcome = Handled | Exception
 
 
 class TurnHost(Protocol):
@@ -264,12 +264,12 @@ class Turns:
 
     def handle(
         self, load: Callable[[], Any], sender: Any, *, has_caller: bool
-    ) -> Outcome | Awaitable[Outcome]:
+    ) -> TurnOutcome | Awaitable[TurnOutcome]:
         """Run the handler on the message that `load` returns. The entity is started."""
         context = copy_context()
         outcome = context.run(self._handle, load, sender, has_caller)
         if type(outcome) is not Handled:
-            return outcome if isinstance(outcome, Outcome) else steps_in(context, outcome)
+            return outcome if isinstance(outcome, TurnOutcome) else steps_in(context, outcome)
         del context  # now only its copies refer to the effects
         if _references(outcome) > _WITHOUT_CONTEXT:
             self._mark(outcome.effects)
@@ -284,7 +284,7 @@ class Turns:
 
     def _handle(
         self, load: Callable[[], Any], sender: Any, has_caller: bool
-    ) -> Outcome | Coroutine[Any, Any, Outcome]:
+    ) -> TurnOutcome | Coroutine[Any, Any, TurnOutcome]:
         instance = self._instance
         assert instance is not None
         effects = self._start_turn(instance)
@@ -338,7 +338,7 @@ class Turns:
         reply: Awaitable[Any],
         handled: type,
         has_caller: bool,
-    ) -> Outcome:
+    ) -> TurnOutcome:
         warning = self._host.connection.loop.call_later(
             _SLOW_TURN_S, self._warn_of_slow_turn, handled
         )

@@ -19,7 +19,7 @@ from holon_actors.durable.rows import (
     keys,
     pack,
 )
-from holon_actors.flows.retrying import Backoff
+from holon_actors.flows.retrying import RetryWait
 from holon_actors.storage.store import ABSENT, Write
 
 # Between the five attempts of a stored message or a reminder: five minutes in all.
@@ -216,7 +216,13 @@ class WriteBuffer:
             self._plan_wake()
 
     def fail(
-        self, key: bytes, error: str, latest: float, *, is_final: bool, asked: Backoff | None = None
+        self,
+        key: bytes,
+        error: str,
+        latest: float,
+        *,
+        is_final: bool,
+        asked: RetryWait | None = None,
     ) -> int | None:
         """Count a failed attempt. Returns the number of attempts if it was the last one."""
         attempts: int = (self.head.failure[1] if self.head.failure else 0) + 1

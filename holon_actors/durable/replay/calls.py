@@ -174,8 +174,8 @@ class Call:
     place: Place
     future: asyncio.Future[Any]  # of the job's loop
     # For a step its `Step`, for a child its flow, for a wait its body, for a backoff a function
-    # that returns its `Backoff`, and for a timeout the seconds and its `Watch`. For the "loop" call
-    # of a `retry`, the records to delete.
+    # that returns its `RetryWait`, and for a timeout the seconds and its `Watch`. For the "loop"
+    # call of a `retry`, the records to delete.
     subject: Any = None
     value: Any = None
     context: Context | None = None

@@ -26,13 +26,13 @@ from holon_actors.flows import Flow
 from holon_actors.flows._body import AsyncCall
 from holon_actors.flows.combinators.failure import RetryBody
 from holon_actors.flows.requirements import stages_of
-from holon_actors.flows.retrying import AttemptNumbers, Backoff
+from holon_actors.flows.retrying import AttemptNumbers, RetryWait
 from holon_actors.util.asyncio_private import suspended_frames
 
 ATTEMPTS_KEPT = 4
 
 BackoffPlan = Callable[
-    [float], Backoff
+    [float], RetryWait
 ]  # called when the backoff starts, and so not again in a replay
 
 
@@ -221,5 +221,5 @@ class _Retry:
         return backoff, await program.result_of(backoff)
 
 
-def _no_backoff(_now: float) -> Backoff:
-    return Backoff(0.0)
+def _no_backoff(_now: float) -> RetryWait:
+    return RetryWait(0.0)

@@ -36,8 +36,8 @@ from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.results import Err, Ok
 from holon_actors.flows.retrying import (
     AttemptNumbers,
-    Backoff,
     RetryOn,
+    RetryWait,
     asked_backoff,
     check_retry_on,
     give_up,
@@ -114,10 +114,10 @@ class RetryBody(Body):
         give_up(error, self._layer)
         return False
 
-    def next_backoff(self, failed: int, error: Exception, now: float) -> Backoff:
+    def next_backoff(self, failed: int, error: Exception, now: float) -> RetryWait:
         """Return the wait before the next attempt, and log the retry."""
         name, most = self.flow.meta.name, self.policy.max_retries + 1
-        backoff = asked_backoff(error, self._layer) or Backoff(
+        backoff = asked_backoff(error, self._layer) or RetryWait(
             self.policy.wait_s(failed, current_clock().random)
         )
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
-from holon_actors.flows.retrying import Backoff, asked_backoff
+from holon_actors.flows.retrying import RetryWait, asked_backoff
 from holon_actors.integrations.store_outages import is_store_outage
 from holon_actors.serving import Answer, Call, Code
 from holon_actors.util.backoff import jittered_backoff_s
@@ -27,7 +27,7 @@ class Disposition:
     reason: str = ""
     counts: bool = True  # as one of its attempts
     stack: str = ""  # where the flow has failed
-    backoff: Backoff | None = None  # that the flow has asked for
+    backoff: RetryWait | None = None  # that the flow has asked for
 
 
 _DONE = Disposition("done")
