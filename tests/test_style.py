@@ -196,6 +196,7 @@ OUTSIDE = {
     "durable/testing/attempts.py",  # a test engine has real steps, which take real time
     "durable/testing/driver.py",
     "durable/testing/engine.py",
+    "runtime/threads.py",  # it waits for real threads
     "runtime/worker_slot.py",  # it relates the store's clock to that of a real process
 }
 
