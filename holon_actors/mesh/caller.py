@@ -30,6 +30,7 @@ from holon_actors.actors.remote.proxies import is_undelivered, mark_undelivered
 from holon_actors.actors.system import is_simulated
 from holon_actors.errors import ConfigError
 from holon_actors.flows import FlowInputError, current_context
+from holon_actors.flows.errors import add_note
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.flows.read_once import may_be_used
 from holon_actors.flows.running import current_caller
@@ -469,7 +470,7 @@ class Caller:
             raise OutcomeUnknown(found.flow)
         if end.kind == "lost" and may_be_used(calling.input):  # by a node of the same system
             error = OutcomeUnknown(found.flow)
-            error.add_note("not retried: the input can be read only once; pass a list")
+            add_note(error, "not retried: the input can be read only once; pass a list")
             raise error
         overloaded = end.reason == Code.OVERLOADED.value
         never_there = end.kind == "not begun" and not overloaded
