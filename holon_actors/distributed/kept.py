@@ -1,7 +1,7 @@
 """Large results that stay at their worker until a client reads them.
 
 So they pass neither through the job table nor through its Raft group. If a worker has ended, or has
-dropped a result for want of memory, the tasks run again once somebody asks for it.
+dropped a result for want of memory, the tasks run again once a client asks for it.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ KEPT_BYTES_MAX = 2**30
 
 @message(name="holon.work.ReadKept")
 class ReadKept:
-    """A client asks the coordinator for a result that is at a worker. Answered with `Packed`, or
-    with None if it is lost: then the job runs again, and has to be followed anew.
+    """A client asks the coordinator for a result that is at a worker. The reply is `Packed`, or
+    None if it is lost: then the job runs again, and the client has to follow the new run.
     """
 
     job: str
@@ -28,7 +28,7 @@ class ReadKept:
 
 @message(name="holon.work.SendKept")
 class SendKept:
-    """The coordinator asks the worker. Answered with `KeptSent`."""
+    """The coordinator asks the worker. The reply is `KeptSent`."""
 
     key: str
 

@@ -1,6 +1,6 @@
-"""What workers, coordinators and clients tell each other. Fields may be added, with defaults.
+"""What workers, coordinators and clients send each other. Fields may be added, with defaults.
 
-Inputs and results travel as `Packed`: coordinators do not read them.
+Inputs and results are sent as `Packed`: coordinators do not read them.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ EACH = "each"
 
 @plain_message(name="holon.work.Enlist")
 class Enlist:
-    """A coordinator asks a worker to take its tasks. Answered with `WorkerReady`.
+    """A coordinator asks a worker to take its tasks. The reply is `WorkerReady`.
 
     Work of a lower epoch ends: its coordinator leads no longer.
     """
@@ -75,8 +75,8 @@ class InputPiece:
 
 @plain_message(name="holon.work.RunBatch")
 class RunBatch:
-    """Run a flow on each of some items, or once on a slice. Answered with `BatchDone`, once or
-    more, or with `BatchRefused`.
+    """Run a flow on each of some items, or once on a slice. The reply is `BatchDone`, once or
+    more, or `BatchRefused`.
     """
 
     epoch: int
@@ -109,14 +109,14 @@ class RunBatch:
 
 @plain_message(name="holon.work.RecallBatch")
 class RecallBatch:
-    """Another worker could begin a batch now. Answered with `BatchRefused` unless it has begun."""
+    """Another worker could start a batch now. The reply is `BatchRefused` unless it has started."""
 
     lease: int
 
 
 @plain_message(name="holon.work.TasksReturned")
 class TasksReturned:
-    """The tasks of a batch from `start` on have not begun, and will not, as those before are
+    """The tasks of a batch from `start` on have not started, and will not, as those before are
     slow.
     """
 
@@ -161,14 +161,14 @@ class BatchDone:
     log: list[LogLine] | None = None  # of the tasks since the last message
     kept: str = ""  # the key of results that stay at the worker
     waited_s: float = 0.0  # the part of `took_s` in which nothing was done for the batch
-    returned: bool = False  # the tasks from `stop` have not begun, and are given back
+    returned: bool = False  # the tasks from `stop` have not started, and are given back
     worker: str = ""  # where it ran, if the sender stands for several workers
 
 
 @plain_message(name="holon.work.BatchCrashed")
 class BatchCrashed:
-    """The rest of a batch has begun and will have no results: it has ended the process that ran it,
-    or the worker has given it up. The worker itself goes on.
+    """The rest of a batch has started and will have no results: it has ended the process that ran
+    it, or the worker has given it up. The worker itself goes on.
     """
 
     lease: int
@@ -177,7 +177,7 @@ class BatchCrashed:
 
 @plain_message(name="holon.work.BatchRefused")
 class BatchRefused:
-    """The worker has not begun the rest of a batch: it is full, about to end, or lacks the flow."""
+    """The worker has not started the rest of a batch: it is full, draining, or lacks the flow."""
 
     lease: int
     reason: str
@@ -190,8 +190,8 @@ class BatchRefused:
 
 @plain_message(name="holon.work.OpenJob")
 class OpenJob:
-    """Run a flow on much input, which follows as `AddInput`. Answered with `JobOpened` once the
-    job is accepted, or with `JobEnded`.
+    """Run a flow on much input, which follows as `AddInput`. The reply is `JobOpened` once the
+    job is accepted, or `JobEnded`.
     """
 
     id: str
@@ -254,7 +254,7 @@ class AddInput:
 class JobOpened(DeadLetterSuppression):
     """A job is accepted. One that is durable will be done even if this coordinator dies.
 
-    A client that asks with `FollowJob` is told how the job was opened, without input.
+    A client that asks with `FollowJob` learns how the job was opened, without input.
     """
 
     job: str
@@ -274,14 +274,14 @@ class JobWarning(DeadLetterSuppression):
 
 @plain_message(name="holon.work.ClientHello")
 class ClientHello:
-    """A client wants to know when this coordinator leads. Answered with `Leading` as soon as it
+    """A client wants to know when this coordinator leads. The reply is `Leading` as soon as it
     does.
     """
 
 
 @plain_message(name="holon.work.Leading")
 class Leading(DeadLetterSuppression):
-    """This coordinator leads. Of several that say so the one with the highest epoch is right."""
+    """This coordinator leads. If several claim that, the one with the highest epoch is right."""
 
     epoch: int
     protocol: int = 0
@@ -298,7 +298,7 @@ class CoordinatorAddresses(DeadLetterSuppression):
 
 @plain_message(name="holon.work.FollowJob")
 class FollowJob:
-    """Tell the sender the results of a durable job, and its end."""
+    """Subscribe to the results of a durable job, and to its end."""
 
     job: str
     protocol: int = 0
@@ -314,7 +314,7 @@ class CancelJob:
 
 @plain_message(name="holon.work.HoldJob")
 class HoldJob:
-    """Begin no tasks of a map from `start` on, as many results wait for its reader. None ends
+    """Start no tasks of a map from `start` on, as many results wait for its reader. None ends
     that.
     """
 

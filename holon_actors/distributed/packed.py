@@ -1,7 +1,7 @@
 """Values that were encoded where they came from, and are decoded where they are used.
 
 A coordinator passes on inputs and results without reading them. So it needs none of the classes in
-them, and a value that cannot travel is noticed where it was made.
+them, and a value that cannot be serialized fails where it was made.
 """
 
 from __future__ import annotations

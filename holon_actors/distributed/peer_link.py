@@ -44,7 +44,7 @@ class Linked:
 
 @dataclass(frozen=True, slots=True)
 class NotLinked:
-    """The actor at `url` cannot be reached, and is tried again. `busy`: its process runs, but has
+    """The actor at `url` cannot be reached, and is retried. `busy`: its process runs, but has
     not responded yet. `Linked`, or a `NotLinked` without `busy`, follows within `busy_s`.
     """
 
@@ -75,11 +75,11 @@ def is_protected(system: ActorSystem | None, security: Curve | None, insecure: b
 
 
 class _Connect:
-    """A timer message: try again."""
+    """A timer message: retry."""
 
 
 class PeerLink(Actor):
-    """Connects to the actor `/user/NAME` at an address, again and again, and tells its parent.
+    """Connects to the actor `/user/NAME` at an address, again and again, and notifies its parent.
 
     With keys, the system there is expected to have the name NAME too, unless the address contains
     another: "tcp://127.0.0.1:7400?peer=OTHER".
@@ -98,7 +98,7 @@ class PeerLink(Actor):
         self._connect()
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
-        """Take in that the link is up, or down."""
+        """Record that the link is up, or down."""
         match message:
             case Peer():
                 address = Address(

@@ -1,4 +1,4 @@
-"""What a coordinator tells about its jobs, for people and programs that look after them."""
+"""What a coordinator reports about its jobs, for people and programs that look after them."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ class JobPage:
 
 @message(name="holon.work.WorkerFlow")
 class WorkerFlow:
-    """A flow that a worker runs. `code` is MODULE:FINGERPRINT, or "" if the worker has not told."""
+    """A flow that a worker runs. `code` is MODULE:FINGERPRINT, or "" if it is unknown."""
 
     name: str
     version: str | None
@@ -105,10 +105,10 @@ class WorkerInfo:
 
 @message(name="holon.work.DescribeJobs")
 class DescribeJobs:
-    """Ask for the newest jobs. Answered with a list of `JobInfo`, the newest first.
+    """Ask for the newest jobs. The reply is a list of `JobInfo`, the newest first.
 
-    With `offset` it is a search, which also finds the last jobs that were not submitted, and is
-    answered with a `JobPage`. A coordinator of an earlier release still answers with the list.
+    With `offset` it is a search, which also finds the last jobs that were not submitted, and the
+    reply is a `JobPage`. A coordinator of an earlier release still replies with the list.
     """
 
     most: int = 1_000
@@ -119,14 +119,14 @@ class DescribeJobs:
 
 @message(name="holon.work.DescribeWorkers")
 class DescribeWorkers:
-    """Ask for the workers. Answered with a list of `WorkerInfo`. Only for a coordinator that has
-    answered with a `JobPage`.
+    """Ask for the workers. The reply is a list of `WorkerInfo`. Only for a coordinator that has
+    replied with a `JobPage`.
     """
 
 
 @message(name="holon.work.DescribeJob")
 class DescribeJob:
-    """Ask for one job. Answered with `JobDetails`, or None if no job has this id."""
+    """Ask for one job. The reply is `JobDetails`, or None if no job has this id."""
 
     job: str
     log_from: int = 0  # the number of the first line that is wanted
@@ -135,4 +135,4 @@ class DescribeJob:
 
 @message(name="holon.work.NotLeading")
 class NotLeading:
-    """A coordinator does not lead: its answer to questions, and its notice when it steps down."""
+    """A coordinator does not lead: its reply to queries, also sent when it steps down."""

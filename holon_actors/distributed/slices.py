@@ -105,7 +105,7 @@ def _joining_arrays(parts: Sequence[Any]) -> Generator[None, None, Any]:
 
     if sum(part.nbytes for part in parts) <= COPY_BYTES:
         return np.concatenate(parts)
-    # This one has no elements, but the type of the whole. It fails for slices that do not fit.
+    # This one has no elements, but the type of the whole. It fails for slices that are invalid.
     like = np.concatenate([part[:0] for part in parts])
     joined = np.empty((sum(map(len, parts)), *like.shape[1:]), like.dtype)
     at = copied = 0

@@ -42,7 +42,7 @@ def table_bytes(table: Any) -> int:
 
 
 def joined_tables(parts: Sequence[Any]) -> Any:
-    """Return tables in a row as one. Raises `JobError` if they do not fit together."""
+    """Return tables in a row as one. Raises `JobError` if they are incompatible."""
     library = library_of(parts[0])
     try:
         if library is None or any(library_of(part) != library for part in parts):

@@ -1,7 +1,7 @@
-"""What follows from the end of one attempt: the result, another attempt, or an error.
+"""What follows from one attempt: the result, another attempt, or an error.
 
-Only the router next to a failure tries again. What it gives up is an error of the flow that called,
-which no router above repeats: three layers with three attempts each would make 27 calls of one.
+Only the router next to a failure retries. If it gives up, the calling flow fails, and no router
+above retries that: three layers with three attempts each would turn one call into 27.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ class AttemptResult:
 
     "answered" is the flow's result or error. After "not begun" the call can go elsewhere without
     harm. After "lost" the flow may have run. `retry_after` is the pause that the node has asked
-    for. If that makes no sense, the end `is_final`: the call is not made again.
+    for. If that is invalid, the result `is_final`: the call is not retried.
     """
 
     kind: Literal["answered", "not begun", "lost", "timed out"]
@@ -36,10 +36,10 @@ _Kind = Literal["answered", "not begun", "lost", "timed out"]
 _OUTCOMES: dict[str, tuple[_Kind, HealthOutcome]] = {
     Code.OVERLOADED: ("not begun", HealthOutcome.REFUSED),
     Code.DRAINING: ("not begun", HealthOutcome.REFUSED),
-    # The node has stopped serving the flow, and its news is on the way.
+    # The node has stopped serving the flow, and its new offers are in flight.
     Code.NOT_FOUND: ("not begun", HealthOutcome.IGNORED),
     Code.TIMED_OUT: ("timed out", HealthOutcome.FAILED),
-    Code.CANCELLED: ("lost", HealthOutcome.FAILED),  # by the node, as it ended
+    Code.CANCELLED: ("lost", HealthOutcome.FAILED),  # by the node, as it stopped
     Code.FAILED: ("answered", HealthOutcome.ERRED),
     Code.OUTCOME_UNKNOWN: ("answered", HealthOutcome.ERRED),
     Code.INVALID_INPUT: ("answered", HealthOutcome.REJECTED),
@@ -53,7 +53,7 @@ _DONE = AttemptResult("answered", Code.OK.value, HealthOutcome.SUCCEEDED)
 
 
 def outcome_of(code: str, retry_after: float | None) -> AttemptResult:
-    """Return what a node's answer means for the call. Codes of later versions are answers."""
+    """Return what a node's reply means for the call. Codes of later versions count as results."""
     if code == _DONE.reason:
         return _DONE
     kind, outcome = _OUTCOMES.get(code, ("answered", HealthOutcome.SUCCEEDED))
@@ -65,8 +65,8 @@ def outcome_of(code: str, retry_after: float | None) -> AttemptResult:
 
 
 def may_retry(end: AttemptResult, lost: int, *, at_most_once: bool) -> bool:
-    """True if the call may go to another endpoint, after `lost` attempts that may have run. For a
-    lost or refused one the retry budget has to be asked too.
+    """True if the call may go to another endpoint, after `lost` attempts that may have run. A lost
+    or rejected call also needs the retry budget.
     """
     if end.kind == "not begun":
         return not end.is_final

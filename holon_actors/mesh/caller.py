@@ -1,4 +1,4 @@
-"""Brings one call to a node that serves it, and to another one if that fails."""
+"""Sends one call to a node that serves it, and retries on another node if that fails."""
 
 from __future__ import annotations
 
@@ -56,13 +56,13 @@ from holon_actors.serving.stored_answers import key_of_caller
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_number
 
-KEY_PAUSE_S = 0.5  # between two looks for the answer of a call that runs elsewhere
+KEY_PAUSE_S = 0.5  # between two polls for the result of a call that runs elsewhere
 PATIENCE_S = 5.0  # longer: a dead service is reported later; must exceed a link's time to come back
 
 
 @dataclass(slots=True)
 class CallState:
-    """A call, and where it has been."""
+    """The state of a call across its attempts."""
 
     service: str
     found: Service
@@ -71,7 +71,7 @@ class CallState:
     key: str | None
     hash_key: str | None
     deadline: float
-    at_most_once: bool  # also when the nodes that said so have left
+    at_most_once: bool  # also when the nodes that declared it have left
     sent_to: str = ""  # the instance that has the call now
     offer: Offer | None = None  # of that instance, for this call
     tried: list[str] = field(default_factory=list)  # the instances that had it
@@ -80,11 +80,11 @@ class CallState:
     rejection: Exception | None = None  # the first one
     urls: list[str] = field(default_factory=list)
     lost: int = 0  # attempts after which the flow may have run
-    cut_off_at: float | None = None  # when all nodes were out of reach first
+    cut_off_at: float | None = None  # when all nodes first were unreachable
     plain: bool = False  # for a caller without the classes of the result
     json: str = ""  # see `serving.Call`
     named: bool = False  # as above
-    limit_s: float = 0.0  # the seconds from the begin to the deadline
+    limit_s: float = 0.0  # the seconds from the start to the deadline
     sent: CallFlow | None = None  # the latest message
 
     @property
@@ -166,7 +166,7 @@ class Caller:
 
     @cached_property
     def _time(self) -> Callable[[], float]:
-        """The clock. Each look at `system.loop` costs as much as the clock itself."""
+        """The clock. Reading `system.loop` costs as much as the clock itself."""
         return self.system.loop.time
 
     def begin(
@@ -178,7 +178,7 @@ class Caller:
         hash_key: str | None,
         key: str | None = None,
     ) -> CallState:
-        """Check a call before it travels. Raises `ServiceNotFound`, `NoHealthyEndpoint`,
+        """Check a call before it is sent. Raises `ServiceNotFound`, `NoHealthyEndpoint`,
         `FlowInputError` and `ConfigError`.
         """
         self.check_running()
@@ -229,7 +229,7 @@ class Caller:
                     raise
 
     def _pause_s(self) -> float:
-        """Return the time between two looks for a node, which differs from caller to caller."""
+        """Return the time between two polls for a node, which differs from caller to caller."""
         return 0.05 + 0.1 * self.system.rng.random()
 
     def check_running(self) -> None:
@@ -277,7 +277,7 @@ class Caller:
             self._give_up(calling, end)
 
     async def _wait_for_key(self, calling: CallState, end: AttemptResult) -> bool:
-        """Wait until the answer of a call with the same key may be there. Returns False if that is
+        """Wait until the result of a call with the same key may be there. Returns False if that is
         too late.
         """
         pause_s = end.retry_after or KEY_PAUSE_S
@@ -307,7 +307,7 @@ class Caller:
             self.check_running()  # it has ended meanwhile
         now = self._time()
         found = calling.found
-        if not found.is_offered:  # all nodes have left since the call began; others may have come
+        if not found.is_offered:  # all nodes have left since the call started; others may have come
             found = calling.found = self._find(calling.service, calling.version, now)
             calling.at_most_once |= found.at_most_once
         if calling.at_most_once:
@@ -359,15 +359,15 @@ class Caller:
                     raise
 
     def may_repeat(self, calling: CallState) -> bool:
-        """True if a node may be asked once more than the caller has asked. Not if less time is left
-        than the flow takes in half of all cases: the answer would probably come too late.
+        """True if the retry budget allows one more attempt. False if less time is left than the
+        flow's median latency: the reply would probably come too late.
         """
         now = self._time()
         found = calling.found
         return calling.deadline - now >= found.half_s and found.retries.take(now)
 
     def _check_health(self, found: Service, now: float) -> None:
-        """Ask an endpoint whose rest is over whether it is back, as no call may find that out."""
+        """Check the health of an endpoint whose ejection is over, as no call may probe it."""
         probe = found.balancer.pick_check(now)
         if probe is not None:
             node = self.table.nodes.get(probe.endpoint.instance)
@@ -379,7 +379,7 @@ class Caller:
     async def _attempt(
         self, pick: Pick, calling: CallState
     ) -> tuple[Answered | None, AttemptResult]:
-        """Ask one node, and tell the balancer how it went."""
+        """Ask one node, and report the outcome to the balancer."""
         answered, end = None, _GIVEN_UP
         node = self.table.nodes.get(pick.endpoint.instance)
         left_s = _left_s(calling, pick.sent_at)
@@ -401,7 +401,7 @@ class Caller:
     async def ask(
         self, node: KnownNode, message: CallFlow, left_s: float, sender: ActorRef[Any] | None
     ) -> tuple[Answered | None, AttemptResult]:
-        """Ask a node to run the flow. If nobody waits any more, the node learns of it."""
+        """Ask a node to run the flow. If the caller stops waiting, the node is notified."""
         ref = node.ref
         if not has_room(ref):
             deadline = self._time() + left_s
@@ -483,9 +483,9 @@ class Caller:
             self._give_up(calling, end)
 
     async def _wait_for_nodes(self, calling: CallState) -> bool:
-        """Wait until the call can be tried again from the begin. Returns False if it has waited
-        long enough. If all nodes are out of reach at once, it is mostly this one that was cut off
-        or held up, for a moment, or the only node is being replaced.
+        """Wait until the call can be retried from the start. Returns False if it has waited
+        long enough. If all nodes are unreachable at once, this process was most likely cut off or
+        blocked for a moment, or the only node is being replaced.
         """
         now = self._time()
         calling.cut_off_at = calling.cut_off_at or now
@@ -516,7 +516,7 @@ _GIVEN_UP = AttemptResult("timed out", "given up", HealthOutcome.CANCELLED)
 
 
 async def _wait_for_link(ref: ActorRef[Any], left_s: float) -> AttemptResult | None:
-    """Wait for room on the link to a node. Returns the end of the attempt if it gets none."""
+    """Wait for space on the link to a node. Returns the attempt's result if there is none."""
     try:
         async with asyncio.timeout(None if left_s == math.inf else left_s):
             is_up = await wait_room(ref)
@@ -559,11 +559,11 @@ def _left_s(calling: CallState, now: float) -> float:
 
 
 def _check_texts(**arguments: Any) -> None:
-    """Raise `ConfigError` unless each argument is a text, or None if the call can do without."""
+    """Raise `ConfigError` unless each argument is a string, or None if the call can do without."""
     for name, value in arguments.items():
         if not isinstance(value, str) and (value is not None or name == "service"):
             raise ConfigError(f"{name}={value!r}: must be a string")
-    if arguments["idempotency_key"] == "":  # of a request without one, say: no two are the same
+    if arguments["idempotency_key"] == "":  # all calls with it would count as duplicates
         raise ConfigError("idempotency_key='': must be a non-empty string, or None")
 
 
@@ -574,7 +574,7 @@ def result_of(answered: Answered) -> Any:
 
 
 def of_flow(error: BaseException, code: str) -> BaseException:
-    """Return the error of an answer. If a flow raised the error of a call of its own, that call may
+    """Return the error of a reply. If a flow raised the error of a call of its own, that call may
     have had no effect, but the flow has run.
     """
     if code in (Code.FAILED.value, Code.REJECTED.value):

@@ -1,4 +1,4 @@
-"""What routers and nodes tell each other. Fields may be added, with defaults."""
+"""What routers and nodes send each other. Fields may be added, with defaults."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from holon_actors.actors import message, register_message
 
 @dataclass(slots=True)
 class CallFlow:
-    """Run a flow. Answered with `Answered`."""
+    """Run a flow. The reply is `Answered`."""
 
     __flow_values__: ClassVar = {"input": "input"}
 
@@ -90,7 +90,7 @@ class ConfirmItems:
 
 @message(name="holon.mesh.ReadOn")
 class ReadOn:
-    """The reader of a stream has room for so many more items."""
+    """The reader of a stream has capacity for so many more items."""
 
     number: int  # of the call
     count: int
@@ -98,24 +98,24 @@ class ReadOn:
 
 @message(name="holon.mesh.CheckHealth")
 class CheckHealth:
-    """Answered with "ok" while the node takes calls, else with "draining"."""
+    """A health check. The reply is "ok" while the node takes calls, else "draining"."""
 
 
 @message(name="holon.mesh.Describe")
 class Describe:
-    """Answered with what the node knows of all services, as plain values."""
+    """The reply is what the node knows of all services, as plain values."""
 
     schemas: bool = False  # with those of the inputs and outputs of the node's own flows
 
 
 @message(name="holon.mesh.Subscribe")
 class Subscribe:
-    """Tell the sender all offers now, and each change from now on."""
+    """Subscribe to a node's offers: all of them now, and each change from now on."""
 
 
 @message(name="holon.mesh.Unsubscribe")
 class Unsubscribe:
-    """Tell the sender no more."""
+    """Unsubscribe from a node's offers."""
 
 
 @message(name="holon.mesh.Offer")
@@ -127,7 +127,7 @@ class Offer:
     tags: tuple[str, ...] = ()
     idempotent: bool = False
     at_most_once: bool = False
-    # What `flows.inputs.Parameters` has, in its order, so that wrong input does not travel. None if
+    # What `flows.inputs.Parameters` has, in its order, so that invalid input is not sent. None if
     # no single function gets the input or, before 0.4.0, unless it has several parameters.
     parameters: list[Any] | None = None
     # Each call becomes a job. None from a node so old that it also ignores `CallFlow.caller`.

@@ -206,7 +206,7 @@ class MeshNode(FlowHost):
         await self._withdraw()
 
     async def _withdraw(self) -> None:
-        """Tell discovery. If that fails, its entry runs out, and the drain has to go on."""
+        """Notify discovery. If that fails, its entry runs out, and the drain has to go on."""
         if self._discovery is None:
             return
         try:
@@ -229,7 +229,7 @@ class MeshNode(FlowHost):
         return Offers(self.name, self.instance, self._is_serving, offers, complete=True)
 
     def _tell(self, change: Offers | None = None) -> None:
-        """Tell routers of a change; without one, that the node is ready or not."""
+        """Notify routers of a change; without one, that the node is ready or not."""
         if self._actor is not None:
             change = change or Offers(self.name, self.instance, self._is_serving)
             self._actor.tell(Changed(change))
@@ -245,7 +245,7 @@ class MeshNode(FlowHost):
             calling = self.call(service, data, **options)
             return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(calling, loop))
         own = service.removeprefix(f"{self.name}/")
-        # Routers send nothing to a node that drains, and flows under way have to end.
+        # Routers send nothing to a node that drains, and running flows have to end.
         stays = not self._is_serving and _node_of_flow() is self and own in self._catalog.names
         if self._router is not None and not stays:
             return await without_slot(self._router.call(service, data, **options))
@@ -278,7 +278,7 @@ class MeshNode(FlowHost):
             nested=_node_of_flow() is self,
             caller=current_caller.get(),
         )
-        token = current_node.set(self)  # of the flow that begins
+        token = current_node.set(self)  # of the flow that starts
         try:
             answer = await server.answer(call)
         finally:

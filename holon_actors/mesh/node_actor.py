@@ -1,4 +1,4 @@
-"""The actor `/user/mesh` of a node: answers calls, and tells routers what the node offers."""
+"""The actor `/user/mesh` of a node: replies to calls, and sends its offers to routers."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ class StreamSender:
         self.count = 0  # of the items that were sent
 
     async def put(self, item: Any) -> None:
-        """Send an item, once the reader and the link have room for it. Raises `CodecError`."""
+        """Send an item, once the reader and the link have capacity for it. Raises `CodecError`."""
         while len(self._unread) >= self._ahead or 0 < self._ahead_bytes <= self._unread_bytes:
             self._read.clear()
             await self._read.wait()
@@ -110,7 +110,7 @@ class Node(Protocol):
 
     @property
     def _is_serving(self) -> bool:
-        """True until the node begins to drain."""
+        """True until the node starts to drain."""
         ...
 
     def offers(self) -> Offers:
@@ -135,7 +135,7 @@ current_node: ContextVar[Node | None] = ContextVar("holon_mesh_node", default=No
 
 @dataclass(frozen=True)
 class Changed:
-    """The node offers something else. No message for the wire: only the node itself says so."""
+    """The node offers something else. No message for the wire: only the node itself sends it."""
 
     offers: Offers
 
@@ -210,7 +210,7 @@ class NodeActor(Actor):
                 task.cancel()
 
     def _begin(self, message: CallFlow, sender: ActorRef[Any] | None) -> Answered | None:
-        """Run a call. Returns the answer if it is there at once, else it follows."""
+        """Run a call. Returns the reply if it is there at once, else it follows."""
         if sender is not self._latest and sender is not None:
             self._latest = sender
             if sender not in self._callers:
@@ -265,7 +265,7 @@ class NodeActor(Actor):
                 if not self._calls:  # no other reply could share its packet
                     self.system._hurry()
 
-        token = current_node.set(self._node)  # of the flow that begins
+        token = current_node.set(self._node)  # of the flow that starts
         try:
             call = call_of(message)
             execution = self._server.begin(call, end)
@@ -308,7 +308,7 @@ class NodeActor(Actor):
     async def _answer(
         self, message: CallFlow, sender: ActorRef[Any] | None, stream: StreamSender | None
     ) -> Answer:
-        """Run a call once its caller's link has room: else results would pile up here for a caller
+        """Run a call once its caller's link has space: else results would pile up here for a caller
         that receives them more slowly than it calls.
         """
         call = call_of(message)

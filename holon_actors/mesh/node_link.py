@@ -44,7 +44,7 @@ RETRY_MAX_S = 5.0
 _logger = logging.getLogger("holon_actors")
 
 
-ABSENT_S = 0.5  # within this time a system answers that it has no node
+ABSENT_S = 0.5  # within this time a system reports that it has no node
 
 
 class _Watch:
@@ -52,7 +52,7 @@ class _Watch:
 
 
 class _Connect:
-    """A timer message: try again to reach the node."""
+    """A timer message: retry the connection to the node."""
 
 
 class _Present:
@@ -69,7 +69,7 @@ class Check:
 
 @dataclass(frozen=True)
 class _Settled:
-    """The node at `url` has answered, or cannot be reached for the moment."""
+    """The node at `url` has replied, or cannot be reached for the moment."""
 
     url: str
 
@@ -101,9 +101,9 @@ def _forget(table: ServiceTable, node: KnownNode, now: float) -> None:
 
 
 class DiscoveryActor(Actor):
-    """Has a `NodeLink` for each node that discovery tells of.
+    """Has a `NodeLink` for each node that discovery reports.
 
-    `known` is done once the first nodes have answered, or cannot be reached.
+    `known` is done once the first nodes have replied, or cannot be reached.
     """
 
     def __init__(
@@ -129,7 +129,7 @@ class DiscoveryActor(Actor):
         self._watch()
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
-        """Take in a change."""
+        """Handle a change."""
         match message:
             case Change():
                 self._on_change(message)
@@ -184,7 +184,7 @@ class DiscoveryActor(Actor):
             self._check_known()
 
     def _add(self, address: NodeAddress) -> None:
-        """Link to a new node, or take in new settings for the balancer."""
+        """Link to a new node, or apply new settings for the balancer."""
         node = self._nodes.get(address.url)
         if node is None:
             node = self._nodes[address.url] = KnownNode(address.url)
@@ -218,7 +218,7 @@ class DiscoveryActor(Actor):
 
 
 class NodeLink(Actor):
-    """Keeps up the link to one node, and the table up to date with what the node tells."""
+    """Keeps up the link to one node, and the table up to date with what the node reports."""
 
     def __init__(self, node: KnownNode, table: ServiceTable, listener: ActorRef[Any]) -> None:
         self._table = table
@@ -226,7 +226,7 @@ class NodeLink(Actor):
         self.node = node
         self._failures = 0
         self._refusal = ""
-        self._asking: Timer | None = None  # a node that was refused
+        self._asking: Timer | None = None  # a node that was rejected
         self._absent = False  # the system is there, and has no node
         self._subscribing: Timer | None = None
 
@@ -235,7 +235,7 @@ class NodeLink(Actor):
         self._connect()
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
-        """Take in offers, and the loss of the node."""
+        """Handle offers, and the loss of the node."""
         match message:
             case Peer():
                 self._subscribe(message)
@@ -332,7 +332,7 @@ class NodeLink(Actor):
                 check.balancer.report_health(check.pick, self._now, is_alive=is_alive)
 
     def _retry(self) -> None:
-        """Try again after a pause that grows, and is never the same for all routers."""
+        """Retry after a pause that grows, and is never the same for all routers."""
         self._settle()
         self._failures += 1
         pause_s = jittered_backoff_s(self._failures, RETRY_S, RETRY_MAX_S, self.system.rng)

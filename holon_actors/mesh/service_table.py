@@ -36,7 +36,7 @@ _UNKNOWN_S = 0.1
 _MISSED_MAX = 1_000
 
 
-# What a node tells of its flows, and what a router makes of it.
+# What a node reports of its flows, and what a router makes of it.
 
 
 def offer_of(served: ServedFlow) -> Offer:
@@ -55,8 +55,8 @@ def offer_of(served: ServedFlow) -> Offer:
 
 
 def parameters_of(offer: Offer) -> Parameters | None:
-    """Return the parameters that input is checked against before it travels, if there are any. What
-    another version tells of them, the node has to check itself.
+    """Return the parameters that input is checked against before it is sent, if there are any. What
+    another version reports about them, the node has to check itself.
     """
     return parameters_from_list(offer.parameters)
 
@@ -82,7 +82,7 @@ class LatencyQuantile:
         self._value_s = 0.0
 
     def observe(self, latency_s: float) -> None:
-        """Take in the latency of a call that has ended."""
+        """Record the latency of a call that has ended."""
         if self._first is not None:
             self._begin(self._first, latency_s)
         elif latency_s > self._value_s:
@@ -103,7 +103,7 @@ class LatencyQuantile:
 
 @dataclass(eq=False)
 class KnownNode:
-    """A node that discovery has told of. Without `instance` it has not answered yet."""
+    """A node that discovery has reported. Without `instance` it has not replied yet."""
 
     url: str
     weight: float = 1.0
@@ -142,16 +142,16 @@ class Service:
 
     @property
     def half_s(self) -> float:
-        """The time within which half of the calls are answered, or 0 if it is not known yet."""
+        """The time within which half of the calls get a reply, or 0 if it is not known yet."""
         return self._half.value_s(0.0)
 
     @property
     def most_s(self) -> float:
-        """The time within which nearly all calls are answered."""
+        """The time within which nearly all calls get a reply."""
         return self._most.value_s(_UNKNOWN_S)
 
     def count(self, code: Code, took_s: float) -> None:
-        """Count a call that was answered."""
+        """Count a call that got a reply."""
         self.statistics.count(code, took_s)
         self._half.observe(took_s)
         self._most.observe(took_s)
@@ -222,8 +222,8 @@ class ServiceTable:
         self._make_balancer = make_balancer
         self._budget = budget or RetryBudget()
         self.nodes: dict[str, KnownNode] = {}  # by instance
-        self.is_awaited = True  # until discovery has told the first nodes, or that there are none
-        self.out_of_reach: dict[str, str] = {}  # why nodes have not answered yet, by address
+        self.is_awaited = True  # until discovery has reported its first result
+        self.out_of_reach: dict[str, str] = {}  # why nodes have not replied yet, by address
         self.is_fixed = False  # the nodes are a fixed list, and none has withdrawn a flow
         self._missed: dict[str, float] = {}  # by name: see `missing_s`
         self._nodes_of: dict[str, dict[KnownNode, None]] = {}  # by flow
@@ -233,7 +233,7 @@ class ServiceTable:
     # --- nodes ---
 
     def apply(self, node: KnownNode, change: Offers, now: float) -> str | None:
-        """Take in what a node tells. Returns why it is refused, or None."""
+        """Record a node's offers. Returns why they are rejected, or None."""
         other = self.nodes.get(change.instance)
         if other is not None and other is not node and other.connected:
             return f"{other.url} has the same instance name {change.instance!r}"

@@ -1,7 +1,7 @@
 """Reads the items of a flow that is a generator on another node.
 
-The node sends no more items than there is room for here. Once an item has been read, the call is
-not tried again elsewhere: the reader would get the first items twice.
+The node sends no more items than there is space for here. Once an item has been read, the call is
+not retried elsewhere: the reader would get the first items twice.
 """
 
 from __future__ import annotations
@@ -88,7 +88,7 @@ class _Attempt:
         self.answered: Answered | None = None
 
     async def items(self) -> AsyncGenerator[Any, None]:
-        """Yield the items. Afterwards `end` and `answered` say how the stream has ended."""
+        """Yield the items. Afterwards `end` and `answered` show how the stream has ended."""
         caller, loop, inbox = self._caller, self._caller.system.loop, self._inbox
         node = caller.table.nodes.get(self._pick.endpoint.instance)
         if node is None or not node.connected:
@@ -127,7 +127,7 @@ class _Attempt:
                 elif self._is_complete(asking) or not await self._wait_for_late_items():
                     return
         finally:
-            asking.cancel()  # tells the node, unless it has ended
+            asking.cancel()  # notifies the node, unless it has ended
             await asyncio.wait([asking])
             reader.stop()
 
@@ -143,12 +143,12 @@ class _Attempt:
         return credit
 
     def _is_complete(self, asking: asyncio.Task[tuple[Answered | None, AttemptResult]]) -> bool:
-        """True if all items have arrived: the answer may come before the last ones."""
+        """True if all items have arrived: the reply may come before the last ones."""
         self.answered, self.end = asking.result()
         return self.answered is None or self.read >= (self.answered.value or 0)
 
     async def _wait_for_late_items(self) -> bool:
-        """Wait for news after the answer. Returns False if the stream times out first."""
+        """Wait for news after the reply. Returns False if the stream times out first."""
         deadline = self._calling.deadline
         self._inbox.changed.clear()
         try:

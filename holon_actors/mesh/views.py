@@ -1,4 +1,4 @@
-"""The mesh as JSON, and answers to calls that were passed on."""
+"""The mesh as JSON, and results of calls that were passed on."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from holon_actors.serving.call import code_of_error
 _CODES: tuple[tuple[type[Exception], Code], ...] = (
     (ServiceNotFound, Code.NOT_FOUND),
     (ServiceOverloaded, Code.OVERLOADED),
-    (NoHealthyEndpoint, Code.DRAINING),  # the call has not begun anywhere
+    (NoHealthyEndpoint, Code.DRAINING),  # the call has not started anywhere
     (CallTimeout, Code.TIMED_OUT),
     (OutcomeUnknown, Code.OUTCOME_UNKNOWN),
     (StreamNeeded, Code.INVALID_INPUT),
@@ -36,7 +36,7 @@ _CODES: tuple[tuple[type[Exception], Code], ...] = (
 
 
 async def answer_of(calling: Awaitable[Any]) -> Answer:
-    """Return the answer that the end of a router's call is for the one who asked."""
+    """Return the result of a router's call as an `Answer`."""
     try:
         return Answer(Code.OK, await calling)
     except Exception as error:  # noqa: BLE001  # whatever the flow has raised

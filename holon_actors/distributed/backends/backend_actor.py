@@ -31,7 +31,7 @@ class _Found:
 
 
 class BackendActor(Actor):
-    """Has a `ClusterWorker` for each share of the slots, and tells the coordinator why
+    """Has a `ClusterWorker` for each share of the slots, and reports to the coordinator why
     there is none. `demand` returns the number of batches that wait, by the labels that they need.
     """
 

@@ -47,7 +47,7 @@ def in_thread(call: Callable[[], T]) -> Future[T]:
     def run() -> None:
         try:
             future.set_result(call())
-        except Exception as error:  # noqa: BLE001  # for whoever awaits it
+        except Exception as error:  # noqa: BLE001  # for the awaiting caller
             future.set_exception(error)
 
     Thread(target=run, name="holon-backend", daemon=True).start()

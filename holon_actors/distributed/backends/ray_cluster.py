@@ -1,7 +1,7 @@
 """A Ray cluster. Nothing of Ray is imported before `connect`.
 
-A batch is a task with one CPU, and Ray chooses where it runs. Ray is told not to run it again: the
-coordinator decides about that. Each CPU of a node counts as a worker, named NODE/NUMBER.
+A batch is a task with one CPU, and Ray chooses where it runs. Ray does not retry it: the
+coordinator decides that. Each CPU of a node counts as a worker, named NODE/NUMBER.
 """
 
 from __future__ import annotations

@@ -60,12 +60,12 @@ class LogReader:
     @property
     def wanted(self) -> int:
         """The number of the first line to ask for: the last one that was seen. If that has changed,
-        another coordinator has begun a new log.
+        another coordinator has started a new log.
         """
         return max(0, self._seen - 1)
 
     def new_lines(self, details: JobDetails) -> list[LogLine]:
-        """Return the lines that were not seen, after one that says how many are missing."""
+        """Return the lines that were not seen, after one that reports how many are missing."""
         lines = details.log
         first = details.logged - len(lines)
         if self._last is None:
@@ -79,7 +79,7 @@ class LogReader:
             text = f"lines skipped because tasks wrote them too quickly: {missed:,}"
             fresh = [LogLine(lines[0].at, "WARNING", "holon_actors", text)] * (missed > 0) + lines
         elif first > 0:
-            self._seen, self._last = 0, None  # to ask for the new log from its beginning
+            self._seen, self._last = 0, None  # to ask for the new log from its start
             return [] if details.info.status == "running" else lines
         else:
             fresh = lines
@@ -106,7 +106,7 @@ class Target:
 
 def target_of(served: Any, *, sends_code: bool) -> Target:
     """Return the target for a flow, a function or the name of a flow. Raises `ConfigError` for a
-    composition that cannot travel, unless the workers are sent its code.
+    composition that cannot be serialized, unless the workers are sent its code.
     """
     if isinstance(served, str):
         return Target(served)

@@ -45,7 +45,7 @@ COORDINATOR = "coordinator"
 ANSWER_S = 10.0
 FIND_S = 30.0
 AGAIN_S = 0.05  # before a question is repeated
-SPARE_S = 2.0  # after a time limit, for the error of the coordinator, which says more
+SPARE_S = 2.0  # after a time limit, for the error of the coordinator, which reports more
 _WARNINGS_MAX = 1_000  # that are remembered, so that each is logged once
 
 _log = logging.getLogger("holon_actors")
@@ -72,7 +72,7 @@ class Contact:
         return f"{self._rng().randrange(1 << 64):016x}"
 
     def send(self, message: Any) -> None:
-        """Tell the coordinator that leads. If there is none, the next one learns of all jobs."""
+        """Send to the coordinator that leads. If there is none, the next one learns of all jobs."""
         if self.leader is not None:
             tell_always(self.leader, message, self.actor)
 
@@ -90,7 +90,7 @@ class Contact:
 
     @property
     def may_send(self) -> bool:
-        """Whether there is a leader, and its link has room."""
+        """Whether there is a leader, and its link has space."""
         return self.leader is not None and not self.is_stopped and has_room(self.leader)
 
     async def wait_to_send(self, job: OpenedJob) -> None:
@@ -160,7 +160,7 @@ class Contact:
         return self.found.is_set() and not self.is_stopped
 
     def stop(self) -> None:
-        """End all waiting, as no more answers will come. Jobs that were submitted go on."""
+        """End all waiting, as no more replies will come. Jobs that were submitted go on."""
         self.is_stopped = True
         self.found.set()
         error = describe(_stopped())
@@ -212,12 +212,12 @@ class Contact:
         return self.jobs.get(job_id) or self._ended.get(job_id)
 
     def end(self, job: OpenedJob) -> None:
-        """Keep a job that has ended only as long as somebody uses it."""
+        """Keep a job that has ended only as long as the caller uses it."""
         if self.jobs.pop(job.opened.id, None) is not None:
             self._ended[job.opened.id] = job
 
     def open(self, job: OpenedJob) -> None:
-        """Begin a job, or follow one that was begun elsewhere. Raises `JobError` if the leader
+        """Start a job, or follow one that was started elsewhere. Raises `JobError` if the leader
         would ignore one of its options.
         """
         if self.protocol < PROTOCOL and (error := _unknown_option(job.opened)) is not None:
@@ -305,7 +305,7 @@ class ClientActor(Actor):
         tell_always(coordinator, ClientHello(), self.ref)
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
-        """Take in results, and who leads."""
+        """Handle results and changes of the leader."""
         contact = self._contact
         match message:
             case Results() | JobOpened() | JobEnded():
@@ -386,7 +386,7 @@ class ClientActor(Actor):
         job.changed.set()
 
     def _follow(self, leader: ActorRef[Any], *, is_new: bool) -> None:
-        """Tell a new leader what it does not know of the jobs here."""
+        """Send a new leader what it does not know of the jobs here."""
         contact = self._contact
         if leader != contact.leader:
             self.watch(leader)  # the reference that was dialled is another one

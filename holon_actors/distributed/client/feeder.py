@@ -51,7 +51,7 @@ def slice_size(data: Any, count: int, flow: str = "") -> tuple[int, int]:
         try:
             size = size_of(pack(sample, any_class=True)) * count // max(1, len(sample))
         except CodecError:
-            size = 0  # whoever sends the data names the element
+            size = 0  # the sender of the data names the element
     element = size // max(1, count)
     most = PIECE_BYTES_MAX // max(1, element)
     return max(1, min(most, ceil(count / _PIECES))), element

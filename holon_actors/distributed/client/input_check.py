@@ -1,4 +1,4 @@
-"""Refuses arguments and input that cannot work, before they travel."""
+"""Rejects arguments and input that cannot work, before they are sent."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _SAMPLE = 16  # elements of a partition: the workers check all
 
 
 def check_opening(opening: OpenJob) -> None:
-    """Check what the user has said of a job. Raises `ConfigError`, and `CodecError` for a context
+    """Check the user's arguments for a job. Raises `ConfigError`, and `CodecError` for a context
     that cannot be sent: a coordinator would drop the message, and the client wait for ever.
     """
     timeout: Any = opening.timeout_s  # users may have passed anything

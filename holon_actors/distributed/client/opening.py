@@ -1,4 +1,4 @@
-"""Begins a job whose input is all there, and sends the input."""
+"""Starts a job whose input is all there, and sends the input."""
 
 from __future__ import annotations
 
@@ -131,7 +131,7 @@ async def _send_pieces(
 
 
 def _is_ahead(job: OpenedJob, piece: int) -> bool:
-    """Return whether enough input is on its way. A submitted job begins only once it has all."""
+    """Return whether enough input is on its way. A submitted job starts only once it has all."""
     if job.opened.durable or job.ended is not None or job.input_bytes <= BYTES_AHEAD:
         return False
     return job.sent - job.received.count > piece * (job.slots or 0)

@@ -37,7 +37,7 @@ _OF_TWO: tuple[Reduce, ...] = (
     math.gcd,
     math.lcm,
 )
-_UNKNOWN = "?"  # begins the name of a function that only the client has that submitted the job
+_UNKNOWN = "?"  # prefixes the name of a function that only the submitting client has
 
 
 def _full_name(function: Reduce) -> str:

@@ -18,7 +18,7 @@ _READ_S = 0.01  # then what was read is sent, and results are taken
 
 
 def snapshot(item: Any) -> Any:
-    """Return an item as it is now. One that cannot be copied is returned itself, and whoever
+    """Return an item as it is now. One that cannot be copied is returned itself, and the code that
     encodes it names the reason.
     """
     if type(item) in _IMMUTABLE:

@@ -1,8 +1,8 @@
 """Recovers a group that has lost the disks of a majority for good.
 
 The remaining members may lack acknowledged commands, and no rule can tell whether they do. So an
-operator has to choose the member whose folder is used. `force_new_group` makes a new group of it,
-with a new id, so that old members that come back never mix with the new group.
+operator has to choose the member whose directory is used. `force_new_group` makes a new group of
+it, with a new id, so that old members that come back never mix with the new group.
 """
 
 from __future__ import annotations
@@ -99,7 +99,7 @@ def _logs(store: LogStore, node: str, group: str | None) -> list[GroupLog]:
 
 @dataclass(frozen=True)
 class _Survivor:
-    """A member whose log is to begin a new group."""
+    """A member whose log is to start a new group."""
 
     node: str
     address: str

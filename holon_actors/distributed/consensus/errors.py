@@ -1,13 +1,13 @@
 """The errors of Raft groups, each named for what the caller does next.
 
-- `NoLeader`: nothing was done. Try again.
-- `NotYet`: the state has no answer to a read yet. Read again to wait longer.
-- `OutcomeUnknown`: the command may have been applied, or may still be. Read the state before trying
-  again.
+- `NoLeader`: nothing was done. Retry.
+- `NotYet`: the state has no result for a read yet. Read again to wait longer.
+- `OutcomeUnknown`: the command may have been applied, or may still be. Read the state before a
+  retry.
 - `CommandFailed`, `ProposalTooLarge`, `ChangeRefused`: the same request would fail again.
 - `MemberStopped`: this member is out of service until the cause is removed. The others go on.
 - `LogLost`: a cause of `MemberStopped`. Replace the member by a new one.
-- `FolderMismatch`: correct the path of the folder.
+- `FolderMismatch`: correct the path of the directory.
 - `NewerFormat`: install the version that it names.
 
 Other errors of the files are in `storage/errors.py`.
@@ -62,7 +62,7 @@ class NoLeader(RaftError, TimeoutError):
 
 @wire_named("holon_actors.distributed.consensus.errors.SessionExpired")
 class SessionExpired(OutcomeUnknown):
-    """The group has evicted this client's session to make room for newer clients, so it is unknown
+    """The group has evicted this client's session to make space for newer clients, so it is unknown
     whether the command was applied. The next command opens a new session.
     """
 

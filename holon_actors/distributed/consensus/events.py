@@ -101,7 +101,7 @@ class Watch:
         self._waiter: asyncio.Future[None] | None = None
 
     def push(self, event: GroupEvent) -> None:
-        """Add an event. If there is no room, the oldest is dropped."""
+        """Add an event. If the buffer is full, the oldest is dropped."""
         if len(self._unread) >= self._capacity:
             self._unread.popleft()
             self._lost += 1

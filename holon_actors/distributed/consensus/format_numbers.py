@@ -1,6 +1,6 @@
 """The numbers of the formats in which members store their log, snapshots and ready state machines.
 
-The number of a format says which release reads it, so that an earlier version, which does not know
+The number of a format shows which release reads it, so that an earlier version, which does not know
 the format, can still name the release: a format that is new in release X.Y.Z has the number
 X * 1_000_000 + Y * 1_000 + Z. Formats below 1_000 are older than this rule.
 

@@ -282,7 +282,7 @@ class RaftGroup:
 
     async def serve_forever(self) -> NoReturn:
         """Run until the caller is cancelled. Raises `MemberStopped` when the member goes out of
-        service, so that the process exits and its supervisor notices.
+        service, so that the process exits and its supervisor detects it.
         """
         await self._started_state.ended.wait()
         raise self._stopped()

@@ -1,4 +1,4 @@
-"""The actor system and the log folder that members in one process share."""
+"""The actor system and the log directory that members in one process share."""
 
 from __future__ import annotations
 

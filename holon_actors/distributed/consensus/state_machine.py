@@ -70,7 +70,7 @@ class StateMachine:
 
         A generator runs between other work, from one `yield` to the next, and no other method is
         called before its end. If a newer snapshot arrives, the generator is abandoned, and the
-        newer snapshot is restored from the beginning.
+        newer snapshot is restored from the start.
         """
         self.restore(next(parts))
         return None

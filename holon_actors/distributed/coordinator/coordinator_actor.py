@@ -118,7 +118,7 @@ class CoordinatorActor(Actor):
         self.schedule(TICK_S, _Tick(), every=TICK_S)
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
-        """Take in what workers and clients say."""
+        """Handle the messages of workers and clients."""
         kind = type(message)
         if sender is not None and kind in _OF_WORKERS:
             self._on_worker(message, sender)
@@ -160,7 +160,7 @@ class CoordinatorActor(Actor):
             self._send(client, Leading(self._epoch, PROTOCOL))
 
     def _go_on(self) -> None:
-        """Send tasks to workers that have room, and end a drain once nothing is left to do."""
+        """Send tasks to workers that have capacity, and end a drain once nothing is left to do."""
         if self._runner is not None:
             self._runner.assign()
         if self._drained is not None and not (self._runner and self._runner.jobs):

@@ -29,7 +29,7 @@ _RECENT_MAX = 100  # of the failed jobs that were not submitted, and as many of 
 _SEARCHED_MAX = 5_000  # jobs at a time, which take about 2 ms
 
 
-# Says how the code that runs a job differs from the code that was expected.
+# Describes how the code that runs a job differs from the code that was expected.
 #
 # A code is `MODULE:FINGERPRINT` for each flow of the job, joined by commas.
 
@@ -70,7 +70,7 @@ def described(error: BaseException) -> list[Any]:
 
 
 def error_of_lost(lost: Lost, flow: str) -> list[Any]:
-    """Return the error of a task that died with its worker and is not tried again."""
+    """Return the error of a task that died with its worker and is not retried."""
     if not lost.is_poison:
         return described(OutcomeUnknown(flow))
     text = (

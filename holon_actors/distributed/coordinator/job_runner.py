@@ -1,7 +1,7 @@
 """Runs jobs: connects their clients, the scheduler and the workers.
 
-It has no clock and no network of its own, and says what is to be sent by calling `tell`. Whatever
-happens, `assign` afterwards sends new tasks to workers that have room.
+It has no clock and no network of its own, and sends messages by calling `tell`. Whatever
+happens, `assign` afterwards sends new tasks to workers that have capacity.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ from holon_actors.serving import OutcomeUnknown, ServerDraining
 from holon_actors.util.retry_log import LOGGER, RetryLog, retry_text
 
 Ref = ActorRef[Any]
-REFUSED_S = 0.1  # before a worker that has refused a batch is sent another one
+REFUSED_S = 0.1  # before a worker that has rejected a batch is sent another one
 KEEP_ABOVE = 256 * 2**10  # bytes of a result: larger ones stay at their worker
 
 
@@ -101,8 +101,8 @@ class JobRunner:
         self._is_busy = is_busy
         self._has_room = has_room
         self._workers = WorkerRegistry(scheduler, clock, tell, unreachable, wait_for_workers_s)
-        self._streamed: dict[str, RunningJob] = {}  # whose clients wait for room to send input
-        self.is_draining = False  # new jobs are refused
+        self._streamed: dict[str, RunningJob] = {}  # whose clients wait for capacity to send input
+        self.is_draining = False  # new jobs are rejected
         self.jobs: dict[str, RunningJob] = {}
         self._ending: dict[str, RunningJob] = {}  # whose end is not stored yet
         self._watch = JobWatch()
@@ -142,7 +142,7 @@ class JobRunner:
         self._workers.drain(ref)
 
     def change_slots(self, ref: Ref, changed: SlotsChanged) -> None:
-        """Take in how many slots a worker really has for batches."""
+        """Record how many slots a worker really has for batches."""
         name = self._workers.names.get(ref)
         if name is not None:
             self._scheduler.set_slots(name, changed.blocked, changed.waiting)
@@ -211,7 +211,7 @@ class JobRunner:
             self._tell(client, JobEnded(opened.id, "failed", error=error))
             return
         if known is not None and known.client is None:
-            return  # it is being accepted, and the client will be told
+            return  # it is being accepted, and the client will be notified
         if known is not None:
             self._unschedule(known)
         job = self.jobs[opened.id] = RunningJob(opened, client, self._clock())
@@ -239,7 +239,7 @@ class JobRunner:
         self._workers.cancel(self._scheduler.remove_job(job.opened.id))
 
     def _warn(self, job: RunningJob, text: str | None) -> None:
-        """Put a warning into the log of a job, and tell the client that has sent it."""
+        """Put a warning into the log of a job, and notify the client that has sent it."""
         if text is None or text == job.warning:
             return
         job.warning = text
@@ -322,7 +322,7 @@ class JobRunner:
                 self._on_lost(Lost(job_id, (task, task + 1), "", is_poison=False))
 
     def follow(self, job_id: str, client: Ref, protocol: int = 0) -> None:
-        """Tell a client the results of a durable job, those that come too."""
+        """Send a client the results of a durable job, including future ones."""
         stored = self._store.table.jobs.get(job_id)
         if stored is None:
             error = described(JobNotFound(f"no job {job_id!r} is known to the coordinator"))
@@ -352,7 +352,7 @@ class JobRunner:
             self._end(job, JobEnded(job_id, "cancelled"))
 
     def hold(self, job_id: str, start: int | None, client: Ref) -> None:
-        """Begin no tasks of a client's map from `start` on, or all again without one."""
+        """Start no tasks of a client's map from `start` on, or all again without one."""
         job = self.jobs.get(job_id)
         if job is not None and job.client == client and job.tasks is not None:
             self._scheduler.hold(job_id, start)
@@ -370,7 +370,7 @@ class JobRunner:
     # --- tasks ---
 
     def assign(self) -> None:
-        """Send tasks to workers that have room."""
+        """Send tasks to workers that have capacity."""
         scheduler = self._scheduler
         if scheduler.paused:
             for client in [each for each in scheduler.paused if self._has_room(each)]:
@@ -389,7 +389,7 @@ class JobRunner:
         if job.code != lease.job.code:
             self._note_code(job, lease.job.code or "")
         is_durable = job.opened.durable
-        # What cannot be made again stays at its worker only if the store has no room for it.
+        # What cannot be made again stays at its worker only if the store has no space for it.
         keep_above = KEEP_ABOVE if lease.may_repeat else self._store.result_bytes_max
         batch = job.batch_of(lease, self._epoch, lease.began, keep_above if is_durable else None)
         if lease.may_repeat or not is_durable:
@@ -498,7 +498,7 @@ class JobRunner:
             self._check_failed(lease)
 
     def on_crashed(self, crashed: BatchCrashed) -> None:
-        """Take in that a batch has ended its process, as if it had ended the whole worker."""
+        """Record that a batch has ended its process, as if it had ended the whole worker."""
         lease = self._scheduler.leases.get(crashed.lease)
         if lease is not None:
             cause = f"a process of worker {lease.worker.name} crashed ({crashed.reason:.200})"
@@ -533,7 +533,7 @@ class JobRunner:
 
         def told(error: BaseException | None) -> None:
             if isinstance(error, JobNotKept):
-                return  # the next coordinator that leads says how the job ends
+                return  # the next coordinator that leads reports how the job ends
             if self._ending.pop(job.opened.id, None) and not error:
                 stored = self._store.table.jobs.end_of(job.opened.id)
                 if stored is not None:
@@ -592,7 +592,7 @@ class JobRunner:
                 self._store.commit(JobForgotten(job_id), lambda _error: None)
 
     def _tell_slots(self) -> None:
-        """Tell the clients of maps when their workers change, as they read ahead by the slots."""
+        """Notify the clients of maps when their workers change, as they read ahead by the slots."""
         for job in self._streamed.values():
             assert job.tasks is not None
             assert job.client is not None

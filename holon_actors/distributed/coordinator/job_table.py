@@ -69,7 +69,7 @@ class JobFinished:
 
 @plain_message(name="holon.work.Change")
 class Change:
-    """A change by the coordinator that led in an epoch. Without one that epoch begins: changes of
+    """A change by the coordinator that led in an epoch. Without one that epoch starts: changes of
     earlier ones that are still on their way count no more.
     """
 
@@ -103,7 +103,7 @@ class JobTable:
         self.epoch = 0
 
     def apply(self, change: Change) -> bool:
-        """Take in a change. Returns False if another coordinator leads by now."""
+        """Apply a change. Returns False if another coordinator leads by now."""
         if change.epoch < self.epoch:
             return False
         self.epoch = change.epoch
@@ -111,7 +111,7 @@ class JobTable:
         return True
 
     def _apply(self, change: Any) -> None:
-        """Take in a change. Changes of jobs that are not there, or have ended, do nothing."""
+        """Apply a change. Changes of jobs that are not there, or have ended, do nothing."""
         jobs = self.jobs
         match change:
             case JobAccepted(job=opened, input=pieces, at=at):

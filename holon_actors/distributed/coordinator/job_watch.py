@@ -19,13 +19,13 @@ _SPARE = 64
 _Key = tuple[FlowWork, float | None, bool, bool]  # jobs with one key wait equally long for workers
 
 
-# Finds jobs that can never begin, because every slot has a task that waits for such a job.
+# Finds jobs that can never start, because every slot has a task that waits for such a job.
 #
 # A task usually frees its slot while it waits. One that runs in a worker process cannot.
 
 
 def deadlock_text(flow: str) -> str:
-    """Return what a job that can never begin is told."""
+    """Return the error message for a job that can never start."""
     return (
         f"flow {flow!r} cannot start: every slot of its workers has a task that waits for a job"
         " like this one. A task with process isolation keeps its slot while it waits, so run the"
@@ -86,7 +86,7 @@ class Retention:
             self.add(job_id, *ends[job_id])
 
     def add(self, job_id: str, at: float, size: int) -> None:
-        """Take in that a job has ended, with results of so many bytes."""
+        """Record that a job has ended, with results of so many bytes."""
         self._bytes += size
         self._ended.append((at, job_id, size))
 

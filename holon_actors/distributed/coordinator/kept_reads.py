@@ -42,7 +42,7 @@ class KeptReads:
         span = wanted.start, wanted.stop
         part = next((x for x in results if x.kept and (x.start, x.stop) == span), None)
         if part is None:
-            answer(None)  # somebody has found out before
+            answer(None)  # an earlier read has found that out
             return
         read = self._reads.get(part.kept)
         if read is None:
@@ -79,7 +79,7 @@ class KeptReads:
                 answer(NotLeading())
 
     def lose_worker(self, name: str) -> None:
-        """Take in that a worker has ended."""
+        """Record that a worker has ended."""
         for key in [key for key, read in self._reads.items() if read.worker == name]:
             self.on_sent(KeptSent(key, None))
 

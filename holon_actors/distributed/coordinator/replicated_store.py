@@ -57,11 +57,11 @@ class JobMachine(StateMachine):
         self.table = JobTable()
 
     def apply(self, command: Any) -> bool:
-        """Take in a change. Returns whether it counts."""
+        """Apply a change. Returns whether it counts."""
         return self.table.apply(command)
 
     def query(self, request: Any) -> None:
-        """Answer once the state is as new as the call."""
+        """Reply once the state is as new as the call."""
 
     def snapshot_parts(self) -> Iterable[Any]:
         """Return each job, as it is now."""
@@ -183,13 +183,13 @@ class ReplicatedStore:
         await self.leave()
 
     def leave(self) -> asyncio.Task[None]:
-        """Begin to stop the member, once. If it leads, another one takes over."""
+        """Start to stop the member, once. If it leads, another one takes over."""
         self._closing = self._closing or self._system.loop.create_task(self._group.close())
         return self._closing
 
     async def follow_lead(self, lead: Callable[[int | None], None]) -> NoReturn:
-        """Call `lead` with an epoch whenever this member begins to lead, and with None when it does
-        no longer. Raises `MemberStopped` when the member is out of service.
+        """Call `lead` with an epoch whenever this member starts to lead, and with None when it
+        steps down. Raises `MemberStopped` when the member is out of service.
         """
         async with self._group.watch() as events:
             await self._begin_lead(lead)

@@ -110,7 +110,7 @@ def lines_from(first: int, lines: Iterable[LogLine], count: int) -> list[LogLine
 
 class JobTimes:
     """Sums over the batches of a job. It is made when the first one is sent, so that jobs that wait
-    take no room.
+    take no space.
     """
 
     __slots__ = ("_shares", "_transfer_s", "began_at", "retries")
@@ -167,7 +167,7 @@ class RunningJob:
         self.opened_at = now
         self.input = JobInput()
         self.followers: list[ActorRef[Any]] = []
-        self.told = 0  # tasks whose results are kept, and were told to those who follow
+        self.told = 0  # tasks whose results are kept, and were sent to the followers
         self.is_accepted = not opened.durable
         self.until = inf if opened.timeout_s is None else now + opened.timeout_s
         self.times: JobTimes | None = None  # once a worker has had a batch
@@ -175,7 +175,7 @@ class RunningJob:
         self.log: JobLog | None = None
         self.code: str | None = None  # of the worker that had the last batch
         self.warning: str | None = None  # the last one
-        self.slots = 0  # of its workers, as its client was told
+        self.slots = 0  # of its workers, as reported to its client
         self.failure: JobEnded | None = None  # it ends so, once the tasks before are done
         if client is not None and not opened.durable:
             self.followers.append(client)

@@ -52,7 +52,7 @@ class StoredResults:
     code: str | None = None  # that has made them
 
     def for_client(self, job: str, wanted: int = 0, slots: int = 0) -> Results:
-        """Return the message that tells a client these results."""
+        """Return the message with these results for a client."""
         span = self.start, self.stop
         return Results(job, *span, self.fresh, self.results, wanted, bool(self.kept), slots)
 
@@ -130,7 +130,7 @@ class StoredJobs(MutableMapping[str, StoredJob]):
         self._undone: dict[str, None] = {}  # the ids of all but those that are done for good
 
     def note_finished(self, job_id: str) -> None:
-        """Take in that a job has ended."""
+        """Record that a job has ended."""
         if _is_done(self[job_id]):
             self._undone.pop(job_id, None)
         self._recent.append(job_id)
@@ -143,7 +143,7 @@ class StoredJobs(MutableMapping[str, StoredJob]):
             return  # with its input it may run again
         size = job.result_bytes()
         if size <= _ENCODED_MAX and all(map(_is_plain, job.results)):
-            with suppress(ValueError):  # a text is of a subclass of str
+            with suppress(ValueError):  # a string's type is a subclass of str
                 names = sys.intern(str(job.opened.flow)), sys.intern(job.status)
                 self._jobs[job_id] = job.finished_at, size, _encoded(job), job.accepted_at, *names
 

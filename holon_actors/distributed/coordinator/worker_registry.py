@@ -84,7 +84,7 @@ class WorkerRegistry:
         return ref is not None
 
     def cancel(self, leases: Iterable[Lease]) -> None:
-        """Tell workers that nobody needs the rest of their batches."""
+        """Notify workers that nobody needs the rest of their batches."""
         for lease in leases:
             self.send(lease.worker.name, CancelBatch(lease.number))
 

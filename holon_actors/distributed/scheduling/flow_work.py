@@ -56,7 +56,7 @@ class FlowWork:
         self.whole = whole or self
         self.code = code
         self.only = only
-        self.pool = Pool((0, 0))  # of the workers that have room
+        self.pool = Pool((0, 0))  # of the workers that have capacity
         self.workers: dict[str, WorkerLoad] = {}
         self.codes: dict[str, str] = {}  # by worker
         self.versions: set[str] = set()  # the codes of the workers that take tasks

@@ -45,7 +45,7 @@ class JobPlan:
     labels: frozenset[str] = frozenset()
     code: str | None = None  # the fingerprints that its client has
     depth: int = 0  # of jobs whose tasks wait for it: deeper ones go first, so that those can end
-    reader: Hashable = None  # whoever gets its results
+    reader: Hashable = None  # the receiver of its results
 
     @property
     def rank(self) -> Rank:
@@ -84,7 +84,7 @@ class JobTasks:
         self.work = work  # the workers that may run it
         self.code: str | None = None  # the fingerprints of the last worker that had tasks
         self.task_bytes = plan.task_bytes  # of an input or a result, the most that was seen
-        self.piece = 1  # of a partition: tasks whose input travels together
+        self.piece = 1  # of a partition: tasks whose input is sent together
         self.waiting = Spans.of(0, plan.count) if plan.count else Spans()
         self.suspects = Spans()  # have to run alone, as the next death is the last
         self.done = Spans()
@@ -160,7 +160,7 @@ class JobTasks:
             self.pace_s += _PACE_WEIGHT * (pace_s - self.pace_s)
 
     def finish(self, start: int, stop: int, threshold: int) -> list[Span]:
-        """Take in that tasks have results. Returns those that count, as they had none before.
+        """Record that tasks have results. Returns those that count, as they had none before.
 
         A slice has one result for all its elements. If other slices have done some of them, as
         after the loss of a copy, it does not count, and the rest waits again.
@@ -174,7 +174,7 @@ class JobTasks:
 
     def put_back(self, start: int, stop: int, threshold: int) -> list[Span]:
         """Let tasks wait again that are not done. Returns those that have ended `threshold`
-        workers, and are not tried again.
+        workers, and are not retried.
         """
         poison = []
         for missing in self.done.missing(start, min(stop, self.end)):
@@ -205,7 +205,7 @@ class Deaths:
     __slots__ = ("_above",)
 
     def __init__(self) -> None:
-        self._above: tuple[Spans, ...] = ()  # at place k: the tasks that ended more than k workers
+        self._above: tuple[Spans, ...] = ()  # at index k: the tasks that ended more than k workers
 
     def note(self, start: int, stop: int) -> None:
         """Count a death for each of these tasks."""

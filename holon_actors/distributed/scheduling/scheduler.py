@@ -1,7 +1,7 @@
 """Decides which worker gets which tasks.
 
-The scheduler knows tasks by number only. Whoever has their input sends what `assign` returns, and
-reports what becomes of it. A lease that ends is ended here first: answers to an unknown one are
+The scheduler knows tasks by number only. The caller has their input, sends what `assign` returns,
+and reports what becomes of it. A lease that ends is ended here first: replies to an unknown one are
 late, and are dropped.
 """
 
@@ -58,7 +58,7 @@ class Placement:
     def work_of(self, job: JobTasks) -> FlowWork:
         """Return the workers for the next tasks of a job.
 
-        A job stays with the code that it began with. Before that it prefers its client's code.
+        A job stays with the code that it started with. Before that it prefers its client's code.
         """
         whole, plan = job.work.whole, job.plan
         work, code = whole, None
@@ -100,7 +100,7 @@ class Placement:
         return work
 
     def reconsider(self, worker: WorkerLoad, now: float) -> None:
-        """Take in that a worker has come, has changed or is gone."""
+        """Record that a worker has come, has changed or is gone."""
         for work in self._all():
             if worker.name in self._workers:
                 work.consider(worker, now)
@@ -129,7 +129,7 @@ class Placement:
 
 @dataclass(frozen=True, slots=True)
 class Lost:
-    """Tasks that a dead worker had, and that are not tried again."""
+    """Tasks that a dead worker had, and that are not retried."""
 
     job: str
     span: Span
@@ -153,7 +153,7 @@ class Scheduler:
         rng: UniformSource,
         lease_numbers: Iterator[int] | None = None,
     ) -> None:
-        """Schedulers that follow each other share `lease_numbers`, as answers may come late."""
+        """Schedulers that follow each other share `lease_numbers`, as replies may come late."""
         check_strategy(strategy)
         self._settings = settings or SchedulingSettings()
         self._by_key = strategy == "consistent-hash"
@@ -168,9 +168,9 @@ class Scheduler:
         self._waiting: dict[FlowWork, None] = {}  # with jobs in a line
         self._turns = count(1)
         self._workers_changed = False  # jobs may belong in other lines
-        self._resting: dict[str, float] = {}  # workers that have refused, and until when
+        self._resting: dict[str, float] = {}  # workers that rejected a batch, and until when
         self._suspicious: dict[str, JobTasks] = {}  # with tasks that have to run alone
-        self._reserved: list[WorkerLoad] = []  # get no other tasks, so that those can begin
+        self._reserved: list[WorkerLoad] = []  # get no other tasks, so that those can start
 
     # --- workers ---
 
@@ -204,7 +204,7 @@ class Scheduler:
             self._reconsider(worker)
 
     def set_busy(self, name: str, *, busy: bool) -> None:
-        """Take in that a worker does not respond, or does again. Meanwhile it keeps its tasks, and
+        """Record that a worker does not respond, or does again. Meanwhile it keeps its tasks, and
         gets no more.
         """
         worker = self.workers[name]
@@ -213,7 +213,7 @@ class Scheduler:
             worker.update()
 
     def set_slots(self, name: str, blocked: int, waiting: int) -> None:
-        """Take in how many slots of a worker are in use without a lease, and how many leases have
+        """Record how many slots of a worker are in use without a lease, and how many leases have
         none while they wait.
         """
         worker = self.workers[name]
@@ -225,7 +225,7 @@ class Scheduler:
         worker = self.workers.pop(name, None)
         if worker is None:
             return []
-        worker.draining = True  # it has no room any more
+        worker.draining = True  # it has no capacity any more
         self._reconsider(worker)
         lost = []
         for lease in list(worker.leases.values()):
@@ -259,7 +259,7 @@ class Scheduler:
     # --- jobs ---
 
     def add_job(self, plan: JobPlan, now: float, done: Iterable[Span] = ()) -> JobTasks:
-        """Take in a job. `done` are tasks whose results are there already."""
+        """Add a job. `done` are tasks whose results are there already."""
         whole = self._placement.whole(Needs(plan.flow, plan.leaves, plan.labels), now)
         whole.jobs += 1
         job = self.jobs[plan.id] = JobTasks(plan, whole)
@@ -307,7 +307,7 @@ class Scheduler:
         self._queue(job)
 
     def pause(self, reader: Hashable) -> None:
-        """Begin no tasks whose results go to a reader, until `resume`."""
+        """Start no tasks whose results go to a reader, until `resume`."""
         self.paused.setdefault(reader, [])
 
     def resume(self, reader: Hashable) -> None:
@@ -315,7 +315,7 @@ class Scheduler:
         self._queue_again(self.paused.pop(reader))
 
     def hold(self, job_id: str, start: int | None) -> None:
-        """Begin no tasks of a job from `start` on, or all again without one."""
+        """Start no tasks of a job from `start` on, or all again without one."""
         job = self.jobs[job_id]
         job.held_from = start
         self._queue(job)
@@ -348,7 +348,7 @@ class Scheduler:
     # --- tasks ---
 
     def assign(self, now: float) -> Iterator[Lease]:
-        """Yield leases, as long as tasks wait and workers have room."""
+        """Yield leases, as long as tasks wait and workers have capacity."""
         if self._workers_changed:
             self._place_again()
         if self._resting:
@@ -443,7 +443,7 @@ class Scheduler:
         return leases
 
     def _assign_suspects(self, now: float) -> Iterator[Lease]:
-        """Run tasks alone that were at several dead workers, so that the next death tells which of
+        """Run tasks alone that were at several dead workers, so that the next death shows which of
         them it was.
         """
         reserved = []
@@ -464,8 +464,8 @@ class Scheduler:
     def on_done(
         self, number: int, start: int, stop: int, took_s: float | None, size: int = 0
     ) -> list[Span]:
-        """Take in that a worker has done tasks. Returns those that nobody had done before.
-        `took_s` tells how long the whole batch kept the worker busy, and comes with its last tasks.
+        """Record that a worker has done tasks. Returns those that nobody had done before.
+        `took_s` is how long the whole batch kept the worker busy, and comes with its last tasks.
         `size` is that of the results.
         """
         lease = self.leases.get(number)
@@ -487,7 +487,7 @@ class Scheduler:
         return fresh
 
     def on_returned(self, number: int, start: int, ran_s: float) -> None:
-        """Take in that a worker gives back the tasks of a batch from `start` on, as those before
+        """Record that a worker gives back the tasks of a batch from `start` on, as those before
         have run for `ran_s` already. Other workers can share them.
         """
         lease = self.leases.get(number)
@@ -503,8 +503,8 @@ class Scheduler:
             self._end(lease)
 
     def on_refused(self, number: int, until: float = 0.0) -> None:
-        """Take in that a worker has not begun the rest of a batch, and will not. It gets nothing
-        `until` then: it would refuse again.
+        """Record that a worker has not started the rest of a batch, and will not. It gets nothing
+        `until` then: it would reject that too.
         """
         lease = self.leases.get(number)
         if lease is not None:
@@ -530,11 +530,11 @@ class Scheduler:
 
     def recall(self, now: float) -> list[Lease]:
         """Return the leases to ask back, as they may wait at a worker for something that takes
-        long. The worker refuses those that have not begun. To be called several times a second.
+        long. The worker rejects those that have not started. To be called several times a second.
         """
         self._placement.forget_unused(now)
         for work in [work for work in self._waiting if not work.whole.jobs]:
-            work.take_all()  # removed jobs, which no worker has had room for
+            work.take_all()  # removed jobs, which no worker has had capacity for
             del self._waiting[work]
         idle = [worker for worker in self.workers.values() if worker.is_idle()]
         recalled = []
@@ -618,7 +618,7 @@ def _surplus(worker: WorkerLoad) -> list[Lease]:
 
 
 def _for_idle(worker: WorkerLoad, idle: list[WorkerLoad], now: float) -> list[Lease]:
-    """Return leases that idle workers could begin, and remove those from `idle`. A lease with a
+    """Return leases that idle workers could start, and remove those from `idle`. A lease with a
     slot may still wait, for the `max_concurrency` of its flow or for another coordinator's tasks.
     """
     found = []

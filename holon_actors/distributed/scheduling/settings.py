@@ -19,7 +19,7 @@ class SchedulingSettings:
     slice: float = 0.25  # the same for the slices of a partition, which cost more to join
     batch_max: int = 10_000  # tasks
     batch_bytes_max: int = 16 * 2**20  # of input; must stay below what a link takes as one message
-    poison_threshold: int = 3  # a task that ended so many workers is not tried again
+    poison_threshold: int = 3  # a task that ended so many workers is not retried
     straggler_factor: float = 3.0  # times the usual time: then another worker gets a copy
     straggler_min: float = 1.0  # no copy before: it must exceed the jitter of a busy machine
     keep: float = 3_600.0  # how long results of submitted jobs can be read after their end

@@ -1,4 +1,4 @@
-"""Sets of task numbers, kept as ranges: a million tasks in order take the room of one."""
+"""Sets of task numbers, kept as ranges: a million tasks in order take the space of one."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ class Spans:
         ]
 
     def run_at(self, number: int) -> tuple[bool, int]:
-        """Return whether a number is in the set, and the next number with the other answer."""
+        """Return whether a number is in the set, and the next number with the other result."""
         at = bisect_right(self._stops, number)
         if at == len(self._starts):
             return False, ENDLESS

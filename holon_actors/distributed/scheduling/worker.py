@@ -82,7 +82,7 @@ class Offer:
     labels: frozenset[str] = frozenset()
     code: Mapping[FlowKey, str] = field(default_factory=dict)  # the fingerprint of each flow
     ahead: int = 0  # tiny batches that may wait there for each slot
-    is_current: bool = False  # it builds compositions, and gives back batches that have not begun
+    is_current: bool = False  # it builds compositions, and gives back batches that have not started
 
 
 class WorkerLoad:
@@ -125,7 +125,7 @@ class WorkerLoad:
         self.has_ended = False  # a lease, since the scheduler has last looked for slow ones
         self.draining = False
         self.reserved = False  # for a task that has to run alone
-        self.resting = False  # it has refused a batch
+        self.resting = False  # it has rejected a batch
         self.busy = False  # its process lives, but does not respond
 
     def change(self, slots: int, flows: Mapping[FlowKey, bool], offer: Offer) -> None:
@@ -150,7 +150,7 @@ class WorkerLoad:
         )
 
     def code_of(self, needs: Needs) -> str:
-        """Return the fingerprints of the flows of a job, or "" if the worker has not told them."""
+        """Return the fingerprints of the flows of a job, or "" if they are unknown."""
         known = [self.code.get(flow, "") for flow in needs.flows]
         return ",".join(known) if all(known) else ""
 
@@ -177,7 +177,7 @@ class WorkerLoad:
         return self.running() <= 0 if self.alone else self.load < SLOT * (self.slots + self.extra)
 
     def takes_tasks(self) -> bool:
-        """Return whether it may be sent tasks once it has room."""
+        """Return whether it may be sent tasks once it has capacity."""
         return not (self.draining or self.resting or self.busy)
 
     def update(self) -> None:

@@ -106,7 +106,7 @@ class BatchRunner:
         try:
             return input_of_slice(self._flow(), parameter, data, others)
         except FlowNotServed:
-            return data  # the call will be refused
+            return data  # the call will be rejected
 
     def _flow(self) -> Flow[Any, Any]:
         message = self._message
@@ -160,7 +160,7 @@ class BatchRunner:
         ran_s = self._clock() - began
         if ran_s < _SLOW_S or self._next + len(results) + width >= self._stop:
             return None
-        batch.stopped = True  # first: a thread may be about to begin the next task
+        batch.stopped = True  # first: a thread may be about to start the next task
         self._stop = min(self._stop, self._next + len(results) + width)
         return TasksReturned(self._message.lease, self._stop, ran_s)
 

@@ -1,7 +1,7 @@
 """Decides whether tasks in threads take turns on one core because they need the GIL.
 
-CPU time alone cannot tell: tasks that release the GIL get no more of it on a busy machine, and
-neither do tasks that sleep half of the time. So a sample also says whether the GIL was taken.
+CPU time alone cannot show this: tasks that release the GIL get no more of it on a busy machine, and
+neither do tasks that sleep half of the time. So a sample also records whether the GIL was taken.
 """
 
 from __future__ import annotations

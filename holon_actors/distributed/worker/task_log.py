@@ -43,7 +43,7 @@ class TaskLog:
 
     def take(self, *, live: bool = False) -> list[LogLine] | None:
         """Remove and return the lines, or None if there are none. If some were dropped, the first
-        line says how many.
+        line reports how many.
 
         `live` means that tasks are still running. Printed text without a newline then stays, unless
         it was flushed: a `print` may be halfway through its arguments.
@@ -104,7 +104,7 @@ class _OpenLine:
     at: float
     text: str = ""
     is_flushed: bool = False
-    was_taken: bool = False  # its beginning
+    was_taken: bool = False  # its start
 
 
 class _Buffer:

@@ -39,7 +39,7 @@ COORDINATOR = "coordinator"
 LOOK_S = 0.1
 
 _AS_LEASED = SlotsChanged(0, 0)
-# A coordinator does not confirm `WorkerReady`. But those of all releases answer this, leader or
+# A coordinator does not confirm `WorkerReady`. But those of all releases reply to this, leader or
 # not, and only after they have handled what was sent before it.
 _ANY_QUESTION = DescribeJobs(0)
 
@@ -83,7 +83,7 @@ def _without_options(url: str) -> str:
 
 
 class Leave:
-    """The worker is about to end. No message for the wire: only the worker itself says so."""
+    """The worker is about to end. No message for the wire: only the worker itself sends it."""
 
 
 class FlowsChanged:
@@ -102,7 +102,7 @@ class WorkerActor(Actor):
     """Runs batches, several at a time.
 
     Invariant: all batches that run are of one epoch, the highest of the coordinators that are
-    linked. Those that are gone do not count: a cluster that begins anew begins with low epochs.
+    linked. Those that are gone do not count: a cluster that restarts has low epochs.
     """
 
     def __init__(
@@ -120,7 +120,7 @@ class WorkerActor(Actor):
         self._join = join
         self._admission = admission or Admission(join)
         self._epochs: dict[ActorRef[Any], int] = {}  # of each coordinator that is linked
-        self._slots: dict[ActorRef[Any], SlotsChanged] = {}  # as told to those that understand it
+        self._slots: dict[ActorRef[Any], SlotsChanged] = {}  # as sent to those that understand it
         self._running: dict[tuple[ActorRef[Any], int], BatchRunner] = {}
         self._leaving = False
         self._will_look = False
@@ -226,7 +226,7 @@ class WorkerActor(Actor):
             return True
         self._know(coordinator)
         if epoch > self._epochs[coordinator]:
-            self._slots.pop(coordinator, None)  # it has begun to lead, and knows nothing yet
+            self._slots.pop(coordinator, None)  # it has started to lead, and knows nothing yet
         if epoch > max(self._epochs.values()):
             for key in list(self._running):
                 self._cancel(key)
@@ -331,7 +331,7 @@ class WorkerActor(Actor):
             self._send(sender, KeptSent(message.key, self._kept.get(message.key)))
 
     def _keep_large(self, answer: BatchDone, most: int) -> BatchDone:
-        """Keep a result here that has more than so many bytes, and return the answer without it."""
+        """Keep a result here that has more than so many bytes, and return the reply without it."""
         if answer.results is None or size_of(answer.results) <= most:
             return answer
         key = f"{self.system.rng.randrange(1 << 64):016x}"

@@ -4,7 +4,7 @@ All endpoints of a service are in pools by priority and zone. The first pool is 
 least half is usable. If there is none, too few would get all calls and fail next: then every
 endpoint is used, healthy or not. Keys stay with the usable ones.
 
-An endpoint that fails rests (`member.py`). After that one call finds out whether it is back.
+An endpoint that fails is ejected (`member.py`). After that one call finds out whether it is back.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class Pick:
 
 @dataclass(frozen=True, slots=True)
 class EndpointView:
-    """An endpoint at a moment. `reason` says why it gets no calls."""
+    """An endpoint at a moment. `reason` explains why it gets no calls."""
 
     endpoint: Endpoint
     breaker: BreakerState
@@ -109,13 +109,13 @@ class Balancer:
         self._pinned: OrderedDict[int, str] = OrderedDict()  # instances, by the hash of a key
         self._resting: list[tuple[float, int, PoolMember]] = []  # a heap by the end of the rest
         self._due: deque[PoolMember] = deque()  # one call each may find out whether they are back
-        self._due_at = inf  # when the first rest ends; -inf while there are due members
+        self._due_at = inf  # when the first ejection ends; -inf while there are due members
         self._numbers = count()
         self._usual_s = 0.0  # that calls take which succeed
         self._began: float | None = None
         self._compare_at = 0.0
 
-    # --- what discovery tells ---
+    # --- what discovery reports ---
 
     def update(self, added: Iterable[Endpoint], removed: Iterable[str], now: float) -> None:
         """Apply changes: new or changed endpoints, and removed instances. Calls in flight to
@@ -124,7 +124,7 @@ class Balancer:
         if self._began is None:
             self._began = now
             self._compare_at = now + self._settings.eject_interval
-        # All are new at the begin, so none is given less than the others.
+        # All are new at the start, so none is given less than the others.
         new = now > self._began
         for instance in removed:
             self._remove(instance)
@@ -455,7 +455,7 @@ class Balancer:
                     yield member
 
     def _owner(self, pool: Pool, now: float, key: str, tried: Collection[str]) -> PoolMember:
-        """Return the member that a key belongs to, or another one if it is full or resting. A new
+        """Return the member that a key belongs to, or another one if it is full or ejected. A new
         member takes over its keys one by one.
         """
         is_even = pool.is_even(now)

@@ -27,9 +27,9 @@ class HealthOutcome(enum.Enum):
 
     SUCCEEDED = "succeeded"
     ERRED = "erred"  # the flow raised an error of its own, perhaps on all endpoints alike
-    FAILED = "failed"  # no answer in time, or the link broke after the call was sent
+    FAILED = "failed"  # no reply in time, or the link broke after the call was sent
     UNREACHABLE = "unreachable"  # the call never got there
-    REFUSED = "refused"  # the server is overloaded, and has not begun the call
+    REFUSED = "refused"  # the server is overloaded, and has not started the call
     REJECTED = "rejected"  # the server does not accept the input, which may be the caller's fault
     CANCELLED = "cancelled"  # by the caller: the call would have taken longer than it did
     IGNORED = "ignored"  # it shows nothing, for example because the call was not sent

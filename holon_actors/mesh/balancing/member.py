@@ -14,22 +14,22 @@ if TYPE_CHECKING:
     from holon_actors.mesh.balancing.pool import Pool
 
 
-UNKNOWN: Final = -inf  # the rank of an endpoint that has not answered yet
+UNKNOWN: Final = -inf  # the rank of an endpoint that has not replied yet
 LEAST_S = 1e-9  # has a logarithm
 
 BreakerState = Literal["closed", "open", "due", "probing"]
 
 _WAITS = 10  # the rest after a cancelled probe, in multiples of the time that the probe took
-_SHORTEST = 0.8  # of a rest, as a share of its usual length; the longest is as much above it
+_SHORTEST = 0.8  # of an ejection, as a share of its usual length; the longest is as much above it
 
 _FIRST_SHARE = 0.1  # of a new endpoint
 _MISSES = 0.25  # a smaller difference in the share of calls without a result may be chance
 _LAST = 0.1  # the weight of the last call in a moving average
 
 
-# The latency of an endpoint: jumps to a slow answer at once, and forgets it slowly.
+# The latency of an endpoint: jumps to a slow reply at once, and forgets it slowly.
 #
-# This is the peak-sensitive moving average of Finagle's balancer. Answers come at uneven times, so
+# This is the peak-sensitive moving average of Finagle's balancer. Replies come at uneven times, so
 # an old value counts by its age: exp(-age / window).
 #
 # All values fade at the same rate, so their order does not depend on the time at which they are
@@ -48,10 +48,10 @@ class PeakLatency:
         self._at = -inf
 
     def observe(self, latency_s: float, now: float) -> float:
-        """Take in the latency of a call that has ended. Returns the rank: the endpoint with the
+        """Record the latency of a call that has ended. Returns the rank: the endpoint with the
         lower one is the faster, whenever they are compared.
         """
-        # While nothing is heard the value falls, so that a slow endpoint is tried again.
+        # While nothing is heard the value falls, so that a slow endpoint is retried.
         kept = exp(min(0.0, self._at - now) / self._window_s)
         value_s = self._value_s * kept
         if latency_s < value_s:
@@ -61,30 +61,30 @@ class PeakLatency:
         return log(self._value_s) + now / self._window_s
 
     def forget(self) -> None:
-        """Begin anew, as the endpoint may have done."""
+        """Reset the latency, as the endpoint may have restarted."""
         self._value_s = 0.0
 
 
-# Decides when an endpoint rests, and when one call may find out whether it is back.
+# Decides when an endpoint is ejected, and when one call may find out whether it is back.
 #
 #     state       next      when
-#     closed      open      it failed `failures_max` times in a row, was unreachable, or refused
-#     open        due       its rest is over
+#     closed      open      it failed `failures_max` times in a row, was unreachable or overloaded
+#     open        due       its ejection is over
 #     due         probing   a call was sent to it: the only one
 #     probing     closed    that call succeeded
-#     probing     open      it failed; the next rest is twice as long
-#     probing     open      its caller cancelled it; the longer it had waited, the longer the rest
+#     probing     open      it failed; the next ejection is twice as long
+#     probing     open      its caller cancelled it; the ejection grows with the time it had waited
 #     probing     due       it was not sent; or it was a health check, which the endpoint passed
 #     open, due   closed    a call succeeded that was sent there anyway, as too few were usable
 #
-# An overloaded endpoint rests for a shorter time than a broken one. What calls say that were sent
-# before the rest began changes nothing.
+# An overloaded endpoint is ejected for a shorter time than a broken one. Outcomes of calls that
+# were sent before the ejection change nothing.
 
 
 class Breaker:
     """The breaker of one endpoint.
 
-    Invariant: at most one probe is under way.
+    Invariant: at most one probe is in flight.
     """
 
     __slots__ = (
@@ -103,13 +103,13 @@ class Breaker:
         self._rests = 0  # in a row, without a success in between
         self.failures = 0  # in a row
         self.state: BreakerState = "closed"
-        self.reason = ""  # why it rests
-        self.since = 0.0  # when the rest began
+        self.reason = ""  # why it is ejected
+        self.since = 0.0  # when the ejection started
         self.until = 0.0  # when it ends
-        self.is_alive = False  # it has said so since
+        self.is_alive = False  # it has passed a health check since
 
     def wake(self) -> None:
-        """The rest is over."""
+        """The ejection is over."""
         assert self.state == "open"
         self.state = "due"
 
@@ -133,7 +133,7 @@ class Breaker:
         *,
         pause_s: float = 0.0,
     ) -> None:
-        """Take in how a call ended. An overloaded endpoint may ask for a pause."""
+        """Record how a call ended. An overloaded endpoint may ask for a pause."""
         if self.state != "closed" and not is_probe and sent_at <= self.since:
             return
         if outcome is HealthOutcome.IGNORED:
@@ -149,8 +149,8 @@ class Breaker:
             self.close()
         elif self.state == "closed" or is_probe:
             if outcome is HealthOutcome.REFUSED:
-                # For as long as it asks for at least. Who asks for a moment each time rests longer
-                # all the same: a caller with few calls would send it every second one.
+                # At least as long as it asks for. Repeated short ejections still grow, or a caller
+                # with few calls would send it every second one.
                 seconds = max(pause_s / _SHORTEST, self._grown(self._settings.refusal_rest))
                 self.rest(min(seconds, self._settings.rest_max), "overloaded", now, rng)
             else:
@@ -169,12 +169,12 @@ class Breaker:
             self.rest(self._grown(settings.rest), outcome.value, now, rng)
 
     def _grown(self, first_s: float) -> float:
-        """Return the length of the next rest: twice as long each time, up to the limit."""
+        """Return the length of the next ejection: twice as long each time, up to the limit."""
         self._rests += 1
         return backoff_s(self._rests, first_s, max(first_s, self._settings.rest_max))
 
     def rest(self, seconds: float, reason: str, now: float, rng: UniformSource) -> None:
-        """Begin a rest. Its length varies by a fifth, so that callers do not return together."""
+        """Eject the endpoint. The time varies by a fifth, so callers do not return together."""
         self.state = "open"
         self.is_alive = False
         self.reason = reason
@@ -209,7 +209,7 @@ class PoolMember:
     ) -> None:
         self.endpoint = endpoint
         self.pool = pool
-        self.removed = False  # calls that are under way may still end
+        self.removed = False  # calls that are in flight may still end
         self.place = -1  # in the pool's list of usable members, or -1
         self.in_flight = 0
         self.slowness = UNKNOWN  # what `latency` has returned last
@@ -235,7 +235,7 @@ class PoolMember:
         self.misses += _LAST * ((not has_result) - self.misses)
 
     def forget_latency(self) -> None:
-        """Let one call find out anew how fast the endpoint is."""
+        """Let one call measure again how fast the endpoint is."""
         self.latency.forget()
         self.slowness = self.pace = UNKNOWN
 

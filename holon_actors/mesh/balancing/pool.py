@@ -154,10 +154,10 @@ def _weighted(pool: Pool, now: float, rng: UniformSource) -> PoolMember:
 
 
 def _cost(member: PoolMember) -> float:
-    """Return the logarithm of what one more call would take behind those under way."""
+    """Return the logarithm of what one more call would take behind those in flight."""
     in_flight = member.in_flight
     if member.slowness == UNKNOWN:
-        # One call may find out. Others wait for its answer.
+        # One call may find out. Others wait for its reply.
         return _WAITED_FOR * in_flight if in_flight else UNKNOWN
     return member.slowness + log(in_flight + 1)
 

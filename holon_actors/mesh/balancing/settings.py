@@ -13,12 +13,12 @@ from holon_actors.util.wire_names import wire_named
 class BalancerSettings:
     """Limits of one balancer. Times are in seconds. Raises `ConfigError` if one is out of range."""
 
-    failures_max: int = 5  # in a row; then the endpoint rests
+    failures_max: int = 5  # in a row; then the endpoint is ejected
     rest: float = 1.0  # the first time; it doubles with each probe that fails
     rest_max: float = 30.0  # longer: fewer calls to dead endpoints, and a later return
     refusal_rest: float = 0.1  # the first time, for an endpoint that is overloaded
-    refusal_cost: float = 1.0  # the latency that a refused or failed call counts as, at least
-    latency_window: float = 10.0  # longer: a slow answer is remembered longer
+    refusal_cost: float = 1.0  # the latency that a rejected or failed call counts as, at least
+    latency_window: float = 10.0  # longer: a slow reply is remembered longer
     slow_start: float = 10.0  # until an endpoint that is new among others gets its full share
     panic_share: float = 0.5  # with a smaller share of usable endpoints, all of them are used
     load_factor: float = 1.25  # how far above the average a key may load its endpoint

@@ -159,13 +159,13 @@ class ConsulDiscovery:
 
 def next_index(last: int, answered: int) -> int:
     """Return the index for the next question, by Consul's rules for blocking queries. One that goes
-    backwards begins anew with 0. Otherwise it is at least 1, as 0 would not wait.
+    backwards restarts with 0. Otherwise it is at least 1, as 0 would not wait.
     """
     return 0 if answered < last else max(answered, 1)
 
 
 def _nodes(entries: Any) -> list[NodeAddress]:
-    """Return the nodes in an answer, without entries that are none."""
+    """Return the nodes in a response, without the entries that are not nodes."""
     try:
         found = [
             node_of(

@@ -51,10 +51,10 @@ class DnsClient:
         self._resolver = _resolver(nameservers)
         self._resolver.lifetime = timeout_s
         self._resolver.timeout = timeout_s / 3  # for one of several tries
-        self._addresses: dict[Any, str] = {}  # by target, for when only its address is not answered
+        self._addresses: dict[Any, str] = {}  # by target, in case only its address lookup fails
 
     async def ask(self) -> DnsAnswer:
-        """Return the nodes of the name. Raises one of `DNS_ERRORS` if the DNS does not answer."""
+        """Return the nodes of the name. Raises one of `DNS_ERRORS` if the DNS does not respond."""
         for name in self._names:
             found = await self._records(name, "SRV")
             if found is not None:
@@ -69,7 +69,7 @@ class DnsClient:
         return DnsAnswer(ttl_s=ABSENT_S)
 
     async def _records(self, name: Any, kind: Any) -> Any:
-        """Return the answer, or None if there are no such records."""
+        """Return the response, or None if there are no such records."""
         try:
             with _cancellable():
                 answer = await self._resolver.resolve(name, kind, raise_on_no_answer=False)
@@ -78,7 +78,7 @@ class DnsClient:
         return answer if answer.rrset else None
 
     async def _services(self, found: Any) -> DnsAnswer:
-        # The target "." says that there is no such service.
+        # The target "." means that there is no such service.
         records = [r for r in found.rrset if r.port and r.target != dns.name.root]
         targets = list(dict.fromkeys(record.target for record in records))
         answers = await asyncio.gather(*(self._address(found, target) for target in targets))
@@ -120,7 +120,7 @@ class DnsClient:
 def _cancellable() -> Iterator[None]:
     """Raise CancelledError if the task was cancelled in the block. dnspython uses
     `asyncio.wait_for`, which before Python 3.12 loses a cancellation that comes together with an
-    answer: a watcher would run for ever.
+    response: a watcher would run for ever.
     """
     task = asyncio.current_task()
     assert task is not None

@@ -1,10 +1,10 @@
-"""Which nodes count after an answer of the DNS, and when to ask again.
+"""Which nodes count after a response of the DNS, and when to ask again.
 
 Two rules keep a router working while the DNS does not:
 
-- An answer that would remove more than half of the nodes is doubted. Most often it is a blip: an
-  NXDOMAIN while a zone is loaded anew, or a server that knows only some of the records. The nodes
-  stay until such answers have come for `doubt_s` seconds. New nodes are used at once.
+- A response that would remove more than half of the nodes is doubted. Most often it is a blip: an
+  NXDOMAIN while a zone is reloaded, or a server that knows only some of the records. The nodes
+  stay until such responses have come for `doubt_s` seconds. New nodes are used at once.
 - The weights of records are taken in proportion to the highest one. Kubernetes divides 100 by the
   number of replicas, so that each change of their number would otherwise change all nodes.
 """
@@ -55,7 +55,7 @@ class DnsSettings:
 
 @dataclass(frozen=True)
 class DnsAnswer:
-    """The nodes in an answer, none for a name that does not exist, and for how long it holds."""
+    """The nodes in a response, none for a name that does not exist, and for how long it holds."""
 
     nodes: tuple[NodeAddress, ...] = ()
     ttl_s: float = 0.0
@@ -75,7 +75,7 @@ class DnsView:
         return tuple(self._nodes.values())
 
     def take(self, answer: DnsAnswer, now: float) -> None:
-        """Take in an answer."""
+        """Handle a response."""
         answered = {node.url: node for node in answer.nodes}
         missing = sum(url not in answered for url in self._nodes)
         if 2 * missing > len(self._nodes):

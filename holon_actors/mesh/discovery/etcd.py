@@ -73,7 +73,7 @@ class EtcdDiscovery:
         return follow(self._read, self._errors, "etcd")
 
     async def _read(self) -> NodeSets:
-        # The first key behind all that begin with the prefix; no byte of UTF-8 is 255.
+        # The first key behind all that start with the prefix; no byte of UTF-8 is 255.
         end = self._prefix[:-1] + bytes([self._prefix[-1] + 1])
         keys = {"key": _text(self._prefix), "range_end": _text(end)}
         async with self._client.session() as session:
@@ -140,7 +140,7 @@ class EtcdDiscovery:
                 await asyncio.sleep(self._ttl_s / KEPT_PER_TTL)
                 kept = await session.call("lease/keepalive", {"ID": granted["ID"]})
                 if not kept.get("TTL"):
-                    return  # it has ended: register anew
+                    return  # it has ended: register again
                 found = await session.call("kv/range", {"key": entry["key"], "count_only": True})
                 if not int(found.get("count", 0)):
                     _logger.warning("this node's key was deleted from etcd: writing it again")

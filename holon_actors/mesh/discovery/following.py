@@ -24,7 +24,7 @@ _logger = logging.getLogger("holon_actors")
 
 
 class SourceFailed(Exception):
-    """A source answered, but not as it should. The text must not contain its URL."""
+    """A source responded, but not as it should. The text must not contain its URL."""
 
 
 async def follow(
@@ -32,7 +32,7 @@ async def follow(
 ) -> AsyncGenerator[Change, None]:
     """Yield the changes between the complete sets of nodes that `read()` yields.
 
-    If `read()` raises one of `errors`, the watcher keeps the nodes that it was told of, and
+    If `read()` raises one of `errors`, the watcher keeps the nodes that it was notified of, and
     `read()` is called again after a pause; if it ends, at once. `source` is a name for the log.
     """
     told = ToldNodes()
@@ -87,7 +87,7 @@ class Announcement:
                     registered.set_result(None)
 
     async def end(self) -> None:
-        """Remove the node. If the source does not answer, it forgets the node by itself."""
+        """Remove the node. If the source does not respond, it forgets the node by itself."""
         assert self._task is not None
         self._task.cancel()
         await asyncio.wait([self._task])
@@ -108,7 +108,7 @@ async def _persist(
 ) -> AsyncGenerator[T, None]:
     """Yield what `read()` yields, without end.
 
-    The pauses grow until `read()` has worked for a while: a source may answer at first and refuse
+    The pauses grow until `read()` has worked for a while: a source may respond at first and reject
     what follows.
     """
     clock = asyncio.get_running_loop().time

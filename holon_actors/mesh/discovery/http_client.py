@@ -15,7 +15,7 @@ from holon_actors.mesh.discovery.following import SourceFailed
 CONNECT_S = 3.0
 ANSWER_S = 5.0
 
-# A ValueError comes from an answer that is no JSON, a KeyError from one that lacks something.
+# A ValueError comes from a response that is no JSON, a KeyError from one that lacks something.
 HTTP_ERRORS: tuple[type[Exception], ...] = (
     SourceFailed,
     aiohttp.ClientError,
@@ -92,7 +92,7 @@ class HttpSession:
     async def json(
         self, method: str, path: str, silence_s: float = ANSWER_S, **options: Any
     ) -> tuple[Any, Any]:
-        """Return the body and the headers of an answer. Raises one of `HTTP_ERRORS`."""
+        """Return the body and the headers of a response. Raises one of `HTTP_ERRORS`."""
         async with self.request(method, path, silence_s, **options) as response:
             check_status(response)
             # Some servers call it plain text.
@@ -100,7 +100,7 @@ class HttpSession:
 
 
 def check_status(response: Any) -> None:
-    """Raise `SourceFailed` for an answer other than 200."""
+    """Raise `SourceFailed` for a response other than 200."""
     if response.status in (401, 403):
         raise SourceFailed(
             f"HTTP status {response.status}: check the login or token, and its permissions"

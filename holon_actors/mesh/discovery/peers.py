@@ -26,7 +26,7 @@ class PeerDiscovery:
     async def watch(self) -> AsyncIterator[Change]:
         """See `Discovery`."""
         told = ToldNodes()
-        # The members are read anew at each event, so one unread event is enough.
+        # The members are read again at each event, so one unread event is enough.
         async with self._system.events.stream(MemberEvent, capacity=1) as events:
             yield told.change_to(self._members()) or Change()
             async for _ in events:

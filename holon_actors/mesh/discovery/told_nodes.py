@@ -8,7 +8,7 @@ from holon_actors.mesh.discovery.base import Change, NodeAddress
 
 
 class ToldNodes:
-    """The nodes that one watcher was told of last."""
+    """The nodes that one watcher was notified of last."""
 
     def __init__(self) -> None:
         self._nodes: dict[str, NodeAddress] | None = None

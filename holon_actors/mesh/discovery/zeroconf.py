@@ -18,8 +18,8 @@ if TYPE_CHECKING:
 
 
 LOOPBACK = ("127.0.0.1",)
-FIRST_S = 2.0  # how long the first nodes may take; answers may be held back for a second
-QUIET_S = 0.3  # the answers to one question come within this time
+FIRST_S = 2.0  # how long the first nodes may take; responses may be held back for a second
+QUIET_S = 0.3  # the responses to one question come within this time
 
 
 class ZeroconfDiscovery:

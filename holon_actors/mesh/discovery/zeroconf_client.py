@@ -16,11 +16,11 @@ from holon_actors.mesh.discovery.base import NodeAddress
 from holon_actors.mesh.discovery.host_port import tcp_url
 from holon_actors.mesh.discovery.node_facts import facts_of, node_of, tcp_parts
 
-# A RuntimeError says that an interface with an IPv6 address is not there.
+# A RuntimeError means that an interface with an IPv6 address is not there.
 ZEROCONF_ERRORS: tuple[type[Exception], ...] = (OSError, Error, RuntimeError)
 RESOLVE_MS = 1500  # what comes later is a change
 LABEL_MAX = 63  # bytes in a part of a name
-FACT_MAX = 200  # bytes in a text; with its key it has to fit 255
+FACT_MAX = 200  # bytes in a string; with its key it has to fit 255
 
 
 class Browsing:
@@ -36,7 +36,7 @@ class Browsing:
     def note(
         self, zeroconf: Zeroconf, service_type: str, name: str, state_change: ServiceStateChange
     ) -> None:
-        """Take in a change. The names of the arguments are zeroconf's."""
+        """Handle a change. The names of the arguments are zeroconf's."""
         if state_change is ServiceStateChange.Removed:
             self._nodes.pop(name, None)
             self._unresolved.pop(name, None)
@@ -102,10 +102,10 @@ class Announced:
         self._connection: AsyncZeroconf | None = None
 
     async def start(self) -> None:
-        """Tell others. Raises one of `ZEROCONF_ERRORS`."""
+        """Announce the node. Raises one of `ZEROCONF_ERRORS`."""
         self._connection = AsyncZeroconf(interfaces=self._interfaces)
         try:
-            # What it returns is done once others were told several times.
+            # What it returns is done once others were notified several times.
             self._told = await self._connection.async_register_service(
                 self._info, allow_name_change=True
             )
@@ -114,7 +114,7 @@ class Announced:
             raise
 
     async def end(self) -> None:
-        """Tell others that the node is gone."""
+        """Notify others that the node is gone."""
         assert self._connection is not None
         try:
             await self._told
@@ -127,7 +127,7 @@ def _label(instance: str) -> str:
     label = "".join(char if char.isprintable() and char != "." else "-" for char in instance)
     if len(label.encode()) <= LABEL_MAX:
         return label
-    # Names that begin alike stay apart.
+    # Names that start alike stay apart.
     digest = hashlib.sha256(instance.encode()).hexdigest()[:12]
     return f"{_cut(label, LABEL_MAX - 13)}-{digest}"
 

@@ -76,7 +76,7 @@ class Applier:
         self.term = 0
         self.configuration = configuration  # as of `index`
         self.now = 0.0  # the group's time, as of `index`
-        self.origin = 0  # the log id: the same members may begin several logs; 0: not known yet
+        self.origin = 0  # the log id: the same members may start several logs; 0: not known yet
         # The entry after `index` and its first outcomes, while it is applied in part. The state can
         # be read then, as the entry is committed, but is not that of any snapshot.
         self.unfinished: tuple[Reading, list[CommandOutcome]] | None = None
@@ -167,7 +167,7 @@ class Applier:
         return count
 
     def query(self, request: Any) -> CommandOutcome:
-        """Answer a read from the state machine."""
+        """Serve a read from the state machine."""
         try:
             return outcome_of(self._machine.query(request))
         except NotYet:

@@ -92,7 +92,7 @@ class CommandPacker:
         return self._encoder if self.size <= _KEPT_BYTES else None
 
     def add(self, sequence: int, value: Any) -> bool:
-        """Add a command. Returns False if there is no room beside the others. Raises `CodecError`
+        """Add a command. Returns False if there is no space beside the others. Raises `CodecError`
         for a command that cannot be packed, and `ProposalTooLarge` for one with more than
         `size_max` bytes.
         """

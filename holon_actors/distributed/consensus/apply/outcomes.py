@@ -15,7 +15,7 @@ from holon_transports.errors import CodecError
 from holon_actors.actors.kernel.message import message
 
 EXPIRED: Final = "session-expired"  # the group has forgotten the client
-NOT_YET: Final = "not-yet"  # the state has no answer to this read yet
+NOT_YET: Final = "not-yet"  # the state has no result for this read yet
 STALE: Final = "stale"  # the client no longer waits for this command
 UNREADABLE: Final = "unreadable"  # the member cannot decode the commands, and has not proposed them
 

@@ -6,7 +6,7 @@ client sends the lowest number for which it still needs a result, and older resu
 
 All members have the same sessions: they change only with the log and are a part of every snapshot.
 If there are too many, the least recently used one is dropped, in the order of the log. Later
-commands of that client are refused.
+commands of that client are rejected.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class ClientSession:
 
     @property
     def full(self) -> bool:
-        """True if there is no room for another result."""
+        """True if there is no space for another result."""
         return len(self.results) >= RESULTS_MAX
 
 

@@ -1,7 +1,7 @@
 """The bytes of a snapshot: a head, which is never compressed, and the parts of the state.
 
 The first value of the head is the number of the format. That and the way the head is packed must
-stay the same in later formats, so that this version can tell that it does not know them.
+stay the same in later formats, so that this version can detect that it does not know them.
 
 A part is its size, followed by blocks, each with its stored length. A block is compressed if that
 length is less than the block's unpacked size, which follows from the size of the part. So the

@@ -60,7 +60,7 @@ if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
 
-# After these refusals another member may succeed, or the same member a little later.
+# After these rejections another member may succeed, or the same member a little later.
 _AGAIN = frozenset({NOT_LEADER, NO_LEADER, NOT_READY, TRANSFERRING, LOST_LEADERSHIP, BUSY})
 _SPECIAL = frozenset({PackedResult, Failure, Refusal})
 
@@ -132,7 +132,7 @@ class BaseClient:
         if type(outcome) is Failure:
             raise CommandFailed(outcome.type_name, outcome.message)
         if type(outcome) is Refusal:
-            # The group has refused a single command, believing that its client had given it up.
+            # The group has rejected a single command, believing that its client had given it up.
             raise self._unknown(f"{outcome.reason} {outcome.detail}".rstrip())
         try:
             return value_of(outcome)
@@ -256,7 +256,7 @@ class BaseClient:
     def _no_answer(
         self, kind: type[NoLeader | OutcomeUnknown], timeout_s: float, reason: str
     ) -> NoLeader | OutcomeUnknown:
-        """Return the error of a call without an answer, with the reasons of stopped members."""
+        """Return the error of a call without a reply, with the reasons of stopped members."""
         stopped = self._sender.stopped
         error = kind(self._group, timeout_s, stopped.explained(reason))
         error.__cause__ = stopped.cause

@@ -3,8 +3,7 @@
 Calls made one after the other are sent at once; calls of the same turn of the event loop are sent
 together. While the maximum number of batches is in flight, new calls wait, and are sent together
 when a batch returns. So the busier the group is, the larger the batches are, and the cheaper each
-call is. A batch is retried, with the same numbers, until it is answered or no caller is waiting for
-it.
+call is. A batch is retried, with the same numbers, until it gets a reply or no caller is waiting.
 """
 
 from __future__ import annotations
@@ -118,9 +117,7 @@ class Batch:
     def add(
         self, sequence: int, value: Any, answer: asyncio.Future[CommandOutcome]
     ) -> ClientCall | None:
-        """Add a call. Returns None if the batch has no room for it. Raises what `CommandPacker.add`
-        does.
-        """
+        """Add a call. Returns None if the batch is full. Raises what `CommandPacker.add` does."""
         assert self._data is None, "the batch is in flight"
         if not self.body.add(sequence, value):
             return None
@@ -196,7 +193,7 @@ class Pipeline:
         self._waiting: deque[Batch] = deque()  # the last batch still accepts calls
         self._encoder: Encoder | None = None  # from the last batch that was sent, to be used again
         self._sequential = True  # the last batch had one call, and no other was in flight
-        self._starting = False  # a task for the first waiting batch is about to begin
+        self._starting = False  # a task for the first waiting batch is about to start
         self._running: dict[Batch, None] = {}  # oldest first
 
     def take(self, value: Any) -> ClientCall:
@@ -210,7 +207,7 @@ class Pipeline:
             encoder, self._encoder = self._encoder, None  # dropped after an error: it may be large
             batch = Batch(self._body_max, encoder)
             call = batch.add(number, value, answer)
-            assert call is not None, "an empty batch has room"
+            assert call is not None, "an empty batch has space"
             self._waiting.append(batch)
         if self._may_go_at_once:
             self._starting = True
@@ -286,7 +283,7 @@ class Pipeline:
             await self._pause()
 
     def _attempt_s(self, batch: Batch) -> float | None:
-        """Return how many seconds one member may take to answer, or None for the value in the
+        """Return how many seconds one member may take to reply, or None for the value in the
         settings.
         """
         return None
@@ -308,7 +305,7 @@ class Pipeline:
         raise NotImplementedError
 
     def _conclude(self, batch: Batch, request: Any, answers: Answers) -> bool:
-        """Process the answers. Returns False if the batch has to pause before it is tried again."""
+        """Process the reply. Returns False if the batch has to back off before a retry."""
         refusal = whole_refusal(answers)
         if refusal is not None:
             return self._refused(batch, request, refusal)
@@ -437,7 +434,7 @@ class ReadPipeline(Pipeline):
 
 class WaitPipeline(Pipeline):
     """Sends reads again after a `NOT_YET`. Now a read waits at a member. Reads are sent alone,
-    because their answers come at different times.
+    as they finish at different times.
     """
 
     _at_once = False  # the caller sets the deadline of the batch after `take`
@@ -453,9 +450,7 @@ class WaitPipeline(Pipeline):
         self._asking: dict[Batch, asyncio.Task[Any]] = {}
 
     def release(self, batch: Batch) -> None:
-        """Cancel the request of a batch that no caller waits for any more, to make room for another
-        one.
-        """
+        """Cancel the request of a batch that no caller waits for, to free its slot."""
         task = self._asking.get(batch)
         if task is not None:
             task.cancel()

@@ -1,6 +1,6 @@
-"""Sends a client's requests to members, and reports whether an unanswered request may have arrived.
+"""Sends a client's requests to members, and reports whether a failed request may have arrived.
 
-An attempt ends with the member's answers or with `NoAnswer`. After a failed attempt the client must
+An attempt ends with the member's reply or with `NoAnswer`. After a failed attempt the client must
 know if the member may have received the request: a command not received by any member has certainly
 had no effect.
 """
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
 
-# Every member would refuse for these reasons. Trying the next, which may be dead, only delays the
+# These reasons apply to every member. Trying the next, which may be dead, only delays the
 # client's other calls.
 _SAME_EVERYWHERE = frozenset({NOT_YET, *ADVICE}) - {NO_LEADER}
 
@@ -67,15 +67,15 @@ class StoppedMembers:
         self._errors[name] = error
 
     def forget(self, name: str) -> None:
-        """Forget a member, as it has answered."""
+        """Forget a member, as it has replied."""
         self._errors.pop(name, None)
 
     def clear(self) -> None:
-        """Forget all members, as the group has answered a request."""
+        """Forget all members, as the group has replied to a request."""
         self._errors.clear()
 
     def are_all(self, names: Collection[str]) -> bool:
-        """True if none of the members `names` will answer a call that waits. A member that was
+        """True if none of the members `names` will reply to a call that waits. A member that was
         started again after another error may, but that does not help against a full disk.
         """
         errors = self._errors
@@ -130,7 +130,7 @@ class RequestSender:
     """Sends requests to the members of a group on behalf of one client.
 
     `local` maps the names of members in this process to their actors. `group_id` is the id of the
-    group; 0 means that of the first member to answer. Answers from another group are ignored. They
+    group; 0 means that of the first member to reply. Replies from another group are ignored. They
     can come from the right address, for example from a member that has lost its disk and was
     started as a new group.
     """
@@ -149,7 +149,7 @@ class RequestSender:
         self._attempt_s = attempt_s
         self._local = dict(local or {})
         self.group_id = group_id
-        self._up: set[str] = set()  # members whose node has answered since its link was last lost
+        self._up: set[str] = set()  # members whose node has replied since its link was last lost
         self._asking: dict[asyncio.Timeout, str] = {}
         self._waiting: dict[asyncio.Timeout, ActorRef[Any]] = {}  # all attempts that can time out
         self.stopped = StoppedMembers(self._local)
@@ -193,12 +193,12 @@ class RequestSender:
         request: Callable[[], Any],
         attempt_s: float | None = None,
     ) -> tuple[Answers | NoAnswer, bool]:
-        """Send a request to one member, once. Returns the answers, and True if the client should
+        """Send a request to one member, once. Returns the reply, and True if the client should
         pause before the next attempt.
 
         `request` is called at the moment from which the member may receive the request, so that its
         content is up to date. It may return None if there is nothing left to send. With `attempt_s`
-        the sender waits that many seconds for the answer, even if the leader changes meanwhile.
+        the sender waits that many seconds for the reply, even if the leader changes meanwhile.
         Raises the errors of the request itself, such as `CodecError`, and `MemberStopped` if all
         known members are out of service.
         """
@@ -225,13 +225,13 @@ class RequestSender:
             node.address_checks.doubt(endpoint_text(url))
 
     def tell(self, request: Any) -> None:
-        """Send a message that needs no answer and may be lost."""
+        """Send a message that needs no reply and may be lost."""
         tell_always(self._ref(self.targets.pick()), request, None)
 
     async def _attempt(
         self, name: str, request: Callable[[], Any], attempt_s: float | None
     ) -> Answers | NoAnswer:
-        ref = self._ref(name)  # first: while this waits, another answer may remove the member
+        ref = self._ref(name)  # first: while this waits, another reply may remove the member
         if attempt_s is None and name in self._local:  # it learns of a new leader by itself
             return await self._asked(name, ref, request, self._attempt_s)
         if self._system.is_busy(ref):

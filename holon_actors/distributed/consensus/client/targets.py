@@ -1,6 +1,6 @@
 """Chooses the member that a client asks next. Pure: names and addresses in, a name out.
 
-That is the leader, as long as it is known and answers; otherwise the members in turn.
+That is the leader, as long as it is known and replies; otherwise the members in turn.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from holon_actors.errors import ConfigError
 
 
 def checked_members(members: Any) -> dict[str, str]:
-    """Return the argument `members=`, with the addresses as processes in other folders know them.
-    Raises `ConfigError` unless it is a mapping with a member.
+    """Return the argument `members=`, with the addresses as processes in other directories know
+    them. Raises `ConfigError` unless it is a mapping with a member.
     """
     if isinstance(members, Mapping) and members:
         return {name: absolute_url(url) for name, url in members.items()}
@@ -37,9 +37,7 @@ class Targets:
         self._missed = 0  # failed attempts in a row
 
     def learn(self, leader: str, members: Mapping[str, str]) -> None:
-        """Take over what a member has answered: the leader ("" if not known) and the members'
-        addresses.
-        """
+        """Record a member's reply: the leader ("" if not known) and the members' addresses."""
         if members:
             self.addresses = dict(members)
         if leader in self.addresses:
@@ -60,7 +58,7 @@ class Targets:
         return names[self._next % len(names)]
 
     def answered(self) -> None:
-        """Record that the member has answered."""
+        """Record that the member has replied."""
         self._missed = 0
 
     def missed(self, name: str) -> bool:

@@ -46,7 +46,7 @@ class Election:
             self._campaign()
 
     def on_timeout_now(self, message: TimeoutNow) -> None:
-        """Begin an election at once, as the leader transfers its leadership to this member."""
+        """Start an election at once, as the leader transfers its leadership to this member."""
         state = self._state
         if state.role is FOLLOWER and state.may_campaign:
             self._begin_election(transfer=True)
@@ -119,7 +119,7 @@ class Election:
     # --- voting ---
 
     def on_vote_request(self, message: VoteRequest) -> None:
-        """Answer a request for a vote or a pre-vote."""
+        """Reply to a request for a vote or a pre-vote."""
         state = self._state
         if message.term > state.term:
             if self._is_protected(message):

@@ -21,7 +21,7 @@ class PendingRead:
 
 @dataclass(slots=True)
 class Round:
-    """A round of heartbeats. When a quorum has replied to it, its reads may be answered at `index`,
+    """A round of heartbeats. When a quorum has replied to it, its reads may be served at `index`,
     the commit index when the round was sent.
     """
 
@@ -35,7 +35,7 @@ class Round:
 class CatchUp:
     """A new voter that catches up with the log, in rounds (Ongaro's thesis, section 4.2.1)."""
 
-    target: int  # the last index when the round began
+    target: int  # the last index when the round started
     began_at: int  # tick
     rounds: int = 1
     ready: bool = False
@@ -74,12 +74,12 @@ class Departing:
 
 @dataclass(slots=True)
 class LeadershipTransfer:
-    """A leadership transfer that is under way."""
+    """A leadership transfer that is in progress."""
 
     request: int
     target: str
     ends_at: int  # tick
-    timeout_now_sent: bool = False  # the target may begin an election
+    timeout_now_sent: bool = False  # the target may start an election
 
 
 @dataclass(slots=True)
@@ -99,7 +99,7 @@ class LeaderState:
     round: int = 0  # the number of the last round sent
     confirmed: int = 0  # the last round with replies from a quorum
     lease_from: int | None = None  # the tick in which the confirmed round was sent
-    lease_void: bool = False  # a member got TimeoutNow and may begin an election at any time
+    lease_void: bool = False  # a member got TimeoutNow and may start an election at any time
     waiting: list[PendingRead] = field(default_factory=list)  # reads for the next round
     rounds: deque[Round] = field(default_factory=deque)  # rounds without a quorum of replies
     reads: int = 0  # the number of all reads that wait

@@ -2,7 +2,7 @@
 
 New voters first catch up as learners. Then the group enters the joint configuration and leaves it
 once it is committed. A new leader also leaves a joint configuration that it finds in its log. No
-change begins before an entry of the leader's own term is committed: only then is the configuration
+change starts before an entry of the leader's own term is committed: only then is the configuration
 in force here sure to be the group's (Ongaro, raft-dev, "bug in single-server membership changes",
 2015).
 
@@ -63,7 +63,7 @@ class Membership:
         self._retire = retire
 
     def on_change(self, event: ConfigurationChange) -> None:
-        """Begin a change, or refuse it."""
+        """Start a change, or reject it."""
         leader_state = self._state.leader_state
         refusal = self._refusal(leader_state, event)
         if refusal is not None or leader_state is None:
@@ -157,7 +157,7 @@ class Membership:
     def _end_check(
         self, leader_state: LeaderState, change: PendingChange, check: QuorumCheck
     ) -> None:
-        """Refuse the change, or check again if a member is catching up."""
+        """Reject the change, or check again if a member is catching up."""
         behind = _behind(leader_state, check.index)
         if any(now > check.behind.get(name, now) for name, now in behind.items()):
             change.check = self._start_check(leader_state, check.index)

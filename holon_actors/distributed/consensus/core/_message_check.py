@@ -1,7 +1,7 @@
-"""Refuses messages that no correct member of this group sends, before the messages change anything.
+"""Rejects messages that no correct member of this group sends, before the messages change anything.
 The usual causes are a lost or exchanged disk, a name that was given twice, or a bug.
 
-A sender outside of the configuration is no reason to refuse: a newer configuration may have it.
+A sender outside of the configuration is not rejected for that: a newer configuration may have it.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class MessageCheck:
         }
 
     def refusal(self, message: Message) -> str | None:
-        """Return the reason to refuse a message, or None to accept it. The fields of a message from
+        """Return the reason to reject a message, or None to accept it. The fields of a message from
         an earlier term are not checked, as they have no effect.
         """
         state, term = self._state, message.term
@@ -151,7 +151,7 @@ class MessageCheck:
 
     def _vote_reply(self, message: VoteReply) -> str | None:
         """A vote is for the term of its request, and that term was durable before the request was
-        sent. A pre-vote may answer a request from before a restart.
+        sent. A pre-vote may be the reply to a request from before a restart.
         """
         if message.granted and not message.pre and message.term > self._state.term:
             return FROM_THE_FUTURE

@@ -37,7 +37,7 @@ class Outbox:
 
     def __init__(self) -> None:
         self.used = False
-        self._rare = False  # there are other effects than messages and answers
+        self._rare = False  # there are other effects than messages and replies
         self._messages: list[Message] = []
         self.promises: list[Message] = []  # this step's messages that wait for the disk
         # Messages of earlier steps, each with the number of the record that it waits for.
@@ -59,12 +59,12 @@ class Outbox:
         self.promises.append(message)
 
     def answer(self, answer: Answer) -> None:
-        """Answer a request of the shell."""
+        """Reply to a request of the shell."""
         self.used = True
         self._answers.append(answer)
 
     def answer_all(self, answers: Sequence[Answer]) -> None:
-        """Answer several requests of the shell."""
+        """Reply to several requests of the shell."""
         self.used = True
         self._answers.extend(answers)
 

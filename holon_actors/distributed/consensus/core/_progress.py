@@ -117,7 +117,7 @@ class Progress:
         self.meta = meta
 
     def rewind_snapshot(self, offset: int) -> None:
-        """Send the snapshot again from `offset` on, beginning with a single chunk, as later chunks
+        """Send the snapshot again from `offset` on, starting with a single chunk, as later chunks
         may be lost.
         """
         self.offset = self.offered = offset

@@ -1,7 +1,7 @@
 """Proposals of commands. Any member accepts them; a follower forwards them to the leader.
 
 A message with proposals is sent once but may arrive twice. The leader therefore remembers a bounded
-number of the messages of its term, and refuses messages of earlier terms. This makes duplicates
+number of the messages of its term, and rejects messages of earlier terms. This makes duplicates
 rare; the client sessions, above the core, make them harmless.
 """
 
@@ -31,7 +31,7 @@ _COMMAND: Final = EntryKind.COMMAND
 
 
 class Proposals:
-    """Appends proposals to the log, or refuses them with a reason."""
+    """Appends proposals to the log, or rejects them with a reason."""
 
     __slots__ = ("_replication", "_state")
 
@@ -85,7 +85,7 @@ class Proposals:
     def _place(
         self, leader_state: LeaderState, proposals: tuple[tuple[int, bytes], ...]
     ) -> tuple[tuple[tuple[int, int, int], ...], list[tuple[int, str]]]:
-        """Append proposals. Returns the appended ones as (request, index, term), and the refused
+        """Append proposals. Returns the appended ones as (request, index, term), and the rejected
         ones with the reason.
         """
         first, term = self._state.log.last_index + 1, self._state.term
@@ -98,7 +98,7 @@ class Proposals:
     def _sort_out(
         self, leader_state: LeaderState, proposals: tuple[tuple[int, bytes], ...]
     ) -> tuple[Sequence[tuple[int, bytes]], list[tuple[int, str]]]:
-        """Return the accepted proposals, most often all, and the refused ones with the reason."""
+        """Return the accepted proposals, most often all, and the rejected ones with the reason."""
         sizes = [len(data) for _, data in proposals]
         if self._all_fit(leader_state, sizes):
             leader_state.uncommitted_bytes += sum(sizes)
@@ -154,7 +154,7 @@ class Proposals:
     def _forward(
         self, leader: str, proposals: tuple[tuple[int, bytes], ...]
     ) -> list[tuple[int, str]]:
-        """Forward proposals to the leader. Returns the refused ones with the reason."""
+        """Forward proposals to the leader. Returns the rejected ones with the reason."""
         state = self._state
         taken: list[tuple[int, bytes]] = []
         refused: list[tuple[int, str]] = []

@@ -1,10 +1,10 @@
 """Linearizable reads: the read index (thesis 6.4), which has to be applied before a read is
-answered.
+served.
 
-A read waits for a heartbeat round that begins after the read has arrived. When a quorum has replied
+A read waits for a heartbeat round that starts after the read has arrived. When a quorum has replied
 to the round, no other leader can have committed anything before the read. The numbers of rounds are
 unique in a term, and replies of other terms do not count, so an old reply confirms no later read.
-While a round is under way, new reads gather for the next one. All reads of a round share one index.
+While a round is in progress, new reads gather for the next one. A round's reads share one index.
 
 With `lease_reads` the last confirmed round can serve instead. Let E be `election_ticks`, and n the
 number of ticks that this leader has counted since it sent that round, so that less than n + 1 of
@@ -95,7 +95,7 @@ class ReadIndexes:
             self._begin_waiting(leader_state)
 
     def _begin_waiting(self, leader_state: LeaderState) -> None:
-        """Begin a round for the waiting reads, unless a round with reads is under way."""
+        """Start a round for the waiting reads, unless a round with reads is in progress."""
         if leader_state.waiting and not leader_state.is_asking and self.is_ready(leader_state):
             self.begin_round(leader_state)
 
@@ -129,11 +129,11 @@ class ReadIndexes:
         return reads
 
     def on_commit(self, leader_state: LeaderState) -> None:
-        """Begin a round for reads that waited for the first commit of the term."""
+        """Start a round for reads that waited for the first commit of the term."""
         self._begin_waiting(leader_state)
 
     def confirm(self, leader_state: LeaderState) -> None:
-        """Answer the reads of all rounds that have replies from a quorum."""
+        """Reply to the reads of all rounds that have replies from a quorum."""
         leader_state.confirmed = self._confirmed(leader_state)
         while leader_state.rounds and leader_state.rounds[0].number <= leader_state.confirmed:
             done = leader_state.rounds.popleft()
@@ -168,7 +168,7 @@ class ReadIndexes:
         passed = self._state.ticks - leader_state.lease_from + 1
         return passed < (settings.election_ticks - 2) * (1 - settings.lease_drift)
 
-    # --- answering ---
+    # --- replying ---
 
     def _answer(self, read: PendingRead, index: int) -> None:
         state = self._state

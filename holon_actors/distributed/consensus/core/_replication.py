@@ -124,8 +124,8 @@ class Replication:
     # --- the leader's log ---
 
     def start(self, leader_state: LeaderState) -> None:
-        """Begin a term with an empty entry (thesis 6.4). The first entry of a log holds a random
-        number, to tell the log from other logs that the same members may begin.
+        """Start a term with an empty entry (thesis 6.4). The first entry of a log holds a random
+        number, to distinguish the log from other logs that the same members may start.
         """
         data = b"" if self._state.log.last_index else self._state.draw_origin()
         self.reconfigure(leader_state)
@@ -170,7 +170,7 @@ class Replication:
 
     def _progress(self, leader_state: LeaderState) -> Progress:
         """Return the progress of a member that is new in this term. Most often another log has what
-        the leader's log had when the term began.
+        the leader's log had when the term started.
         """
         log = self._state.log
         added_at = log.configuration_index

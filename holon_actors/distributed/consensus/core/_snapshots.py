@@ -97,7 +97,7 @@ class SnapshotReceiver:
         return meta.index <= log.commit
 
     def _receive(self, message: SnapshotChunk) -> _Receiving | None:
-        """Return the snapshot that the chunk belongs to, or None if a newer snapshot has begun."""
+        """Return the snapshot that the chunk belongs to, or None if a newer one has started."""
         receiving = self._receiving
         if receiving is None or receiving.meta != message.meta:
             if receiving is not None and self._is_older(message, receiving):
@@ -130,7 +130,7 @@ class SnapshotReceiver:
         self._reply(event.meta, receiving.sender, installed=True)
 
     def on_rejected(self, event: SnapshotRejected) -> None:
-        """Drop a damaged snapshot. It begins anew with the next chunk that the leader sends."""
+        """Drop a damaged snapshot. It restarts with the next chunk that the leader sends."""
         if self._receiving is not None and self._receiving.meta == event.meta:
             self._receiving = None
 
@@ -165,7 +165,7 @@ class SnapshotSender:
         self._state = state
 
     def begin(self, name: str, progress: Progress) -> None:
-        """Send the newest snapshot from its beginning."""
+        """Send the newest snapshot from its start."""
         progress.become_snapshot(self._state.log.snapshot)
         progress.snapshot_reply_at = self._state.ticks
         # Assume that no commands come; the first reply shows whether they do.

@@ -81,7 +81,7 @@ class RecordBuilder:
             self._cap(index - 1)
 
     def reset(self, index: int) -> None:
-        """Note that the log begins anew after a snapshot at `index`."""
+        """Note that the log restarts after a snapshot at `index`."""
         self.changed = self._reset = True
         self.written = index
         self._cap(index)
@@ -182,14 +182,14 @@ class Forwarded:
         return True
 
     def expire(self, before: int, outbox: Outbox) -> None:
-        """Refuse requests forwarded before the tick `before`, as the replies must be lost."""
+        """Reject requests forwarded before the tick `before`, as the replies must be lost."""
         for request in [r for r, (tick, _) in self._proposals.items() if tick < before]:
             self._lose_proposal(request, outbox)
         for request in [r for r, tick in self._reads.items() if tick < before]:
             self._lose_read(request, outbox)
 
     def lose(self, outbox: Outbox) -> None:
-        """Refuse all requests, as the leader has changed or is not known any more."""
+        """Reject all requests, as the leader has changed or is not known any more."""
         for request in list(self._proposals):
             self._lose_proposal(request, outbox)
         for request in list(self._reads):
@@ -250,7 +250,7 @@ class CoreState:
         self.leader_state: LeaderState | None = None
         self.votes: dict[str, bool] = {}  # the votes that this candidate has received
         self.forwarded = Forwarded()
-        # A transfer that was begun as leader and whose outcome is not known yet.
+        # A transfer that was started as leader and whose outcome is not known yet.
         self.transfer: LeadershipTransfer | None = None
         self.leadership_changed = False  # role, term or leader has changed since the last report
         self.group_commit = 0  # the highest commit index that a leader has sent
@@ -273,7 +273,7 @@ class CoreState:
     @property
     def _could_lead(self) -> bool:
         """False while the state machine is being restored from a snapshot, and if the disk has let
-        records wait for an election timeout: as a leader, this member could answer no request.
+        records wait for an election timeout: as a leader, this member could serve no request.
 
         False also while the log is known to lack committed entries. A member that was removed and
         added again with an empty log reads of its first life there: perhaps that it is the only
@@ -334,7 +334,7 @@ class CoreState:
         self._follow(None)
 
     def become_candidate(self) -> None:
-        """Begin an election in a new term."""
+        """Start an election in a new term."""
         self._begin_term(self.term + 1)
         self._become(CANDIDATE)
         self.vote_for(self.node)
@@ -420,7 +420,7 @@ class CoreState:
             )
 
     def expire(self) -> None:
-        """Refuse requests that will not get an answer any more."""
+        """Reject requests that will not get a reply any more."""
         if self.forwarded.count:
             self.forwarded.expire(self.ticks - self.settings.election_ticks, self.outbox)
         if self.transfer is not None and self.ticks >= self.transfer.ends_at:

@@ -1,6 +1,6 @@
 """Leadership transfer (thesis 3.10), only to a voter whose log is complete.
 
-Proposals are refused meanwhile, so that the target can catch up. If the target has not taken over
+Proposals are rejected meanwhile, so that the target can catch up. If the target has not taken over
 within an election timeout, this leader goes on.
 """
 
@@ -31,7 +31,7 @@ class Transfers:
         self._replication = replication
 
     def on_transfer(self, event: Transfer) -> None:
-        """Begin a transfer, or refuse it."""
+        """Start a transfer, or reject it."""
         state, leader_state = self._state, self._state.leader_state
         if leader_state is None:
             reason = NO_LEADER if state.leader is None else NOT_LEADER
@@ -67,7 +67,7 @@ class Transfers:
     def on_heartbeat_reply(
         self, leader_state: LeaderState, transfer: LeadershipTransfer, member: str
     ) -> None:
-        """Send TimeoutNow again if the target is alive and has not begun an election: it may be
+        """Send TimeoutNow again if the target is alive and has not started an election: it may be
         lost.
         """
         if (
@@ -82,7 +82,7 @@ class Transfers:
         return progress is not None and progress.match == self._state.log.last_index
 
     def send_timeout_now(self, leader_state: LeaderState, target: str) -> None:
-        """Have another member begin an election. It may do so at any time from now on."""
+        """Have another member start an election. It may do so at any time from now on."""
         state = self._state
         leader_state.lease_void = True
         state.outbox.send(TimeoutNow(state.node, target, state.term))

@@ -43,7 +43,7 @@ class Record:
 class Recovered:
     """The state that a member finds on its disk at the start.
 
-    `entries` begin after `compacted_index`, which is at most the snapshot's index: some entries
+    `entries` start after `compacted_index`, which is at most the snapshot's index: some entries
     before the snapshot's index are kept for members that are a little behind.
     """
 
@@ -72,7 +72,7 @@ class ChunkToSend:
 @value
 class ChunkToStore:
     """Asks the shell to write data to the file of the snapshot that is being received; a chunk at
-    offset 0 begins the file anew. The shell replies with `ChunkStored`. After the last chunk it
+    offset 0 restarts the file. The shell replies with `ChunkStored`. After the last chunk it
     checks and syncs the file, and replies with `SnapshotReceived` or `SnapshotRejected` instead.
     """
 
@@ -94,7 +94,7 @@ class Placed:
 
 @value
 class ReadAt:
-    """The state machine here may answer a read once `index` is applied."""
+    """The state machine here may serve a read once `index` is applied."""
 
     request: int
     index: int

@@ -1,7 +1,7 @@
 """The events from the shell to the core, besides messages of other members.
 
 The shell chooses the `request` numbers and never uses a number twice, also after a restart. Each
-request gets exactly one answer, in the effects of the same step or a later one, unless the member
+request gets exactly one reply, in the effects of the same step or a later one, unless the member
 stops before.
 """
 
@@ -31,7 +31,7 @@ class Propose:
 
 @value
 class Read:
-    """Asks for the read index: the index that has to be applied before a read is answered here.
+    """Asks for the read index: the index that has to be applied before a read is served here.
 
     With `lease`, the leader's lease is enough, if the settings allow it.
     """
@@ -44,7 +44,7 @@ class Read:
 class ConfigurationChange:
     """A change of members, carried out as a whole and only by the leader.
 
-    `add` are new voters with their addresses: they begin as learners and are promoted when they
+    `add` are new voters with their addresses: they start as learners and are promoted when they
     have caught up. `learn` are new learners that stay learners. `promote` makes learners voters,
     `demote` makes voters learners. `force` skips the check that a live quorum remains.
     """

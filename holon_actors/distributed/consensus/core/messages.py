@@ -1,6 +1,6 @@
 """The messages between members. Plain values; `consensus/wire/` turns them into bytes.
 
-`term` is the sender's term; in a pre-vote request, the term that the candidate would begin.
+`term` is the sender's term; in a pre-vote request, the term that the candidate would start.
 """
 
 from __future__ import annotations
@@ -129,7 +129,7 @@ class SnapshotReply:
 
 @value
 class TimeoutNow:
-    """The leader asks the receiver to begin an election at once."""
+    """The leader asks the receiver to start an election at once."""
 
     sender: str
     to: str
@@ -150,7 +150,7 @@ class ProposalRequest:
 
 @value
 class ProposalReply:
-    """The appended proposals, as (request, index, term), and the refused ones, as (request,
+    """The appended proposals, as (request, index, term), and the rejected ones, as (request,
     reason).
     """
 
@@ -173,7 +173,7 @@ class ReadRequest:
 
 @value
 class ReadReply:
-    """The read index for a follower's request, or None and the reason of the refusal."""
+    """The read index for a follower's request, or None and the reason of the rejection."""
 
     sender: str
     to: str

@@ -315,7 +315,7 @@ class Raft:
     def _on_later_term(self, message: Message, handler: Callable[[Any], None]) -> None:
         state = self._state
         if isinstance(message, _ANSWERS):
-            handler(message)  # before the forwarded requests are refused with the old term
+            handler(message)  # before the forwarded requests are rejected with the old term
             state.become_follower(message.term, None)
             return
         if self._is_of_its_term(message):

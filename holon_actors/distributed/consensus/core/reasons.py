@@ -7,7 +7,7 @@ from typing import Final
 NO_LEADER: Final = "no-leader"  # ask again when there is a leader
 NOT_LEADER: Final = "not-leader"  # ask the leader
 NOT_READY: Final = "not-ready"  # a new leader has not committed in its term: ask again
-TRANSFERRING: Final = "transferring"  # a leadership transfer is under way: ask again
+TRANSFERRING: Final = "transferring"  # a leadership transfer is in progress: retry
 LOST_LEADERSHIP: Final = "lost-leadership"  # ask again, unless the outcome is unknown
 DISK_HANGS: Final = "disk-hangs"  # ask another member
 BUSY: Final = "busy"  # a limit is reached: wait, then ask again
@@ -20,7 +20,7 @@ NOT_CAUGHT_UP: Final = "not-caught-up"  # too slow: it stays a learner; promote 
 NOT_RESPONDING: Final = "not-responding"  # no live quorum would be left: start or remove them
 NOT_HANDED_OVER: Final = "not-handed-over"  # the target did not take over: ask again
 
-# Advice to users for a change that was refused.
+# Advice to users for a change that was rejected.
 ADVICE: Final = {
     NO_LEADER: "this member knows no leader; a joining member knows none until it is added",
     CHANGE_PENDING: "another change is in progress; retry when it has finished",

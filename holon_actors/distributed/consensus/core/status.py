@@ -19,7 +19,7 @@ class PeerStatus:
     sending: str  # "probe", "replicate" or "snapshot"
     match: int  # up to this index the logs match
     next: int
-    inflight: int  # requests without an answer
+    inflight: int  # requests without a reply
     inflight_bytes: int
     active: bool  # it has replied since the last check of the quorum
     snapshot: SnapshotMeta | None = None  # being sent, so its file is still needed
@@ -47,7 +47,7 @@ class CoreStatus:
     members: tuple[PeerStatus, ...] = ()
     ready: bool = False  # an entry of its own term is committed
     transferring_to: str | None = None
-    changing: bool = False  # a change of members that was requested here is under way
+    changing: bool = False  # a change of members that was requested here is in progress
     uncommitted_bytes: int = 0
     reads: int = 0  # the number of reads that wait
 

@@ -1,4 +1,4 @@
-"""The queue of committed entries that wait to be applied. Answers the calls whose entries are
+"""The queue of committed entries that wait to be applied. Replies to the calls whose entries are
 applied.
 """
 
@@ -78,7 +78,7 @@ class ApplyQueue:
         self.entries = self.size = 0
 
     def run(self, limit: int, late: Callable[[], bool] = lambda: False) -> None:
-        """Apply up to `limit` commands, until `late` returns True, and answer the callers of the
+        """Apply up to `limit` commands, until `late` returns True, and reply to the callers of the
         finished entries. Raises what `Applier.apply` does.
         """
         if self._applier.unfinished:

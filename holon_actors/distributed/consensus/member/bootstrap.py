@@ -123,8 +123,8 @@ async def make_alone(
 
 
 def check_members(node: str, members: Mapping[str, str]) -> dict[str, str]:
-    """Return the `members=` of a group, checked, with the addresses as processes in other folders
-    know them. Raises `ConfigError` or `InvalidAddress`.
+    """Return the `members=` of a group, checked, with the addresses as processes in other
+    directories know them. Raises `ConfigError` or `InvalidAddress`.
     """
     members = checked_members(members)
     if node not in members:
@@ -188,10 +188,10 @@ async def take_state(
         check_log(log, node)
     applier = Applier(machine, recovered.snapshot.configuration)
     await restore(applier, log.snapshots, recovered.snapshot, lambda: True)
-    # Only now, so that a folder with a state that the state machine refuses stays unchanged.
+    # Only now, so that a directory with a state that the state machine rejects stays unchanged.
     await store.begin()
     if was_forced(recovered, node):
-        # Only the clock can tell two recoveries from the same backup apart.
+        # Only the clock can distinguish two recoveries from the same backup.
         floor = time.time_ns() // 1_000
         recovered = await finish_recovery(log, recovered, applier, machine, floor)
     if has_moved(recovered, node, address):
@@ -212,7 +212,7 @@ async def take_state(
 
 
 def check_folder(store: LogStore, group: str, node: str) -> None:
-    """Check that a folder used by a single member belongs to its group. Raises `GroupMismatch`."""
+    """Check that a single member's directory belongs to its group. Raises `GroupMismatch`."""
     if store.groups and group not in store.groups:
         others = ", ".join(store.groups)
         raise GroupMismatch(group, node, f"its data directory belongs to another group: {others}")

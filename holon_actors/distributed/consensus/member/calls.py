@@ -1,4 +1,4 @@
-"""The calls that a member has accepted and must answer."""
+"""The calls that a member has accepted and must reply to."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class MemberCall:
             self._reply.send(answering(outcomes))
 
     def refuse(self, reason: str, detail: str, unknown: bool, answering: Answering) -> None:
-        """Send a refusal to the caller. `unknown`: the call may have had an effect all the same."""
+        """Send a rejection to the caller. `unknown`: the call may still have had an effect."""
         self.answer([Refusal(reason, detail, unknown)], answering)
 
     def fail(self, error: Exception) -> None:
@@ -49,7 +49,7 @@ class LogCall(MemberCall):
 
 
 class ReadCall(MemberCall):
-    """Reads of several clients that can all be answered once the same index is applied."""
+    """Reads of several clients that can all be served once the same index is applied."""
 
     __slots__ = ("reads",)
 
@@ -67,7 +67,7 @@ class ReadCall(MemberCall):
 
 
 class WaitingCall(ReadCall):
-    """A read waiting for its answer until `ends_at`, by the member's clock, or until the client
+    """A read waiting for its result until `ends_at`, by the member's clock, or until the client
     withdraws the read with this `number`.
     """
 

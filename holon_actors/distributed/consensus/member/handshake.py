@@ -3,15 +3,16 @@
 Raft is safe only if all members share one log and none forgets a vote or an acknowledged entry. The
 handshake checks both:
 
-- *Folder id.* A member that returns with an empty folder has lost its votes and acknowledgements,
-  and could help to elect a leader that lacks committed entries. It cannot detect this itself, so
-  the other members keep its folder id in their own logs, from the time when its log has an entry.
-- *Log id* (`origin`), a random number drawn by the first leader. If most folders are lost, or were
-  never used, their members may start a new group with the same name and the same terms. The log id
-  keeps it apart from what is left of the old group.
+- *Directory id.* A member that returns with an empty directory has lost its votes and
+  acknowledgements, and could help to elect a leader that lacks committed entries. It cannot detect
+  this itself, so the other members keep its directory id in their own logs, from the time when its
+  log has an entry.
+- *Log id* (`origin`), a random number drawn by the first leader. If most directories are lost, or
+  were never used, their members may start a new group with the same name and the same terms. The
+  log id keeps it apart from what is left of the old group.
 
 Until member B has accepted member A, A does not vote for B and takes no entries from it. Replies
-are always taken. A restarted member repeats the handshake, as its folder may have changed.
+are always taken. A restarted member repeats the handshake, as its directory may have changed.
 """
 
 from __future__ import annotations
@@ -68,7 +69,7 @@ class Handshake:
         self._wait = 0  # ticks until the handshake is repeated
         self._has_log = False
         self._senders: dict[str, ActorRef[Any]] = {}  # the sender of each member's last handshake
-        # Members that have replied; True if they know this member's folder id.
+        # Members that have replied; True if they know this member's directory id.
         self._replied: dict[str, bool] = {}
         self._accepted: dict[str, ActorRef[Any]] = {}  # members that have accepted this one
         self._protocols: dict[str, int] = {}  # the newest that each member and this one speak
@@ -99,12 +100,12 @@ class Handshake:
 
     def prepare(self, effects: Effects, configuration: Configuration) -> None:
         """Write to the log what a change of members, or a snapshot to restore, means for the known
-        folder ids. `configuration` is the one in force after `effects`.
+        directory ids. `configuration` is the one in force after `effects`.
 
-        - A removed member may return under the same name with another folder, so its folder id is
-          forgotten.
-        - A snapshot does not say which members were removed in the entries that it replaces, so all
-          folder ids become doubtful.
+        - A removed member may return under the same name with another directory, so its directory
+          id is forgotten.
+        - A snapshot does not record which members were removed in the entries that it replaces, so
+          all directory ids become doubtful.
 
         Must be called before the effects are carried out, so that no crash can come in between.
         Raises `StoreBroken`.
@@ -139,7 +140,7 @@ class Handshake:
             return
         member_state = self._member_state
         self._wait = member_state.settings.core.election_ticks
-        # The first entries are about to be acknowledged, so the others must know the folder id
+        # The first entries are about to be acknowledged, so the others must know the directory id
         # soon.
         self._has_log |= began
         for name in member_state.configuration.members:
@@ -222,8 +223,8 @@ class Handshake:
         self._refusals.add(name, f"the sender rejects this member: {answer.objection!s:.40}")
 
     def _is_sure(self, name: str, term: Any) -> bool:
-        """True if member `name`, which knows this member by another folder id and leads in `term`
-        (0: does not lead), must be right.
+        """True if member `name`, which knows this member by another directory id and leads in
+        `term` (0: does not lead), must be right.
 
         A follower may be behind, and not know yet that this member was removed and added again. A
         leader of the current term is not behind, and a founder with an empty log cannot have been
@@ -287,7 +288,7 @@ class Handshake:
                 self._replied[name] = False
 
     def _answer(self, sender: ActorRef[Any], answer: Greeted, error: BaseException | None) -> None:
-        """Send a reply once the confirmed folder id is durable, or report a failed sync."""
+        """Send a reply once the confirmed directory id is durable, or report a failed sync."""
         if error is None:
             sender.tell(answer, self._me)
         else:
@@ -308,7 +309,7 @@ class Handshake:
 
 _CONFIGURATION = EntryKind.CONFIGURATION
 _NUMBERS = range(2**63)
-_OLDEST = 1  # the protocol of members that have not told theirs
+_OLDEST = 1  # the protocol of members that have not reported theirs
 _SENDERS_MAX = 1_000  # more than a group has members; the rest are unknown nodes, or made-up names
 _WITHOUT = (
     "most members have restarted with empty data directories, but this one has not: if that was"

@@ -1,13 +1,13 @@
 """The identity of a group. Its name is not enough, as two groups may have the same name.
 
-Raft is safe only among members that began as one group. So a group gets an id at its foundation.
+Raft is safe only among members that started as one group. So a group gets an id at its foundation.
 All messages between members carry the id, and a member ignores messages from another group.
 
 Founders compute the id from the names and addresses of all founders. Founders started with
 different `members=` might form two majorities without knowledge of each other, so they get
-different ids. The same founders, started again with empty folders, compute the same id;
-`handshake.py` tells the two groups apart. A joining member adopts the id in the first message from
-a member, and keeps it.
+different ids. The same founders, started again with empty directories, compute the same id;
+`handshake.py` distinguishes the two groups. A joining member adopts the id in the first message
+from a member, and keeps it.
 
 When members of two groups meet, each sends its group id to the other. A member with an empty log
 then stops with `GroupMismatch`: most likely it was started with the wrong `members=`. A member with

@@ -19,9 +19,9 @@ from holon_actors.distributed.consensus.storage import GroupLog
 
 
 def log_lost(member_state: MemberState, reason: str) -> LogLost:
-    """Return the error with which the member stops, and mark the folder as lost. The mark remains
-    after a restart, when the member may reach only members that do not know of the loss. Raises
-    `StoreBroken`.
+    """Return the error with which the member stops, and mark the directory as lost. The mark
+    remains after a restart, when the member may reach only members that do not know of the loss.
+    Raises `StoreBroken`.
     """
     member_state.log.establish(member_state.node, _GONE)
     member_state.log.sync_then(lambda error: None)  # the member stops even if the sync fails
@@ -29,7 +29,7 @@ def log_lost(member_state: MemberState, reason: str) -> LogLost:
 
 
 def check_log(log: GroupLog, node: str) -> None:
-    """Check that the folder was not marked as lost. Raises `LogLost`."""
+    """Check that the directory was not marked as lost. Raises `LogLost`."""
     if log.established.get(node) == _GONE:
         raise LogLost(log.name, node, "the other members reported this in an earlier run")
 
@@ -62,4 +62,4 @@ class LostLog:
             raise log_lost(member_state, reason)
 
 
-_GONE = 0  # a folder id that no folder has
+_GONE = 0  # a directory id that no directory has

@@ -64,11 +64,11 @@ _APPLY_TICKS = 0.1
 #
 # Such a disk keeps a member from applying entries, as only durable entries are applied. A leader
 # with such a disk steps down (`core/raft.py`). The calls that wait here for entries to be applied
-# are refused, so that their clients go on with the other members.
+# are rejected, so that their clients go on with the other members.
 
 
 class DiskWatch:
-    """Watches the disk of one member, and logs when the disk begins to hang and when it answers
+    """Watches the disk of one member, and logs when the disk starts to hang and when it responds
     again.
     """
 
@@ -88,7 +88,7 @@ class DiskWatch:
         self._hung = False
 
     def tick(self) -> None:
-        """Check the disk, and refuse calls that only a working disk could answer."""
+        """Check the disk, and reject calls that only a working disk could serve."""
         member_state = self._member_state
         core = member_state.core
         hangs = core.disk_waited >= 2 * member_state.settings.core.election_ticks
@@ -148,13 +148,13 @@ class CommitIdleTimer:
             self._idle()
 
 
-# Passes the core's answers on to the waiting calls.
+# Passes the core's replies on to the waiting calls.
 
 
 def pass_answers_on(
     answers: tuple[fx.Answer, ...], calls: PendingCalls[MemberCall], member_state: MemberState
 ) -> None:
-    """Answer or refuse the calls, or note the index for which they have to wait."""
+    """Reply to or reject the calls, or note the index for which they have to wait."""
     for answer in answers:
         kind = type(answer)
         if kind is fx.Placed:
@@ -174,7 +174,7 @@ def pass_answers_on(
 
 
 def refuse_passed(index: int, calls: PendingCalls[MemberCall], member_state: MemberState) -> None:
-    """Refuse the calls whose index was applied before their place in the log was known. The
+    """Reject the calls whose index was applied before their position in the log was known. The
     outcome is unknown here; the client's session has it.
     """
     for call in calls.passed(index):
@@ -263,7 +263,7 @@ class RaftMember(Actor):
         system.events.subscribe((LinkBusy, LinkDown), self.ref)
         self._running = True
         tick_s = member_state.settings.tick_s
-        # The members on one node tick together, so that their messages travel together. Different
+        # The members on one node tick together, so that their messages are sent together. Different
         # nodes tick at different moments, or they would all start an election at the same one.
         phase_s = tick_s * crc32(member_state.node.encode()) / 2**32
         self.schedule((phase_s - system.clock()) % tick_s, _Mark.TICK, every=tick_s)
@@ -363,7 +363,7 @@ class RaftMember(Actor):
         if effects.leadership is not None:
             self._leadership_changed(effects.leadership)
         if effects.answers:
-            # After the change of leader, as answers contain the leader's name.
+            # After the change of leader, as replies contain the leader's name.
             pass_answers_on(effects.answers, self._calls, self._member_state)
         if effects.committed:
             self._apply_queue.add(effects.committed)

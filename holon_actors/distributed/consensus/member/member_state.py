@@ -80,11 +80,11 @@ class MemberState:
         return error
 
     def answers(self, outcomes: list[CommandOutcome]) -> Answers:
-        """Return the answers for a client: the outcomes, the leader's name and, from a follower,
+        """Return the reply for a client: the outcomes, the leader's name and, from a follower,
         the addresses of the voters.
 
         Learners are left out: a learner that never caught up may belong to another group, and would
-        answer for it. A member that has applied nothing yet sends no addresses, as it does not know
+        reply for it. A member that has applied nothing yet sends no addresses, as it does not know
         the current members.
         """
         tells = self.leader != self.node and self.applier.index

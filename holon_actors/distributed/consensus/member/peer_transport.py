@@ -62,15 +62,15 @@ _ANSWERS = frozenset(
 
 # Detects that a member that was started to join a group had a log in it before.
 #
-# Such a member has an emptied folder, and `join=True` is left in its start command. A leader would
-# detect that, but the loss may be the reason why nobody leads. So when a member of `members=` asks
-# for its vote, this member sends a handshake to all of `members=`. Those that know it by another
-# folder id object.
+# Such a member has an emptied directory, and `join=True` is left in its start command. A leader
+# would detect that, but the loss may be the reason why nobody leads. So when a member of `members=`
+# asks for its vote, this member sends a handshake to all of `members=`. Those that know it by
+# another directory id object.
 #
 # The objection of one member is no proof: it may have been away while this member was removed, to
 # be added again. One reply without an objection therefore settles the matter. If there are
-# objections only, for an election time-out, the member stops. The folder is not marked as lost, so
-# if the member was removed after all, it can be started again once the group has a leader.
+# objections only, for an election time-out, the member stops. The directory is not marked as lost,
+# so if the member was removed after all, it can be started again once the group has a leader.
 
 
 class RejoinCheck:

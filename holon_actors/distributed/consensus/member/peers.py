@@ -43,7 +43,7 @@ class Peers:
                 self._by_endpoint[address.endpoint or ""] = name
         known = {name for name, _ in configuration.addresses}
         for name in [name for name in self._refs if name not in known]:
-            # The member may still have to be told of its removal.
+            # The member may still have to be notified of its removal.
             self._outsiders.setdefault(name, self._refs.pop(name))
         for name in known:
             self._outsiders.pop(name, None)
@@ -59,7 +59,7 @@ class Peers:
 
     def show(self, name: str, sender: ActorRef[Any]) -> None:
         """Use the sender's address for a member that has proved its identity, whatever the
-        configuration says.
+        configuration contains.
         """
         self._proved[name] = sender
         self._checked.clear()

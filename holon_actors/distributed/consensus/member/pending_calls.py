@@ -1,4 +1,4 @@
-"""The calls waiting at a member for their answers.
+"""The calls waiting at a member for their replies.
 
 A call for the log first waits for its place in the log, an index and a term. Then it waits until an
 entry is committed at the index: the call has succeeded if the entry has the same term, and can
@@ -15,7 +15,7 @@ C = TypeVar("C")
 
 
 class PendingCalls(Generic[C]):
-    """Calls of type `C` by request number, by place in the log, or by index to be applied.
+    """Calls of type `C` by request number, by position in the log, or by index to be applied.
 
     Invariant: a call is in exactly one of the three.
     """
@@ -38,15 +38,15 @@ class PendingCalls(Generic[C]):
         return not (self._requests or self._placed or self._reads)
 
     def add(self, request: int, call: C) -> None:
-        """Add a call that the core has to answer."""
+        """Add a call that the core has to reply to."""
         self._requests[request] = call
 
     def answered(self, request: int) -> C | None:
-        """Remove and return the call of a request that the core has answered for good."""
+        """Remove and return the call of a request that has got its final reply from the core."""
         return self._requests.pop(request, None)
 
     def placed(self, request: int, index: int, term: int) -> C | None:
-        """Move a call to the place that its entry got in the log."""
+        """Move a call to the position that its entry got in the log."""
         call = self._requests.pop(request, None)
         if call is not None:
             self._placed.setdefault(index, []).append((term, call))
@@ -60,7 +60,7 @@ class PendingCalls(Generic[C]):
             heappush(self._reads, (index, self._tie, call))
 
     def at(self, index: int, term: int) -> C | None:
-        """Return the call with this place in the log, if there is one."""
+        """Return the call with this position in the log, if there is one."""
         return dict(self._placed.get(index, ())).get(term)
 
     def committed(self, index: int) -> list[tuple[int, C]]:
@@ -80,7 +80,7 @@ class PendingCalls(Generic[C]):
         return [call for place in gone for _, call in self._placed.pop(place)]
 
     def due(self, applied: int) -> Iterator[C]:
-        """Remove and return the reads that can be answered now."""
+        """Remove and return the reads that can be served now."""
         reads = self._reads
         while reads and reads[0][0] <= applied:
             yield heappop(reads)[2]

@@ -1,4 +1,4 @@
-"""Answers the reads whose index is applied, or keeps them until the state machine has an answer.
+"""Serves the reads whose index is applied, or keeps them until the state machine has a result.
 
 A kept read is repeated after its topic has changed. It needs no new read index: a later state
 contains everything that an earlier one had. A small change may concern many reads, so the member
@@ -66,7 +66,7 @@ class PendingReads:
         return len(self._kept)
 
     def serve(self) -> None:
-        """Answer the reads that can be answered now."""
+        """Serve the reads whose results are ready."""
         query, answering = self._applier.query, self._answering
         for call in self._calls.due(self._applier.index):
             assert isinstance(call, ReadCall)
@@ -120,9 +120,7 @@ class PendingReads:
         self._refuse(over, NOT_YET)
 
     def release(self) -> None:
-        """Refuse all kept reads, as this member may be cut off from new entries. Their clients try
-        again.
-        """
+        """Reject all kept reads, as this member may be cut off from new entries. Clients retry."""
         self._refuse(self._remove_all(), NO_LEADER)
 
     def fail(self, error: Exception) -> None:

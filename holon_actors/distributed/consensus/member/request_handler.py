@@ -129,7 +129,7 @@ class RequestHandler:
         }
 
     def take(self, request: Any, reply: DeferredReply) -> None:
-        """Handle a request. It is always answered; an invalid request fails with `CodecError`."""
+        """Handle a request. It always gets a reply; an invalid request fails with `CodecError`."""
         objection = objection_to(request)
         if objection is None:
             self._takers[type(request)](request, reply)

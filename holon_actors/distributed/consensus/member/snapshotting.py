@@ -38,7 +38,7 @@ from holon_actors.storage import DiskFull, FileMissing
 _SLICE_S = 0.001
 _STEPS_MAX = 100  # needed with a simulated clock, which stands still while plain code runs
 # Turns of the event loop after each slice: a message that came meanwhile takes several turns until
-# it is answered. Idle turns cost little.
+# it gets a reply. Idle turns cost little.
 _TURNS = 4
 
 
@@ -114,7 +114,7 @@ class Snapshotting:
         try:
             return await self._write(writer, meta, parts)
         except DiskFull as error:
-            # The log finds out by itself if it still has room.
+            # The log finds out by itself if it still has space.
             writer.discard()
             return _not_taken(error)
 

@@ -54,13 +54,13 @@ class GroupLog:
 
     @property
     def folder_id(self) -> int:
-        """The id of this folder, different from the member's earlier folders."""
+        """The id of this directory, different from the member's earlier directories."""
         return self.state.folder_id
 
     @property
     def established(self) -> Mapping[str, int]:
-        """The folder ids of the other members that are known to have had a log. A negative id is in
-        doubt.
+        """The directory ids of the other members that are known to have had a log. A negative id is
+        in doubt.
         """
         return self.state.established
 
@@ -79,15 +79,15 @@ class GroupLog:
         self._name()
 
     def establish(self, member: str, folder_id: int) -> None:
-        """Record that a member has a log in the folder `folder_id`. Durable with the next appended
-        record. Raises `StoreBroken`.
+        """Record that a member has a log in the directory `folder_id`. Durable with the next
+        appended record. Raises `StoreBroken`.
         """
         self._journal.check()
         self.state.established[member] = folder_id
         self._name()
 
     def forget(self, members: Iterable[str]) -> None:
-        """Delete the folder ids of some members. Durable with the next appended record. Raises
+        """Delete the directory ids of some members. Durable with the next appended record. Raises
         `StoreBroken`.
         """
         self._journal.check()
@@ -96,8 +96,8 @@ class GroupLog:
         self._name()
 
     def doubt(self) -> None:
-        """Mark all folder ids as doubtful, as members may have been replaced. Durable with the next
-        appended record. Raises `StoreBroken`.
+        """Mark all directory ids as doubtful, as members may have been replaced. Durable with the
+        next appended record. Raises `StoreBroken`.
         """
         self._journal.check()
         established = self.state.established

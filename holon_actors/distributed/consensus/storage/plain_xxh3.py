@@ -43,7 +43,7 @@ def _secret(offset: int) -> int:
     return int.from_bytes(_SECRET[offset : offset + 8], "little")
 
 
-# The secret for a whole block: each stripe is mixed with 64 bytes that begin 8 bytes further on.
+# The secret for a whole block: each stripe is mixed with 64 bytes that start 8 bytes further on.
 _BLOCK_SECRET = b"".join(_SECRET[at : at + _STRIPE] for at in range(0, _BLOCK // 8, 8))
 _SCRAMBLING = tuple(_secret(128 + 8 * lane) for lane in range(8))
 

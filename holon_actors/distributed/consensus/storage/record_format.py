@@ -1,8 +1,8 @@
 """The format of records in a segment. Plain code.
 
-A segment begins with a preamble of 32 bytes: a magic word, the version of the format, the segment's
-number and a checksum. It must stay as it is in later formats, so that this version can tell that it
-does not know them. Records follow, each at a multiple of 32 bytes:
+A segment starts with a preamble of 32 bytes: a magic word, the version of the format, the segment's
+number and a checksum. It must stay as it is in later formats, so that this version can detect that
+it does not know them. Records follow, each at a multiple of 32 bytes:
 
     checksum of the rest of the record, checksum of the rest of the header, size, number, synced,
     blanks, kind, 0xA7
@@ -17,7 +17,8 @@ damage after it may be what a crash has left of a write.
 
 After a crash only some sectors of a write may have reached the disk; the others still have their
 old zeros. No header and no record ends in a zero, and `blanks` counts the sectors of a record that
-contain only zeros by nature. So damage can be told from a torn write even in the last record.
+contain only zeros by nature. So damage can be distinguished from a torn write even in the last
+record.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ class RecordKind(IntEnum):
     """The kinds of records."""
 
     OPENING = 1  # the first record of a segment: the log's owner, and the state of all groups
-    GROUP = 2  # a group's number in this log, its name, its id, and the folder ids
+    GROUP = 2  # a group's number in this log, its name, its id, and the directory ids
     RECORD = 3  # a record of one group's core
     COPY = 4  # copies of a group's entries from a segment to be deleted
     MARK = 5  # no content: shows that all records before it are durable

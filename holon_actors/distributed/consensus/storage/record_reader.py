@@ -36,7 +36,7 @@ _BYTES_MAX = 1 << 20  # larger: more memory until the entries are unpacked
 # work of `RecordReader`, `decode_body` and `GroupState` without calling them. The loop reports no
 # errors: at any other record it ends, and those classes continue.
 #
-# Together with `Applier.apply_ahead` this saves more than half of the processor time of a start
+# Together with `Applier.apply_ahead` this saves more than half of the CPU time of a start
 # with 1,000,000 entries: 10 s instead of 24 s with 100 entries per record, and 14 s instead of 39 s
 # with one (two cores, busy with other work, CPython 3.11).
 
@@ -56,7 +56,7 @@ class RecordSequence(NamedTuple):
 def read_run(
     data: bytes, offset: int, segment: int, number: int, group: int, first: int
 ) -> RecordSequence | None:
-    """Return the undamaged records from `offset` on, beginning with `number`, that add entries to
+    """Return the undamaged records from `offset` on, starting with `number`, that add entries to
     the group from index `first` on. Returns None if the first record is not of this kind.
     """
     blobs: list[bytes] = []

@@ -1,12 +1,12 @@
 """Finds the durable part of a log. Only reads, and changes nothing.
 
-The newest segment says where the log begins. From there on every record must be present and
+The newest segment records where the log starts. From there on every record must be present and
 undamaged. The first bad record marks either the end of the log, or the rest of writes that were
 never synced and are ignored, or damage. It is damage if a later record knows the bad one to be
 durable, and also if the bad record does not look like a torn write.
 
-If the records after the end are ignored, so is a newest segment among them. The log then begins
-where the newest valid segment says, and is read again. That is rare.
+If the records after the end are ignored, so is a newest segment among them. The log then starts at
+the position in the newest valid segment, and is read again. That is rare.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class Found:
 
 
 async def recover(disk: Disk, owner: str) -> Found:
-    """Read the log in a folder. Raises `LogCorrupted`, `FolderMismatch` and `StorageError`."""
+    """Read the log in a directory. Raises `LogCorrupted`, `FolderMismatch` and `StorageError`."""
     segments = segment_numbers(disk)
     peeks = {segment: peek(disk, segment, owner) for segment in segments}
     for segment in reversed(segments):
@@ -75,7 +75,7 @@ async def recover(disk: Disk, owner: str) -> Found:
 
 
 def _must_be_torn(disk: Disk, segment: int) -> None:
-    """Raise `LogCorrupted` for a segment with a damaged beginning, unless a crash may have caused
+    """Raise `LogCorrupted` for a segment with a damaged header, unless a crash may have caused
     it.
     """
     records = RecordReader(read_segment(disk, segment), segment)
@@ -87,7 +87,7 @@ def _must_be_torn(disk: Disk, segment: int) -> None:
 
 
 class Reading:
-    """Reads the log from the place given by the newest segment up to `last`."""
+    """Reads the log from the position given by the newest segment up to `last`."""
 
     def __init__(
         self, disk: Disk, segments: list[int], peeks: dict[int, Peek | None], last: int

@@ -107,7 +107,7 @@ class FoundGroup:
         self._entries: list[Entry] = []  # unpacked from the first pieces
 
     def take(self, body: RecordPayload, blob: bytes, segment: int, size: int) -> None:
-        """Apply the next record. Raises ValueError if it does not fit."""
+        """Apply the next record. Raises ValueError if it is invalid."""
         self.state.take(body, segment, size)
         if body.truncate_from or body.snapshot is not None:
             self._pieces.cut(body)

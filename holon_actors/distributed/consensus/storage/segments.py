@@ -47,7 +47,7 @@ def segment_name(segment: int) -> str:
 
 
 def segment_numbers(disk: Disk) -> list[int]:
-    """Return the numbers of all segments in a folder, sorted."""
+    """Return the numbers of all segments in a directory, sorted."""
     return sorted(int(match[1]) for match in map(_NAME.fullmatch, disk.names()) if match)
 
 

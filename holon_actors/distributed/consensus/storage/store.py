@@ -1,4 +1,4 @@
-"""The log of all groups with a member on this node, in one folder.
+"""The log of all groups with a member on this node, in one directory.
 
 Groups share a log in order to share syncs: a hundred groups cost the device as much as one. The log
 is an append-only file format of its own. SQLite was never clearly faster and often took twice as
@@ -211,7 +211,7 @@ class LogStore:
         *,
         check_content: ContentCheck | None = None,
     ) -> LogStore:
-        """Open the store in a folder, or create it: `read` and `begin`."""
+        """Open the store in a directory, or create it: `read` and `begin`."""
         store = await cls.read(disk, owner, settings, check_content=check_content)
         await store.begin()
         return store
@@ -225,8 +225,8 @@ class LogStore:
         *,
         check_content: ContentCheck | None = None,
     ) -> LogStore:
-        """Read and check all files in a folder, and snapshots with `check_content`, too. The folder
-        stays unchanged until `begin`, so the caller can refuse what is in it.
+        """Read and check all files in a directory, and snapshots with `check_content`, too. The
+        directory stays unchanged until `begin`, so the caller can reject what is in it.
 
         Raises `LogCorrupted`, `FolderMismatch`, `SnapshotCorrupted`, `StorageError` and the errors
         of `check_content`.

@@ -4,10 +4,10 @@ Each message of the core becomes a msgpack array of the group's id, the kind and
 are one blob in the array, packed once for all followers and for the log. Incoming messages are not
 trusted: `MalformedMessage` is raised for anything that no member would send.
 
-Members of several releases work together. Each handshake tells the newest protocol that its sender
-speaks, and a member sends to another what the older protocol of the two has:
+Members of several releases work together. Each handshake contains the newest protocol that its
+sender speaks, and a member sends to another what the older protocol of the two has:
 
-- Protocol 1, of release 0.1.0, refuses a message with more fields than it knows.
+- Protocol 1, of release 0.1.0, rejects a message with more fields than it knows.
 - Protocol 2 skips fields at the end that it does not know.
 
 So a message may get new fields at its end, with defaults, if a member may do without them. What a
@@ -98,7 +98,7 @@ Packed: TypeAlias = bytes | SnapshotPart
 
 @message(name="holon.raft.OtherGroup")
 class OtherGroup:
-    """Tells a member of another group the id of this group. `members` are for error messages. With
+    """Sends a member of another group the id of this group. `members` are for error messages. With
     `asks`, the receiver replies with its own group.
     """
 
@@ -110,9 +110,9 @@ class OtherGroup:
 
 @message(name="holon.raft.Greeting")
 class MemberHandshake:
-    """Tells another member this member's folder id and log id. `has_log` is True if the log has an
-    entry; `origin` is `Applier.origin`. With `asks`, this member does not know the receiver's
-    folder id yet. `protocol` is the newest that this member speaks.
+    """Sends another member this member's directory id and log id. `has_log` is True if the log has
+    an entry; `origin` is `Applier.origin`. With `asks`, this member does not know the receiver's
+    directory id yet. `protocol` is the newest that this member speaks.
     """
 
     node: str
@@ -121,13 +121,13 @@ class MemberHandshake:
     has_log: bool
     origin: int
     asks: bool
-    protocol: int = 1  # release 0.1.0 does not tell it
+    protocol: int = 1  # release 0.1.0 does not send it
 
 
 @message(name="holon.raft.Greeted")
 class Greeted:
-    """The reply to a `MemberHandshake`, with its folder id and log id. `objection` is "",
-    `OTHER_LOG`, or `LOST_LOG` if the member is known to have had another folder. `leads` is the
+    """The reply to a `MemberHandshake`, with its directory id and log id. `objection` is "",
+    `OTHER_LOG`, or `LOST_LOG` if the member is known to have had another directory. `leads` is the
     term in which the sender is the leader, or 0. `protocol` is the newest that the sender speaks.
     """
 

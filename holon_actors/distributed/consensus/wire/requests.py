@@ -1,12 +1,12 @@
-"""The requests that clients and the command line send to a member, and the answers.
+"""The requests that clients and the command line send to a member, and the replies.
 
-A member answers every request. Commands and reads are accepted by any member. Other requests that
-only the leader can carry out are refused by the others, with the leader's name. The code that
-answers is in `member/request_handler.py`, and for `Describe` and `TakeSnapshot` in
+A member replies to every request. Commands and reads are accepted by any member. Other requests
+that only the leader can carry out are rejected by the others, with the leader's name. The code that
+replies is in `member/request_handler.py`, and for `Describe` and `TakeSnapshot` in
 `member/member.py`.
 
 Clients and members of several releases work together. All classes here may get new fields with
-defaults: the codec drops fields that the receiver does not have. A member refuses a request of a
+defaults: the codec drops fields that the receiver does not have. A member rejects a request of a
 class that it does not know with a `CodecError`, before anything has happened, so a client can then
 use an older request.
 """
@@ -25,7 +25,7 @@ from holon_actors.distributed.consensus.apply.outcomes import Refusal
 
 @message(name="holon.raft.Answers")
 class Answers:
-    """The answer to a request. `outcomes` has an outcome (see `outcomes.py`) for each command or
+    """The reply to a request. `outcomes` has an outcome (see `outcomes.py`) for each command or
     read, in order; `leader` is the leader's name, or "" if the member does not know it; `members`
     are the addresses of the voters; `group_id` is the id of the group, or 0 if it is not known yet.
     """
@@ -43,7 +43,7 @@ class OpenSession(Request[Answers]):
 
 @message(name="holon.raft.CloseSession")
 class CloseSession:
-    """Closes a session. There is no answer."""
+    """Closes a session. There is no reply."""
 
     session: int
 
@@ -71,7 +71,7 @@ class Reads(Request[Answers]):
 
 @message(name="holon.raft.WaitingRead")
 class WaitingRead(Request[Answers]):
-    """Reads that are answered together once the state has an answer to each. They are refused after
+    """Reads that are served together once the state has a result for each. They are rejected after
     `wait_s` seconds, as "not-yet", or earlier if the leader changes. `Withdraw` refers to them by
     `number`.
     """
@@ -83,7 +83,7 @@ class WaitingRead(Request[Answers]):
 
 @message(name="holon.raft.Withdraw")
 class Withdraw:
-    """Ends a `WaitingRead` whose client no longer waits. There is no answer."""
+    """Ends a `WaitingRead` whose client no longer waits. There is no reply."""
 
     number: int
 
@@ -141,7 +141,7 @@ class LogLine:
 
 
 def whole_refusal(answers: Answers) -> Refusal | None:
-    """Return the refusal if all outcomes are the same refusal, else None."""
+    """Return the rejection if all outcomes are the same rejection, else None."""
     outcomes = answers.outcomes
     first = outcomes[0] if outcomes else None
     if type(first) is Refusal and all(outcome == first for outcome in outcomes):
@@ -156,7 +156,7 @@ _WAIT_MAX_S = 3_600.0
 
 def objection_to(request: Any) -> str | None:
     """Return what is wrong with the fields of a request, or None if they are valid. A request whose
-    class is not listed here is refused. Members check incoming requests, clients their own.
+    class is not listed here is rejected. Members check incoming requests, clients their own.
     """
     match request:  # the declared types of fields are not checked before
         case Submit(session, below, left_out, body, group_id):

@@ -25,7 +25,7 @@ from holon_actors.distributed.consensus.machines.key_value.leases import Leases
 NAME_MAX = 4_096  # the most characters in the name of a key or lock
 TTL_MAX_S = 10 * 366 * 86_400.0
 NUMBER_BELOW = 1 << 63
-LIMIT_MAX = 10_000  # the most items or events in an answer, which is built in one go
+LIMIT_MAX = 10_000  # the most items or events in a result, which is built in one go
 
 
 # Checks the fields of commands and queries before they are applied. Pure.
@@ -53,7 +53,7 @@ def checked_key(command: Any, key: Any, field: str = "key") -> str:
 
 
 def checked_text(command: Any, text: Any, field: str) -> str:
-    """Return a text that may be empty: a prefix, or the key after which to continue."""
+    """Return a string that may be empty: a prefix, or the key after which to continue."""
     if type(text) is not str:
         raise _refuse(command, f"{field} is text, not {type(text).__name__}")
     if len(text) > NAME_MAX:
@@ -64,7 +64,7 @@ def checked_text(command: Any, text: Any, field: str) -> str:
 def checked_count(
     command: Any, number: Any, field: str, least: int = 0, most: int = NUMBER_BELOW - 1
 ) -> int:
-    """Return a whole number: a lease, a revision or a limit."""
+    """Return an integer: a lease, a revision or a limit."""
     if type(number) is not int or not least <= number <= most:
         span = f"from {least} on" if most == NUMBER_BELOW - 1 else f"from {least} to {most}"
         raise _refuse(command, f"{field} is a whole number {span}, not {_shown(number)}")

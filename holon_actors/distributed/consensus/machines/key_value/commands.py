@@ -1,6 +1,6 @@
 """The commands that change the store. Each command is applied completely or not at all.
 
-A key is a text that is not empty. A value is anything the codec can encode except None, which
+A key is a string that is not empty. A value is anything the codec can encode except None, which
 stands for a missing key. `lease` 0 means no lease; a key with a lease is deleted when the lease
 ends.
 """
@@ -15,7 +15,7 @@ from holon_actors.actors import message
 
 @message(name="holon.kv.Put")
 class Put:
-    """Set a key, and replace its lease. The answer is the store's revision after the change (int).
+    """Set a key, and replace its lease. The result is the store's revision after the change (int).
 
     Raises `LeaseNotFound`.
     """
@@ -27,14 +27,14 @@ class Put:
 
 @message(name="holon.kv.Delete")
 class Delete:
-    """Delete a key. The answer is True if the key existed."""
+    """Delete a key. The result is True if the key existed."""
 
     key: str
 
 
 @message(name="holon.kv.DeletePrefix")
 class DeletePrefix:
-    """Delete all keys that begin with `prefix`. The answer is the number of deleted keys."""
+    """Delete all keys that start with `prefix`. The result is the number of deleted keys."""
 
     prefix: str
 
@@ -42,7 +42,7 @@ class DeletePrefix:
 @message(name="holon.kv.CompareAndSet")
 class CompareAndSet:
     """Set a key if its value is `expected`, or if the key is missing and `expected` is None. A
-    `value` of None deletes the key. The answer is True if the condition held. Raises
+    `value` of None deletes the key. The result is True if the condition held. Raises
     `LeaseNotFound`.
 
     Values are equal if they have the same types and content, with the keys of dictionaries in the
@@ -77,7 +77,7 @@ class CompareRevision:
 class Transaction:
     """Apply `then` if all conditions in `compare` hold, else `otherwise`.
 
-    The answer is a `Transacted`. All changes get the same revision. A key may occur only once in a
+    The result is a `Transacted`. All changes get the same revision. A key may occur only once in a
     list. Raises `LeaseNotFound`.
     """
 
@@ -88,7 +88,7 @@ class Transaction:
 
 @message(name="holon.kv.Transacted")
 class Transacted:
-    """The answer to a transaction. `done`: all conditions held. `revision` is the store's after the
+    """The result of a transaction. `done`: all conditions held. `revision` is the store's after the
     transaction.
     """
 
@@ -98,14 +98,14 @@ class Transacted:
 
 @message(name="holon.kv.GrantLease")
 class GrantLease:
-    """Create a lease that lasts for at least `ttl` seconds. The answer is its number."""
+    """Create a lease that lasts for at least `ttl` seconds. The result is its number."""
 
     ttl: float
 
 
 @message(name="holon.kv.KeepLease")
 class KeepLease:
-    """Extend a lease by its full `ttl` from now on. The answer is the `ttl`. Raises
+    """Extend a lease by its full `ttl` from now on. The result is the `ttl`. Raises
     `LeaseNotFound`.
     """
 
@@ -114,7 +114,7 @@ class KeepLease:
 
 @message(name="holon.kv.RevokeLease")
 class RevokeLease:
-    """End a lease. Its keys are deleted, and its locks go to the next leases in line. The answer is
+    """End a lease. Its keys are deleted, and its locks go to the next leases in line. The result is
     True if the lease existed.
     """
 
@@ -126,7 +126,7 @@ class AcquireLock:
     """Acquire a lock for a lease, or join the line for the lock. To repeat the command changes
     nothing.
 
-    The answer is the fencing token, or 0 while the lease waits in line. A lock's token is larger
+    The result is the fencing token, or 0 while the lease waits in line. A lock's token is larger
     than all earlier tokens. Raises `LeaseNotFound`.
     """
 
@@ -136,8 +136,8 @@ class AcquireLock:
 
 @message(name="holon.kv.ReleaseLock")
 class ReleaseLock:
-    """Release a lock, or leave the line for it. The answer is True if the lease had the lock or a
-    place in line.
+    """Release a lock, or leave the line for it. The result is True if the lease had the lock or a
+    position in line.
     """
 
     name: str

@@ -37,11 +37,11 @@ class Store(Protocol):
     """The methods of the key-value store that a held lease uses."""
 
     async def propose(self, command: Any) -> Any:
-        """Send a command and return its answer."""
+        """Send a command and return its result."""
         ...
 
     async def read(self, request: Any) -> Any:
-        """Send a query and return its answer."""
+        """Send a query and return its result."""
         ...
 
 
@@ -259,5 +259,5 @@ class HeldLock:
             ticket = GetTicket(self._name, int(self._lease), wait=True)
             token: int | None = await self._store.read(ticket)
         except (NoLeader, NotYet):
-            return 0  # the place in line remains, even while there is no leader
+            return 0  # the position in line remains, even while there is no leader
         return token

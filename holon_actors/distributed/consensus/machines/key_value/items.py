@@ -42,7 +42,7 @@ class KeyIndex:
         self._settle_sometimes()
 
     def matching(self, prefix: str, after: str) -> Iterator[str]:
-        """Iterate in order over the keys that begin with `prefix` and come after `after`."""
+        """Iterate in order over the keys that start with `prefix` and come after `after`."""
         self._merge()
         keys = self._sorted
         place = (
@@ -110,7 +110,7 @@ class Items:
         return self._stored.get(key)
 
     def matching(self, prefix: str, after: str = "") -> Iterator[str]:
-        """Iterate in order over the keys that begin with `prefix` and come after `after`."""
+        """Iterate in order over the keys that start with `prefix` and come after `after`."""
         return self._index.matching(prefix, after)
 
     def put(self, key: str, value: bytes, revision: int, lease: int) -> StoredValue | None:

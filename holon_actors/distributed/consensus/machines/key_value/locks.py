@@ -61,7 +61,7 @@ class Locks:
 
     def release(self, name: str, lease: int) -> bool:
         """Pass a lock on to the next lease in line, or leave the line. Returns False if the lease
-        had neither the lock nor a place in line.
+        had neither the lock nor a position in line.
         """
         lock = self._locks.get(name)
         if lock is None or self.ticket(name, lease) is None:

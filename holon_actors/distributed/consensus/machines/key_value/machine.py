@@ -58,7 +58,7 @@ class KeyValue(StateMachine):
 
     def __init__(self, *, history_max: int = 10_000, history_bytes_max: int = 64 << 20) -> None:
         """`history_max` is the number of changes kept for watches, `history_bytes_max` the most
-        bytes of their keys and values. Higher limits take more memory, and more room in snapshots.
+        bytes of their keys and values. Higher limits take more memory, and more space in snapshots.
         Raises `ConfigError`.
         """
         if history_max < 1 or history_bytes_max < 1:

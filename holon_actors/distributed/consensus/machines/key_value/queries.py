@@ -1,4 +1,4 @@
-"""The queries of the store and their answers."""
+"""The queries of the store and their results."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from holon_actors.actors import message
 
 @message(name="holon.kv.Get")
 class Get:
-    """Read a key. The answer is an `Item`, or None."""
+    """Read a key. The result is an `Item`, or None."""
 
     key: str
 
@@ -29,7 +29,7 @@ class Item:
 
 @message(name="holon.kv.Range")
 class Range:
-    """Read the keys that begin with `prefix` and come after the key `after`, in order. The answer
+    """Read the keys that start with `prefix` and come after the key `after`, in order. The result
     is a `Page` of at most `limit` items (up to 10,000), or fewer if values are large.
     """
 
@@ -52,13 +52,13 @@ class Page:
 @message(name="holon.kv.GetRevision")
 class GetRevision:
     """Read the store's revision, which counts the changes of keys; changes made together count
-    once. The answer is an int.
+    once. The result is an int.
     """
 
 
 @message(name="holon.kv.GetLease")
 class GetLease:
-    """Read a lease. The answer is a `LeaseInfo`, or None."""
+    """Read a lease. The result is a `LeaseInfo`, or None."""
 
     lease: int
 
@@ -78,7 +78,7 @@ class LeaseInfo:
 
 @message(name="holon.kv.GetLock")
 class GetLock:
-    """Read a lock. The answer is a `LockInfo`, or None if the lock is free."""
+    """Read a lock. The result is a `LockInfo`, or None if the lock is free."""
 
     name: str
 
@@ -97,7 +97,7 @@ class LockInfo:
 
 @message(name="holon.kv.GetTicket")
 class GetTicket:
-    """Read the state of a lease at a lock. The answer is the fencing token if the lease holds the
+    """Read the state of a lease at a lock. The result is the fencing token if the lease holds the
     lock, 0 if it is in line, else None. With `wait` the read waits for as long as the lease is in
     line.
     """
@@ -109,7 +109,7 @@ class GetTicket:
 
 @message(name="holon.kv.GetEvents")
 class GetEvents:
-    """Read the changes after a revision, of keys that begin with `prefix`. The answer is an
+    """Read the changes after a revision, of keys that start with `prefix`. The result is an
     `EventPage`.
 
     The page has about `limit` changes (up to 10,000), or fewer if values are large. Changes with

@@ -1,4 +1,4 @@
-"""Answers queries, or raises `NotYet`. Pure; changes nothing."""
+"""Evaluates queries, or raises `NotYet`. Pure; changes nothing."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ _OTHERS_MAX = 100
 
 
 def answer(state: KeyValueState, request: Any) -> Any:
-    """Return the answer to a query. Raises `InvalidCommand`, and `NotYet` if the query
+    """Return the result of a query. Raises `InvalidCommand`, and `NotYet` if the query
     has to wait.
     """
     reader = _READERS.get(type(request))
