@@ -58,14 +58,14 @@ class RaftStore:
             revision = 0
             if record not in items:
                 continue  # it was free again
-            known, state, answer = items[record].value
+            known, state, result = items[record].value
             if state == "running" and held not in items:
                 if again and known == fingerprint:
                     revision = items[record].revision
                     continue
                 state = "lost"
             await self._store.propose(RevokeLease(lease))
-            return Record(known, state, answer)
+            return Record(known, state, result)
 
     async def renew(self, key: str, hold: float) -> None:
         """See `IdempotencyStore`. `hold` is that of `begin`, or 0 to release the key."""
@@ -74,13 +74,13 @@ class RaftStore:
         else:
             await self._release(key)
 
-    async def finish(self, key: str, answer: bytes, keep: float) -> None:
+    async def finish(self, key: str, result: bytes, keep: float) -> None:
         """See `IdempotencyStore`. Does nothing if another server has taken the key."""
         record, _ = self._names(key)
         hold = self._holds.get(key)
         if hold is not None:
             lease = await self._store.propose(GrantLease(keep))
-            done = Put(record, [hold.fingerprint, "done", answer], lease)
+            done = Put(record, [hold.fingerprint, "done", result], lease)
             await self._store.transaction([CompareRevision(record, hold.revision)], [done])
         await self._release(key)
 
@@ -99,5 +99,5 @@ class RaftStore:
 
     def _names(self, key: str) -> tuple[str, str]:
         """Return the names of the record, and of the entry that has the lease."""
-        folder = f"{self._prefix}{quote(key, safe='')}/"
-        return f"{folder}record", f"{folder}held"
+        base = f"{self._prefix}{quote(key, safe='')}/"
+        return f"{base}record", f"{base}held"

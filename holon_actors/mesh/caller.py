@@ -57,7 +57,7 @@ from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_number
 
 KEY_PAUSE_S = 0.5  # between two polls for the result of a call that runs elsewhere
-PATIENCE_S = 5.0  # longer: a dead service is reported later; must exceed a link's time to come back
+NODE_WAIT_S = 5.0  # more delays the error for a dead service; must exceed a link's reconnect time
 
 
 @dataclass(slots=True)
@@ -169,7 +169,7 @@ class Caller:
         """The clock. Reading `system.loop` costs as much as the clock itself."""
         return self.system.loop.time
 
-    def begin(
+    def start(
         self,
         service: str,
         data: Any,
@@ -183,7 +183,7 @@ class Caller:
         """
         self.check_running()
         if type(service) is not str or not (version is hash_key is key is None):
-            _check_texts(service=service, version=version, hash_key=hash_key, idempotency_key=key)
+            _check_strings(service=service, version=version, hash_key=hash_key, idempotency_key=key)
         now = self._time()
         found = self._find(service, version, now)
         found.check_input(data)
@@ -192,9 +192,9 @@ class Caller:
         deadline, once = now + limit_s, found.at_most_once
         if found.durable and key is None:  # a job outlives its node: a retry has to attach to it
             key = self._new_key()
-        calling = CallState(service, found, data, version, key, hash_key, deadline, once)
-        calling.limit_s = limit_s
-        return calling
+        state = CallState(service, found, data, version, key, hash_key, deadline, once)
+        state.limit_s = limit_s
+        return state
 
     def _new_key(self) -> str:
         """Return an idempotency key. A system's `rng` may have the same seed after a restart."""
@@ -202,29 +202,29 @@ class Caller:
             return f"{self.system.rng.getrandbits(64):x}-{next(self._numbers)}"
         return uuid4().hex
 
-    async def begin_patiently(
-        self, begin: Callable[[float | None], CallState], timeout: float | None
+    async def start_with_retries(
+        self, start: Callable[[float | None], CallState], timeout: float | None
     ) -> CallState:
-        """Return `begin(timeout)`. If no node can take the call, wait for one that is about to
+        """Return `start(timeout)`. If no node can take the call, wait for one that is about to
         start, or is busy.
         """
         try:
-            return begin(timeout)
+            return start(timeout)
         except _NO_NODE as error:
-            began = now = self._time()
+            started_at = now = self._time()
             is_unknown = isinstance(error, ServiceNotFound)
-            if is_unknown and self.table.missing_s(error.service, now) >= PATIENCE_S:
+            if is_unknown and self.table.missing_s(error.service, now) >= NODE_WAIT_S:
                 raise
         left_s = self._seconds(timeout, now)
-        until = began + _patience_s(left_s)
+        until = started_at + _node_wait_s(left_s)
         while True:
             await asyncio.sleep(min(self._pause_s(), max(0.0, until - now)))
             now = self._time()
             try:
-                return begin(began + left_s - now)
+                return start(started_at + left_s - now)
             except _NO_NODE:
                 if BUSY in self.table.out_of_reach.values():
-                    until = min(now + PATIENCE_S, began + _PATIENT_SHARE * left_s)
+                    until = min(now + NODE_WAIT_S, started_at + _NODE_WAIT_SHARE * left_s)
                 if now >= until:
                     raise
 
@@ -241,47 +241,47 @@ class Caller:
         if asyncio.get_running_loop() is not self.system.loop:
             raise WrongThread("router", "the router runs on a different event loop")
 
-    async def run(self, calling: CallState) -> Any:
+    async def run(self, state: CallState) -> Any:
         """Return the result of the flow, or raise its error."""
         try:
             while True:
                 try:
-                    pick = self.pick(calling)
+                    pick = self.pick(state)
                 except _NO_NODE:
-                    pick = await self.pick_patiently(calling)
+                    pick = await self.pick_with_retries(state)
                 try:
-                    answered, end = await self._attempt(pick, calling)
+                    reply, end = await self._attempt(pick, state)
                     if end.kind == "answered":
-                        assert answered is not None
-                        if end.reason == Code.KEY_IN_USE and await self._wait_for_key(calling, end):
+                        assert reply is not None
+                        if end.reason == Code.KEY_IN_USE and await self._wait_for_key(state, end):
                             continue
-                        return result_of(answered)
+                        return result_of(reply)
                 except (FlowInputError, CodecError) as error:
-                    calling.check_other_versions(error)
+                    state.check_other_versions(error)
                     continue
-                if calling.pinned_key and _is_full(answered):
-                    await self._wait_for_room(calling, pick, end)
+                if state.pinned_key and _is_full(reply):
+                    await self._wait_for_capacity(state, pick, end)
                 else:
-                    await self.check_retry(calling, pick, end)
+                    await self.check_retry(state, pick, end)
         except Exception as error:
-            calling.correct(error)
+            state.correct(error)
             raise
 
-    async def _wait_for_room(self, calling: CallState, pick: Pick, end: AttemptResult) -> None:
+    async def _wait_for_capacity(self, state: CallState, pick: Pick, end: AttemptResult) -> None:
         """Wait for the overloaded node of an idempotency key, or raise `ServiceOverloaded`. On
         another node, the call would be unknown to duplicates from other routers.
         """
-        calling.urls.append(pick.endpoint.address)
-        again = len(calling.found.offers) > 1 and not end.is_final and self.may_repeat(calling)
-        if not (again and await self._wait_for_key(calling, end)):
-            self._give_up(calling, end)
+        state.urls.append(pick.endpoint.address)
+        again = len(state.found.offers) > 1 and not end.is_final and self.may_repeat(state)
+        if not (again and await self._wait_for_key(state, end)):
+            self._give_up(state, end)
 
-    async def _wait_for_key(self, calling: CallState, end: AttemptResult) -> bool:
+    async def _wait_for_key(self, state: CallState, end: AttemptResult) -> bool:
         """Wait until the result of a call with the same key may be there. Returns False if that is
         too late.
         """
         pause_s = end.retry_after or KEY_PAUSE_S
-        if self._time() + pause_s >= calling.deadline:
+        if self._time() + pause_s >= state.deadline:
             return False
         await asyncio.sleep(pause_s)
         return True
@@ -301,70 +301,70 @@ class Caller:
             raise missing_service(self.table, name, version)
         return found
 
-    def pick(self, calling: CallState) -> Pick:
+    def pick(self, state: CallState) -> Pick:
         """Choose a node for the next attempt."""
         if self.actor is None:
             self.check_running()  # it has ended meanwhile
         now = self._time()
-        found = calling.found
+        found = state.found
         if not found.is_offered:  # all nodes have left since the call started; others may have come
-            found = calling.found = self._find(calling.service, calling.version, now)
-            calling.at_most_once |= found.at_most_once
-        if calling.at_most_once:
+            found = state.found = self._find(state.service, state.version, now)
+            state.at_most_once |= found.at_most_once
+        if state.at_most_once:
             self._check_health(found, now)
         best: dict[str, Offer] = {}
-        unfit: Sequence[str] = ()
-        if len(found.inputs) > 1 or calling.rejected or calling.urls:
-            best = found.best_offers(calling.data, calling.rejected)
-            owner = calling.key and found.balancer.pinned_to(calling.key)
-            if owner and owner not in best and not calling.rejected:  # it may have run the call
-                best |= found.best_offers(calling.data, [*found.offers.keys() - {owner}])
-            unfit = [instance for instance in found.offers if instance not in best]
-        pick = calling.pick(now, [*calling.tried, *unfit])
+        skip: Sequence[str] = ()
+        if len(found.inputs) > 1 or state.rejected or state.urls:
+            best = found.best_offers(state.data, state.rejected)
+            owner = state.key and found.balancer.pinned_to(state.key)
+            if owner and owner not in best and not state.rejected:  # it may have run the call
+                best |= found.best_offers(state.data, [*found.offers.keys() - {owner}])
+            skip = [instance for instance in found.offers if instance not in best]
+        pick = state.pick(now, [*state.tried, *skip])
         assert pick is not None
         instance = pick.endpoint.instance
-        if instance in unfit or (self._is_busy(instance) and not calling.pinned_key):
-            pick = self._instead_of(pick, calling, unfit, now)
-        instance = calling.sent_to = pick.endpoint.instance
-        calling.offer = best.get(instance) or found.offers[instance][-1][0]
+        if instance in skip or (self._is_busy(instance) and not state.pinned_key):
+            pick = self._instead_of(pick, state, skip, now)
+        instance = state.sent_to = pick.endpoint.instance
+        state.offer = best.get(instance) or found.offers[instance][-1][0]
         return pick
 
     def _is_busy(self, instance: str) -> bool:
         node = self.table.nodes.get(instance)
         return node is not None and node.ref is not None and self.system.is_busy(node.ref)
 
-    def _instead_of(self, pick: Pick, calling: CallState, unfit: Sequence[str], now: float) -> Pick:
+    def _instead_of(self, pick: Pick, state: CallState, skip: Sequence[str], now: float) -> Pick:
         """Replace the pick of a node that is busy, or does not take the input. If there is no
         other, a busy node gets the call.
         """
-        found = calling.found
-        avoided = {*calling.tried, *unfit, *filter(self._is_busy, found.offers)}
-        other = found.balancer.pick_except(now, calling.hash_key, avoided)
-        if other is None and pick.endpoint.instance not in unfit:
+        found = state.found
+        avoided = {*state.tried, *skip, *filter(self._is_busy, found.offers)}
+        other = found.balancer.pick_except(now, state.hash_key, avoided)
+        if other is None and pick.endpoint.instance not in skip:
             return pick
         found.balancer.report(pick, HealthOutcome.IGNORED, now)
-        other = other or found.balancer.pick_except(now, calling.hash_key, {*calling.tried, *unfit})
+        other = other or found.balancer.pick_except(now, state.hash_key, {*state.tried, *skip})
         if other is None:
             reason = "no node whose version takes the input is available"
-            raise NoHealthyEndpoint(calling.service, reason, dict.fromkeys(calling.urls))
+            raise NoHealthyEndpoint(state.service, reason, dict.fromkeys(state.urls))
         return other
 
-    async def pick_patiently(self, calling: CallState) -> Pick:
-        """Return `pick(calling)`. If the last node is ending, wait for one that replaces it."""
+    async def pick_with_retries(self, state: CallState) -> Pick:
+        """Return `pick(state)`. If the last node is ending, wait for one that replaces it."""
         while True:
             try:
-                return self.pick(calling)
+                return self.pick(state)
             except _NO_NODE:
-                if not await self._wait_for_nodes(calling):
+                if not await self._wait_for_nodes(state):
                     raise
 
-    def may_repeat(self, calling: CallState) -> bool:
+    def may_repeat(self, state: CallState) -> bool:
         """True if the retry budget allows one more attempt. False if less time is left than the
         flow's median latency: the reply would probably come too late.
         """
         now = self._time()
-        found = calling.found
-        return calling.deadline - now >= found.half_s and found.retries.take(now)
+        found = state.found
+        return state.deadline - now >= found.half_s and found.retries.take(now)
 
     def _check_health(self, found: Service, now: float) -> None:
         """Check the health of an endpoint whose ejection is over, as no call may probe it."""
@@ -376,27 +376,25 @@ class Caller:
             else:
                 node.link.tell(Check(found.balancer, probe))
 
-    async def _attempt(
-        self, pick: Pick, calling: CallState
-    ) -> tuple[Answered | None, AttemptResult]:
+    async def _attempt(self, pick: Pick, state: CallState) -> tuple[Answered | None, AttemptResult]:
         """Ask one node, and report the outcome to the balancer."""
-        answered, end = None, _GIVEN_UP
+        reply, end = None, _GIVEN_UP
         node = self.table.nodes.get(pick.endpoint.instance)
-        left_s = _left_s(calling, pick.sent_at)
+        left_s = _left_s(state, pick.sent_at)
         try:
             if node is None or not node.connected:
                 end = AttemptResult("not begun", "the link is down", HealthOutcome.UNREACHABLE)
             elif left_s <= 0:
                 end = AttemptResult("timed out", "no time is left", HealthOutcome.IGNORED)
             else:
-                message = self.message(calling, left_s)
-                answered, end = await self.ask(node, message, left_s, self.actor)
+                message = self.message(state, left_s)
+                reply, end = await self.ask(node, message, left_s, self.actor)
         finally:
             now = self._time()
-            calling.found.balancer.report(pick, end.outcome, now, pause_s=end.retry_after or 0.0)
-        if answered is not None:
-            calling.found.count(_CODES.get(answered.code, Code.FAILED), now - pick.sent_at)
-        return answered, end
+            state.found.balancer.report(pick, end.outcome, now, pause_s=end.retry_after or 0.0)
+        if reply is not None:
+            state.found.count(_CODES.get(reply.code, Code.FAILED), now - pick.sent_at)
+        return reply, end
 
     async def ask(
         self, node: KnownNode, message: CallFlow, left_s: float, sender: ActorRef[Any] | None
@@ -411,7 +409,7 @@ class Caller:
             left_s = deadline - self._time()
             message.timeout_s = None if left_s == math.inf else left_s
         try:
-            answered = await ref.ask(message, timeout=left_s, sender=sender)
+            reply = await ref.ask(message, timeout=left_s, sender=sender)
         except asyncio.CancelledError:
             tell_always(ref, CancelCall(message.number), sender)
             raise
@@ -428,84 +426,84 @@ class Caller:
             return None, AttemptResult("lost", str(error), HealthOutcome.UNREACHABLE)
         except CodecError as error:
             raise _unserializable(error, message.flow, node.url) from error
-        return answered, outcome_of(answered.code, answered.retry_after_s)
+        return reply, outcome_of(reply.code, reply.retry_after_s)
 
-    def message(self, calling: CallState, left_s: float, ahead: int = 0) -> CallFlow:
+    def message(self, state: CallState, left_s: float, ahead: int = 0) -> CallFlow:
         """Return the message for a node."""
         trace = current_trace.get()
         context = current_context()
         execution = current_execution.get()
-        calling.sent = CallFlow(
+        state.sent = CallFlow(
             next(self._numbers),
-            calling.found.flow,
-            calling.input,
-            calling.version_for_node(),
+            state.found.flow,
+            state.input,
+            state.version_for_node(),
             None if left_s == math.inf else left_s,
-            calling.key and calling.key_for_node(),
+            state.key and state.key_for_node(),
             "" if trace is None else trace.traceparent,
             "" if trace is None else trace.state,
             dict(context) if context else None,
             ahead,
-            plain=calling.plain,
+            plain=state.plain,
             retried_above=execution is not None and execution.retried_above,
-            json=calling.json,
-            named=calling.named,
-            no_input=calling.data is NO_INPUT,
+            json=state.json,
+            named=state.named,
+            no_input=state.data is NO_INPUT,
             baggage="" if trace is None else trace.baggage,
             caller=current_caller.get(),
         )
-        return calling.sent
+        return state.sent
 
-    async def check_retry(self, calling: CallState, pick: Pick, end: AttemptResult) -> None:
+    async def check_retry(self, state: CallState, pick: Pick, end: AttemptResult) -> None:
         """Return once the call may go to another endpoint, or raise why it has failed."""
-        calling.tried.append(pick.endpoint.instance)
-        calling.urls.append(pick.endpoint.address)
+        state.tried.append(pick.endpoint.instance)
+        state.urls.append(pick.endpoint.address)
         if end.kind == "timed out":
-            urls = dict.fromkeys(calling.urls)
-            raise CallTimeout(calling.service, _NO_RESPONSE, urls)
-        found = calling.found
-        calling.lost += end.kind == "lost"
-        again = may_retry(end, calling.lost, at_most_once=calling.at_most_once)
-        if end.kind == "lost" and not again and calling.at_most_once:
+            urls = dict.fromkeys(state.urls)
+            raise CallTimeout(state.service, _NO_RESPONSE, urls)
+        found = state.found
+        state.lost += end.kind == "lost"
+        again = may_retry(end, state.lost, at_most_once=state.at_most_once)
+        if end.kind == "lost" and not again and state.at_most_once:
             raise OutcomeUnknown(found.flow)
-        if end.kind == "lost" and may_be_used(calling.input):  # by a node of the same system
+        if end.kind == "lost" and may_be_used(state.input):  # by a node of the same system
             error = OutcomeUnknown(found.flow)
             add_note(error, "not retried: the input can be read only once; pass a list")
             raise error
         overloaded = end.reason == Code.OVERLOADED.value
         never_there = end.kind == "not begun" and not overloaded
         # A call that never got there adds no load, so it needs no budget.
-        if not again or not (never_there or self.may_repeat(calling)):
-            self._give_up(calling, end)
-        if found.best_offers(calling.data, calling.rejected).keys() - calling.tried:
+        if not again or not (never_there or self.may_repeat(state)):
+            self._give_up(state, end)
+        if found.best_offers(state.data, state.rejected).keys() - state.tried:
             return
-        if overloaded or not await self._wait_for_nodes(calling):
-            self._give_up(calling, end)
+        if overloaded or not await self._wait_for_nodes(state):
+            self._give_up(state, end)
 
-    async def _wait_for_nodes(self, calling: CallState) -> bool:
+    async def _wait_for_nodes(self, state: CallState) -> bool:
         """Wait until the call can be retried from the start. Returns False if it has waited
         long enough. If all nodes are unreachable at once, this process was most likely cut off or
         blocked for a moment, or the only node is being replaced.
         """
         now = self._time()
-        calling.cut_off_at = calling.cut_off_at or now
-        until = calling.cut_off_at + _patience_s(calling.deadline - calling.cut_off_at)
+        state.cut_off_at = state.cut_off_at or now
+        until = state.cut_off_at + _node_wait_s(state.deadline - state.cut_off_at)
         if now >= until:
             return False
-        calling.tried.clear()
+        state.tried.clear()
         await asyncio.sleep(min(self._pause_s(), until - now))
         return True
 
-    def _give_up(self, calling: CallState, end: AttemptResult) -> NoReturn:
-        urls = dict.fromkeys(calling.urls)
+    def _give_up(self, state: CallState, end: AttemptResult) -> NoReturn:
+        urls = dict.fromkeys(state.urls)
         if end.reason == Code.OVERLOADED.value:
-            raise ServiceOverloaded(calling.service, end.reason, urls, end.retry_after or 1.0)
-        raise NoHealthyEndpoint(calling.service, end.reason, urls)
+            raise ServiceOverloaded(state.service, end.reason, urls, end.retry_after or 1.0)
+        raise NoHealthyEndpoint(state.service, end.reason, urls)
 
 
 _NO_NODE = (NoHealthyEndpoint, ServiceNotFound)
 _SAME_S = 0.001
-_PATIENT_SHARE = 0.9  # of a call's time
+_NODE_WAIT_SHARE = 0.9  # of a call's time
 _NO_RESPONSE = "timed out without a response; the flow may have run"
 # Errors that by themselves mean that the flow has not run.
 _BEFORE_A_RUN = (MeshError, FlowInputError, CodecError, SystemNotRunning)
@@ -527,11 +525,11 @@ async def _wait_for_link(ref: ActorRef[Any], left_s: float) -> AttemptResult | N
     )
 
 
-def _is_full(answered: Answered | None) -> bool:
+def _is_full(reply: Answered | None) -> bool:
     """True if a node is overloaded, and not cut off from a store that other nodes may reach."""
-    if answered is None or answered.code != Code.OVERLOADED.value:
+    if reply is None or reply.code != Code.OVERLOADED.value:
         return False
-    return answered.error is None or not isinstance(rebuild(answered.error), StoreUnavailable)
+    return reply.error is None or not isinstance(rebuild(reply.error), StoreUnavailable)
 
 
 def _unserializable(error: CodecError, flow: str, url: str) -> CodecError:
@@ -543,22 +541,22 @@ def _unserializable(error: CodecError, flow: str, url: str) -> CodecError:
     return named
 
 
-def _patience_s(left_s: float) -> float:
+def _node_wait_s(left_s: float) -> float:
     """Return how long a call waits for a node. It ends before its deadline, as callers above have
     the same one, and should learn the reason.
     """
-    return min(PATIENCE_S, _PATIENT_SHARE * left_s)
+    return min(NODE_WAIT_S, _NODE_WAIT_SHARE * left_s)
 
 
-def _left_s(calling: CallState, now: float) -> float:
+def _left_s(state: CallState, now: float) -> float:
     """Return the seconds until a call's deadline. In its first millisecond that is the whole limit,
     as asks with the same limit share a timer.
     """
-    left_s = calling.deadline - now
-    return calling.limit_s if 0 <= calling.limit_s - left_s < _SAME_S else left_s
+    left_s = state.deadline - now
+    return state.limit_s if 0 <= state.limit_s - left_s < _SAME_S else left_s
 
 
-def _check_texts(**arguments: Any) -> None:
+def _check_strings(**arguments: Any) -> None:
     """Raise `ConfigError` unless each argument is a string, or None if the call can do without."""
     for name, value in arguments.items():
         if not isinstance(value, str) and (value is not None or name == "service"):
@@ -567,10 +565,10 @@ def _check_texts(**arguments: Any) -> None:
         raise ConfigError("idempotency_key='': must be a non-empty string, or None")
 
 
-def result_of(answered: Answered) -> Any:
-    if answered.code == _OK:
-        return answered.value
-    raise of_flow(rebuild(answered.error), answered.code)
+def result_of(reply: Answered) -> Any:
+    if reply.code == _OK:
+        return reply.value
+    raise of_flow(rebuild(reply.error), reply.code)
 
 
 def of_flow(error: BaseException, code: str) -> BaseException:

@@ -190,8 +190,8 @@ class MeshNode(FlowHost):
         try:
             await self.drain()
             if self._actor is not None:
-                notice = Offers(self.name, self.instance, False)
-                await give_last_notice(self._actor.ref, notice)
+                notification = Offers(self.name, self.instance, False)
+                await give_last_notice(self._actor.ref, notification)
         finally:  # also if the caller is cancelled meanwhile
             _running.pop(self, None)
             if self._router is not None:
@@ -242,8 +242,8 @@ class MeshNode(FlowHost):
         """
         loop = self.system.loop
         if asyncio.get_running_loop() is not loop:  # of a flow that runs in a thread
-            calling = self.call(service, data, **options)
-            return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(calling, loop))
+            state = self.call(service, data, **options)
+            return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(state, loop))
         own = service.removeprefix(f"{self.name}/")
         # Routers send nothing to a node that drains, and running flows have to end.
         stays = not self._is_serving and _node_of_flow() is self and own in self._catalog.names
@@ -404,12 +404,12 @@ def _why_no_node() -> str:
 async def pass_on(caller: Caller, call: Call) -> Any:
     """Return the result of a flow without the flow's classes: see `plain_results`."""
 
-    def begin(left: float | None) -> CallState:
+    def start(left: float | None) -> CallState:
         key = call.idempotency_key
-        return caller.begin(call.flow, call.input, left, call.version, None, key)
+        return caller.start(call.flow, call.input, left, call.version, None, key)
 
-    calling = await caller.begin_patiently(begin, call.timeout)
-    calling.plain = True
-    calling.json = call.json
-    calling.named = call.named
-    return await caller.run(calling)
+    state = await caller.start_with_retries(start, call.timeout)
+    state.plain = True
+    state.json = call.json
+    state.named = call.named
+    return await caller.run(state)

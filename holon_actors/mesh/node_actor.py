@@ -158,7 +158,7 @@ class NodeActor(Actor):
         """Take a call, or a subscription."""
         match message:
             case CallFlow():  # first, as there are many
-                return self._begin(message, sender)
+                return self._start(message, sender)
             case Describe(schemas=schemas):
                 return self._describe_with_schemas() if schemas else self._node.describe()
             case CheckHealth():
@@ -209,7 +209,7 @@ class NodeActor(Actor):
             if caller == gone and task not in self._keyed:
                 task.cancel()
 
-    def _begin(self, message: CallFlow, sender: ActorRef[Any] | None) -> Answered | None:
+    def _start(self, message: CallFlow, sender: ActorRef[Any] | None) -> Answered | None:
         """Run a call. Returns the reply if it is there at once, else it follows."""
         if sender is not self._latest and sender is not None:
             self._latest = sender
@@ -218,7 +218,7 @@ class NodeActor(Actor):
                 self.watch(sender)
         is_simple = message.key is None and not (message.ahead or message.route or message.plain)
         if is_simple and (sender is None or has_room(sender)):
-            return self._begin_simple(message, sender)
+            return self._start_simple(message, sender)
         key = self._key(message, sender)
         task = self.system.loop.create_task(self._run(message, sender, self.defer_reply()))
         self._keep(key, task)
@@ -249,7 +249,7 @@ class NodeActor(Actor):
             return None, next(self._unnamed)
         return key
 
-    def _begin_simple(self, message: CallFlow, sender: ActorRef[Any] | None) -> Answered | None:
+    def _start_simple(self, message: CallFlow, sender: ActorRef[Any] | None) -> Answered | None:
         """Run a call without a task, as most calls need none."""
         reply: DeferredReply | None = None
         at_once: Answered | None = None
@@ -258,10 +258,10 @@ class NodeActor(Actor):
         def end(answer: Answer) -> None:
             nonlocal at_once
             if reply is None:
-                at_once = _answered(answer)
+                at_once = _reply_of(answer)
             else:
                 self._calls.pop(key, None)
-                _reply(reply, _answered(answer))
+                _reply(reply, _reply_of(answer))
                 if not self._calls:  # no other reply could share its packet
                     self.system._hurry()
 
@@ -271,7 +271,7 @@ class NodeActor(Actor):
             execution = self._server.begin(call, end)
         except Exception as error:  # noqa: BLE001  # a malformed message: the caller has to know
             self._server.count_error(None, Code.FAILED)
-            return _answered(Answer(Code.FAILED, error=error))
+            return _reply_of(Answer(Code.FAILED, error=error))
         finally:
             current_node.reset(token)
         if execution is not None:
@@ -289,7 +289,7 @@ class NodeActor(Actor):
             if message.ahead > 0 and sender is not None:
                 stream = StreamSender(message, sender, self.ref)
                 self._streams[sender, message.number] = stream
-            answer = await self._answer(message, sender, stream)
+            answer = await self._reply_to(message, sender, stream)
         except asyncio.CancelledError:
             _reply(reply, Answered(Code.CANCELLED.value))
             return
@@ -298,14 +298,14 @@ class NodeActor(Actor):
             answer = Answer(Code.FAILED, error=error)
         finally:
             self._streams.pop((sender, message.number), None)
-        answered = _answered(answer)
+        answered = _reply_of(answer)
         if stream is not None:
             # The reader learns how many items there were, as some may still be on their way.
             answered = replace(answered, value=stream.count)
             stream.finish()
         _reply(reply, answered)
 
-    async def _answer(
+    async def _reply_to(
         self, message: CallFlow, sender: ActorRef[Any] | None, stream: StreamSender | None
     ) -> Answer:
         """Run a call once its caller's link has space: else results would pile up here for a caller
@@ -353,7 +353,7 @@ def _reply(reply: DeferredReply, answered: Answered) -> None:
         return  # the actor has stopped, and the caller has got `ActorStopped`
 
 
-def _answered(answer: Answer) -> Answered:
+def _reply_of(answer: Answer) -> Answered:
     if answer.code is Code.OK:
         return Answered(_OK, answer.value)
     error = None if answer.error is None else describe(answer.error)

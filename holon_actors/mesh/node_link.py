@@ -225,7 +225,7 @@ class NodeLink(Actor):
         self._listener = listener
         self.node = node
         self._failures = 0
-        self._refusal = ""
+        self._rejection = ""
         self._asking: Timer | None = None  # a node that was rejected
         self._absent = False  # the system is there, and has no node
         self._subscribing: Timer | None = None
@@ -304,12 +304,12 @@ class NodeLink(Actor):
 
     def _on_offers(self, offers: Offers) -> None:
         self._table.out_of_reach.pop(self.node.url, None)
-        refusal = self._table.apply(self.node, offers, self._now)
-        if refusal is not None:
-            self._table.out_of_reach[self.node.url] = refusal
-            if refusal != self._refusal:
-                _logger.warning("the node at %s is not used: %s", self.node.url, refusal)
-            self._refusal = refusal
+        rejection = self._table.apply(self.node, offers, self._now)
+        if rejection is not None:
+            self._table.out_of_reach[self.node.url] = rejection
+            if rejection != self._rejection:
+                _logger.warning("the node at %s is not used: %s", self.node.url, rejection)
+            self._rejection = rejection
             if self._asking is not None:
                 self._asking.cancel()
             self._asking = self.schedule(RETRY_MAX_S, _Connect())  # the other one may have left

@@ -151,15 +151,15 @@ class Router(SystemUser, Startable):
         caller = self._caller
         timeout = None if timeout is None else to_seconds("timeout", timeout)
 
-        def begin(left: float | None) -> CallState:
-            return caller.begin(service, data, left, version, hash_key, idempotency_key)
+        def start(left: float | None) -> CallState:
+            return caller.start(service, data, left, version, hash_key, idempotency_key)
 
         try:
-            calling = begin(timeout)
+            state = start(timeout)
         except (NoHealthyEndpoint, ServiceNotFound):
-            calling = await caller.begin_patiently(begin, timeout)
+            state = await caller.start_with_retries(start, timeout)
         with hop(f"call {service}"):
-            return await caller.run(calling)
+            return await caller.run(state)
 
     async def hedge(self, service: str, data: Any = NO_INPUT, **options: Any) -> Any:
         """Like `call`, but also calls a second node if the first takes longer than usual. The first
@@ -169,7 +169,7 @@ class Router(SystemUser, Startable):
         Raises `ConfigError` for flows that are not idempotent. If only another version is not, it
         calls one node, unless you pass `version`.
         """
-        return await hedged(self._caller, await self._begin(service, data, **options))
+        return await hedged(self._caller, await self._start(service, data, **options))
 
     def stream(
         self, service: str, data: Any = NO_INPUT, **options: Any
@@ -181,9 +181,9 @@ class Router(SystemUser, Startable):
         with contextlib.aclosing(router.stream(...)) as items`. A slow reader applies backpressure
         to the flow. Raises the same errors as `call`.
         """
-        return stream(self._caller, partial(self._begin, service, data, **options))
+        return stream(self._caller, partial(self._start, service, data, **options))
 
-    async def _begin(
+    async def _start(
         self,
         service: str,
         data: Any,
@@ -198,35 +198,35 @@ class Router(SystemUser, Startable):
         caller = self._caller
         timeout = None if timeout is None else to_seconds("timeout", timeout)
 
-        def begin(left: float | None) -> CallState:
-            return caller.begin(service, data, left, version, hash_key)
+        def start(left: float | None) -> CallState:
+            return caller.start(service, data, left, version, hash_key)
 
-        calling = await caller.begin_patiently(begin, timeout)
-        calling.plain, calling.json, calling.named = plain, json, named
-        return calling
+        state = await caller.start_with_retries(start, timeout)
+        state.plain, state.json, state.named = plain, json, named
+        return state
 
     def describe(self) -> list[dict[str, Any]]:
         """Return the services that nodes offer, with the state of their endpoints, as JSON."""
         return described(self._table, self.system.loop.time())
 
 
-async def hedged(caller: Caller, calling: CallState) -> Any:
+async def hedged(caller: Caller, state: CallState) -> Any:
     """Return the first result. Raises `ConfigError` for a flow that must run once only."""
-    found = calling.found
+    found = state.found
     if found.at_most_once:
-        if any(offer.at_most_once for offer in found.best_offers(calling.data).values()):
-            raise ConfigError(f"hedge({calling.service!r}): the flow is not idempotent")
-        return await caller.run(calling)  # a node may still choose a version that is not
+        if any(offer.at_most_once for offer in found.best_offers(state.data).values()):
+            raise ConfigError(f"hedge({state.service!r}): the flow is not idempotent")
+        return await caller.run(state)  # a node may still choose a version that is not
     loop = caller.system.loop
-    first = loop.create_task(caller.run(calling))
+    first = loop.create_task(caller.run(state))
     tasks = [first]
     failure: BaseException | None = None
     try:
         await asyncio.wait(tasks, timeout=found.most_s)
-        nodes = () if first.done() else found.best_offers(calling.data, calling.rejected)
-        if len(nodes) > 1 and not may_be_used(calling.input) and caller.may_repeat(calling):
-            tried = [*calling.tried, calling.sent_to]
-            tasks.append(loop.create_task(caller.run(replace(calling, tried=tried, urls=[]))))
+        nodes = () if first.done() else found.best_offers(state.data, state.rejected)
+        if len(nodes) > 1 and not may_be_used(state.input) and caller.may_repeat(state):
+            tried = [*state.tried, state.sent_to]
+            tasks.append(loop.create_task(caller.run(replace(state, tried=tried, urls=[]))))
         while True:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             for task in done:

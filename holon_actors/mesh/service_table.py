@@ -84,13 +84,13 @@ class LatencyQuantile:
     def observe(self, latency_s: float) -> None:
         """Record the latency of a call that has ended."""
         if self._first is not None:
-            self._begin(self._first, latency_s)
+            self._start(self._first, latency_s)
         elif latency_s > self._value_s:
             self._value_s *= self._up
         elif self._value_s > _LEAST_S:
             self._value_s *= self._down
 
-    def _begin(self, first: list[float], latency_s: float) -> None:
+    def _start(self, first: list[float], latency_s: float) -> None:
         first.append(latency_s)
         if len(first) == _SAMPLE:
             self._value_s = max(_LEAST_S, sorted(first)[int(self._share * _SAMPLE)])

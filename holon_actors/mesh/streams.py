@@ -77,25 +77,25 @@ class _Reader(Actor):
 class _Attempt:
     """A stream from one node."""
 
-    def __init__(self, caller: Caller, calling: CallState, pick: Pick) -> None:
+    def __init__(self, caller: Caller, state: CallState, pick: Pick) -> None:
         self._caller = caller
-        self._calling = calling
+        self._state = state
         self._pick = pick
         self._inbox = _Inbox()
         self.read = 0
         self._confirmed = 0
         self.end = AttemptResult("timed out", "given up", HealthOutcome.CANCELLED)
-        self.answered: Answered | None = None
+        self.reply: Answered | None = None
 
     async def items(self) -> AsyncGenerator[Any, None]:
-        """Yield the items. Afterwards `end` and `answered` show how the stream has ended."""
+        """Yield the items. Afterwards `end` and `reply` show how the stream has ended."""
         caller, loop, inbox = self._caller, self._caller.system.loop, self._inbox
         node = caller.table.nodes.get(self._pick.endpoint.instance)
         if node is None or not node.connected:
             self.end = AttemptResult("not begun", "the link is down", HealthOutcome.UNREACHABLE)
             return
-        left_s = self._calling.deadline - loop.time()
-        message = caller.message(self._calling, left_s, _AHEAD)
+        left_s = self._state.deadline - loop.time()
+        message = caller.message(self._state, left_s, _AHEAD)
         message.ahead_bytes = _AHEAD_BYTES
         reader = Component(
             caller.system, _Reader, inbox, strategy=NEVER_RESTART, on_end=inbox.close
@@ -116,7 +116,7 @@ class _Attempt:
                     )
                     return
                 elif inbox.has_gap:
-                    text = f"service {self._calling.service!r}, at {node.url}: item {self.read}"
+                    text = f"service {self._state.service!r}, at {node.url}: item {self.read}"
                     raise CodecError(
                         f"{text} cannot be serialized, or a node of an older release dropped it; "
                         "see the logs of the router and the node for the cause"
@@ -144,12 +144,12 @@ class _Attempt:
 
     def _is_complete(self, asking: asyncio.Task[tuple[Answered | None, AttemptResult]]) -> bool:
         """True if all items have arrived: the reply may come before the last ones."""
-        self.answered, self.end = asking.result()
-        return self.answered is None or self.read >= (self.answered.value or 0)
+        self.reply, self.end = asking.result()
+        return self.reply is None or self.read >= (self.reply.value or 0)
 
     async def _wait_for_late_items(self) -> bool:
         """Wait for news after the reply. Returns False if the stream times out first."""
-        deadline = self._calling.deadline
+        deadline = self._state.deadline
         self._inbox.changed.clear()
         try:
             async with asyncio.timeout_at(None if deadline == math.inf else deadline):
@@ -166,11 +166,11 @@ async def stream(
     caller: Caller, begin: Callable[[], Awaitable[CallState]]
 ) -> AsyncGenerator[Any, None]:
     """Yield the items of a flow's generator, or raise its error."""
-    calling = await begin()
+    state = await begin()
     try:
         while True:
-            pick = await caller.pick_patiently(calling)
-            attempt = _Attempt(caller, calling, pick)
+            pick = await caller.pick_with_retries(state)
+            attempt = _Attempt(caller, state, pick)
             first_at: float | None = None
             try:
                 async with aclosing(attempt.items()) as items:
@@ -178,12 +178,12 @@ async def stream(
                         if first_at is None:
                             first_at = caller.system.loop.time()
                         yield item
-                if _has_ended(attempt, calling, pick):
+                if _has_ended(attempt, state, pick):
                     return
             except (FlowInputError, CodecError) as error:
                 if attempt.read:
                     raise
-                calling.check_other_versions(error)
+                state.check_other_versions(error)
                 continue
             finally:
                 now = caller.system.loop.time()
@@ -193,25 +193,25 @@ async def stream(
                     outcome is HealthOutcome.CANCELLED and attempt.read
                 ):  # the reader has what it needs
                     outcome = HealthOutcome.SUCCEEDED
-                calling.found.balancer.report(pick, outcome, now, latency_s, pause_s=pause_s)
-            await caller.check_retry(calling, pick, attempt.end)
+                state.found.balancer.report(pick, outcome, now, latency_s, pause_s=pause_s)
+            await caller.check_retry(state, pick, attempt.end)
     except Exception as error:
-        calling.correct(error)
+        state.correct(error)
         raise
 
 
-def _has_ended(attempt: _Attempt, calling: CallState, pick: Pick) -> bool:
+def _has_ended(attempt: _Attempt, state: CallState, pick: Pick) -> bool:
     """Return True if the stream is complete, and False if it may be retried. Else raise."""
     end = attempt.end
     if end.kind == "answered":
-        assert attempt.answered is not None
-        if attempt.answered.code != Code.OK.value:
-            result_of(attempt.answered)  # raises
+        assert attempt.reply is not None
+        if attempt.reply.code != Code.OK.value:
+            result_of(attempt.reply)  # raises
         return True
     if not attempt.read:
         return False
-    urls = [*calling.urls, pick.endpoint.address]
+    urls = [*state.urls, pick.endpoint.address]
     kind = CallTimeout if end.kind == "timed out" else NoHealthyEndpoint
-    error = kind(calling.service, f"interrupted after {attempt.read} items: {end.reason}", urls)
+    error = kind(state.service, f"interrupted after {attempt.read} items: {end.reason}", urls)
     note_may_have_run(error, "it has yielded items")
     raise error

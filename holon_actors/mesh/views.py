@@ -35,10 +35,10 @@ _CODES: tuple[tuple[type[Exception], Code], ...] = (
 )
 
 
-async def answer_of(calling: Awaitable[Any]) -> Answer:
+async def answer_of(awaitable: Awaitable[Any]) -> Answer:
     """Return the result of a router's call as an `Answer`."""
     try:
-        return Answer(Code.OK, await calling)
+        return Answer(Code.OK, await awaitable)
     except Exception as error:  # noqa: BLE001  # whatever the flow has raised
         own = (code for kind, code in _CODES if isinstance(error, kind) and not is_in_flow(error))
         return Answer(next(own, None) or code_of_error(error), error=error)

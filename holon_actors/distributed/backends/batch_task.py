@@ -28,7 +28,7 @@ from holon_actors.distributed.backends.spare_processes import SpareProcesses
 from holon_actors.distributed.messages import BatchDone, RunBatch, TasksReturned
 from holon_actors.distributed.packed import Packed
 from holon_actors.distributed.reports import LogLine
-from holon_actors.distributed.worker.batch_runner import BatchAnswer, BatchRunner
+from holon_actors.distributed.worker.batch_runner import BatchReply, BatchRunner
 from holon_actors.distributed.worker.task_log import LogCapture, TaskLog
 from holon_actors.runtime import Engine
 from holon_actors.serving import Catalog, FlowServer
@@ -178,7 +178,7 @@ class _Run:
         self._loop = loop
         self._log = TaskLog(capture)
         self._runner = BatchRunner(served.server, batch, loop.time, self._collect, self._log)
-        self._answers: list[BatchAnswer] = []
+        self._replies: list[BatchReply] = []
         self._done: Future[None] = Future()
         self._lines_lock = Lock()
         self._lines: deque[LogLine] = deque(maxlen=_LINES_MAX)
@@ -187,7 +187,7 @@ class _Run:
 
     def outcome(self, watch: Watch) -> Outcome:
         """Run the batch until it is done or cancelled."""
-        self._loop.call_soon_threadsafe(self._begin)
+        self._loop.call_soon_threadsafe(self._start)
         try:
             while not wait([self._done], WATCH_S).done:
                 if not watch(self._status(self._log.take(live=True))):
@@ -197,12 +197,12 @@ class _Run:
         finally:  # Ray interrupts the thread
             if not self._done.done():
                 self._loop.call_soon_threadsafe(self._runner.cancel)
-        return Outcome(self._answers, self._status(self._log.take()))
+        return Outcome(self._replies, self._status(self._log.take()))
 
-    def _begin(self) -> None:
+    def _start(self) -> None:
         try:
             self._loaded.register_classes()
-            self._runner.begin()
+            self._runner.start()
         except Exception as error:  # noqa: BLE001  # nothing else would end the wait
             self._done.set_exception(error)
 
@@ -210,12 +210,12 @@ class _Run:
         if not self._done.done():
             self._returned = self._runner.give_back() or self._returned
 
-    def _collect(self, answer: BatchAnswer) -> None:
-        if isinstance(answer, BatchDone) and answer.log:
-            self._status(answer.log)
-            answer = replace(answer, log=None)
-        self._answers.append(answer)
-        if not isinstance(answer, BatchDone) or answer.took_s is not None:
+    def _collect(self, reply: BatchReply) -> None:
+        if isinstance(reply, BatchDone) and reply.log:
+            self._status(reply.log)
+            reply = replace(reply, log=None)
+        self._replies.append(reply)
+        if not isinstance(reply, BatchDone) or reply.took_s is not None:
             self._done.set_result(None)
 
     def _status(self, new_lines: list[LogLine] | None) -> Status:

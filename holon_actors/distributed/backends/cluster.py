@@ -12,7 +12,7 @@ from typing import Any, Protocol, TypeVar
 from holon_actors.distributed.messages import RunBatch, TasksReturned
 from holon_actors.distributed.packed import Packed
 from holon_actors.distributed.reports import LogLine
-from holon_actors.distributed.worker.batch_runner import BatchAnswer
+from holon_actors.distributed.worker.batch_runner import BatchReply
 
 T = TypeVar("T")
 
@@ -102,7 +102,7 @@ class Status:
 class Outcome:
     """What a worker would send for a batch, with the log in `status`."""
 
-    answers: list[BatchAnswer]
+    answers: list[BatchReply]
     status: Status = Status()
     worker: str = ""  # where it ran
 

@@ -166,11 +166,11 @@ class ClusterWorker(Actor):
         self._note_waiting(lease, is_waiting=False)
         self._note_returned(running, outcome.status)
         lines = running.new_lines(outcome.status)
-        for answer in outcome.answers:
-            if isinstance(answer, BatchDone):
-                self._tell(replace(answer, log=lines or None, worker=outcome.worker))
+        for reply in outcome.answers:
+            if isinstance(reply, BatchDone):
+                self._tell(replace(reply, log=lines or None, worker=outcome.worker))
             else:
                 if lines:
                     self._tell(BatchLogged(lease, lines))
-                self._tell(answer)
+                self._tell(reply)
             lines = []

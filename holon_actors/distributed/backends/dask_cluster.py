@@ -48,7 +48,7 @@ class _Submitted:
     task: Task
     report: Callable[[Status], None]
     # Polls that may see it unstarted. It doubles with each move, as fetching its input takes time.
-    patience: int
+    polls_left: int
     step: asyncio.Future[Move | GiveUp] = field(default_factory=asyncio.Future)
 
 
@@ -106,7 +106,7 @@ class DaskCluster:
         for key, state in found["tasks"].items():
             each = self._submitted.get(key)
             if each is not None and not each.step.done():
-                is_overdue, each.patience = each.patience <= 0, each.patience - 1
+                is_overdue, each.polls_left = each.polls_left <= 0, each.polls_left - 1
                 step = next_step(each.task, TaskState(*state), workers, is_overdue=is_overdue)
                 if step is not None:
                     each.step.set_result(step)

@@ -26,7 +26,7 @@ class WorkerLoad:
         """What the worker can run when it is idle."""
         return Capacity(self.threads, self.resources)
 
-    def has_room(self, labels: Labels) -> bool:
+    def has_capacity(self, labels: Labels) -> bool:
         """Return whether a task with these labels would start at once."""
         return self.used_threads < self.threads and all(
             self.used_resources.get(each, 0) + 1 <= self.resources.get(each, 0) for each in labels
@@ -85,7 +85,7 @@ def next_step(
     if task.worker is not None or not (is_stuck or (is_overdue and seen.worker)):
         return None
     for name in suitable:
-        if name != seen.worker and workers[name].has_room(task.labels):
+        if name != seen.worker and workers[name].has_capacity(task.labels):
             workers[name].take(task.labels)
             return Move(name)
     return Move(None) if is_stuck else None

@@ -125,7 +125,7 @@ class Submitter:
         except Exception:
             self.values.clear()  # they may have been lost with a worker
             raise
-        for answer in outcome.answers:
-            if isinstance(answer, BatchDone) and answer.took_s is not None:
-                self.batch_s += (answer.took_s - self.batch_s) / 4
+        for reply in outcome.answers:
+            if isinstance(reply, BatchDone) and reply.took_s is not None:
+                self.batch_s += (reply.took_s - self.batch_s) / 4
         return outcome

@@ -42,7 +42,7 @@ from holon_actors.util.random_source import RandomSource
 from holon_actors.util.user_errors import add_note
 
 COORDINATOR = "coordinator"
-ANSWER_S = 10.0
+REPLY_TIMEOUT_S = 10.0
 FIND_S = 30.0
 AGAIN_S = 0.05  # before a question is repeated
 SPARE_S = 2.0  # after a time limit, for the error of the coordinator, which reports more
@@ -168,18 +168,18 @@ class Contact:
             job.on_ended(JobEnded(job.opened.id, "unknown", error=error))
             self.end(job)
 
-    async def ask(self, question: Any, timeout: float = ANSWER_S) -> Any:
+    async def ask(self, question: Any, timeout: float = REPLY_TIMEOUT_S) -> Any:
         """Ask the coordinator that leads. If it ends meanwhile, ask the next one."""
         while True:
             await self.find()
             leader = self.leader
             assert leader is not None
             try:
-                answer = await self._of_leader(leader.ask(question, timeout))
+                reply = await self._of_leader(leader.ask(question, timeout))
             except (ActorStopped, NodeUnreachable):
-                answer = NotLeading()
-            if not isinstance(answer, NotLeading):
-                return answer
+                reply = NotLeading()
+            if not isinstance(reply, NotLeading):
+                return reply
             await asyncio.sleep(AGAIN_S)  # the client's actor hears of it too
 
     async def _of_leader(self, waiting: Awaitable[Any]) -> Any:

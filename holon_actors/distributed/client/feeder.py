@@ -168,12 +168,12 @@ class Feeder:
         """Send items until there are enough for all workers, or none are there."""
         job = self._job
         while not self._is_complete and job.ended is None:
-            room = self._room(reader_waits=reader_waits)
-            if room <= 0:
+            free = self._capacity(reader_waits=reader_waits)
+            if free <= 0:
                 return
             before = job.sent
             try:
-                self._send(self._source.take(min(self._piece(), room)))
+                self._send(self._source.take(min(self._piece(), free)))
             except Exception as error:  # noqa: BLE001  # of the source, or of an item
                 self._input_error = error
             self._is_complete = self._input_error is not None or self._source.is_exhausted
@@ -207,7 +207,7 @@ class Feeder:
     def _ahead(self) -> int:
         return max(self._job.wanted, 2 * _PIECES_AHEAD, 2 * (self._job.slots or 0))
 
-    def _room(self, *, reader_waits: bool) -> int:
+    def _capacity(self, *, reader_waits: bool) -> int:
         """Return how many items may be sent."""
         job = self._job
         slots, received = job.slots, job.received.count

@@ -130,7 +130,7 @@ class _AsyncSource:
         self._changed = changed
         self._read: list[Any] = []
         self._most = 1
-        self._room = asyncio.Event()
+        self._capacity = asyncio.Event()
         self._reading = asyncio.get_running_loop().create_task(self._read_all(items))
         self._reading.add_done_callback(lambda _task: changed.set())
 
@@ -146,8 +146,8 @@ class _AsyncSource:
                 self._read.append(snapshot(item))
                 self._changed.set()
                 while len(self._read) >= self._most:
-                    self._room.clear()
-                    await self._room.wait()
+                    self._capacity.clear()
+                    await self._capacity.wait()
         finally:
             close = getattr(iterator, "aclose", None)
             if close is not None:
@@ -158,7 +158,7 @@ class _AsyncSource:
             self._reading.result()  # raises its error
         self._most = most
         taken, self._read = self._read[:most], self._read[most:]
-        self._room.set()
+        self._capacity.set()
         return taken
 
     async def aclose(self) -> None:

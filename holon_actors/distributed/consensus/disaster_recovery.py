@@ -82,7 +82,7 @@ async def _force(
     store = await LogStore.open(disk, node, check_content=check_readable)
     try:
         survivors = [_Survivor.of(log, node, address) for log in _logs(store, node, group)]
-        return tuple([await each.begin(rng) for each in survivors])
+        return tuple([await each.start(rng) for each in survivors])
     finally:
         await store.close()
 
@@ -122,7 +122,7 @@ class _Survivor:
         checked_endpoint(address)
         return cls(node, address, log, recovered, before)
 
-    async def begin(self, rng: random.Random) -> ForcedGroup:
+    async def start(self, rng: random.Random) -> ForcedGroup:
         """Make the member the only one of a new group. Raises `StoreBroken`."""
         log, last_index = self.log, self.log.state.last_index
         group_id = founding_id(log.name, {self.node: self.address}, rng)

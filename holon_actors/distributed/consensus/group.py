@@ -22,7 +22,7 @@ from holon_actors.distributed.consensus.events import Watch
 from holon_actors.distributed.consensus.host import RaftHost
 from holon_actors.distributed.consensus.member.bootstrap import (
     check_address,
-    check_folder,
+    check_directory,
     check_members,
     first_configuration,
     take_state,
@@ -250,13 +250,13 @@ class RaftGroup:
         limit_s = math.inf if timeout is None else checked_timeout(timeout)
         until = self.system.clock() + limit_s
         try:
-            answers = await self._ref.ask(TakeSnapshot(), limit_s)
+            reply = await self._ref.ask(TakeSnapshot(), limit_s)
         except ActorStopped:
             if not self._ref.is_alive:
                 raise self._stopped() from None
             left_s = max(until - self.system.clock(), _MOMENT_S)  # its actor has restarted
             return await self.snapshot(None if timeout is None else left_s)
-        outcome = answers.outcomes[0]
+        outcome = reply.outcomes[0]
         if type(outcome) is Refusal:
             raise ChangeRefused(self.group, outcome.reason, outcome.detail)
         index: int = outcome
@@ -296,7 +296,7 @@ class RaftGroup:
             await self._own_host.start()
         with host.telling_folder():
             if self._own_host is not None:
-                check_folder(host.store, self.group, self.node_id)
+                check_directory(host.store, self.group, self.node_id)
             member_state = await take_state(
                 host.store,
                 self.group,

@@ -75,7 +75,7 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
         system: ActorSystem | None = None,
         wait_for_workers: float | None = None,
     ) -> None:
-        self._patience_s = check_wait(wait_for_workers)
+        self._max_wait_s = check_wait(wait_for_workers)
         protected = is_protected(system, security, insecure)
         self._workers = tuple(
             url for urls in (workers, nodes) for url in checked_urls(urls, protected=protected)
@@ -189,7 +189,7 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
             unreachable=unreachable,
             is_busy=self.system.is_busy,
             has_room=has_room,
-            wait_for_workers_s=self._patience_s,
+            wait_for_workers_s=self._max_wait_s,
         )
         return self._runner
 
@@ -233,12 +233,12 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
             )
             others = store.others
             await store.start()
-        self._begin_work()
+        self._start_work()
         self._client = Component(
             self.system, ClientActor, self._contact, others, self._actor, replace=True
         )
 
-    def _begin_work(self) -> None:
+    def _start_work(self) -> None:
         """Give a new actor its backend, and let it lead as soon as it may."""
         assert self._actor is not None
         if self._cluster is not None:
@@ -266,7 +266,7 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
             self._backend.stop()
         if self._following is not None:
             self._following.cancel()  # the next one first waits for the changes in flight
-        self._begin_work()
+        self._start_work()
         self._client.tell(LocalReplaced())
         if self._draining and self._actor is not None:
             self._actor.tell(Drain(self._drained))

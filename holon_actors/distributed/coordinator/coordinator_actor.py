@@ -227,7 +227,7 @@ class CoordinatorActor(Actor):
             case KeptSent():
                 runner.kept.on_sent(message)
             case BatchRefused():
-                runner.on_refused(message)
+                runner.on_rejected(message)
             case BatchCrashed():
                 runner.on_crashed(message)
             case _:

@@ -70,7 +70,7 @@ from holon_actors.serving import OutcomeUnknown, ServerDraining
 from holon_actors.util.retry_log import LOGGER, RetryLog, retry_text
 
 Ref = ActorRef[Any]
-REFUSED_S = 0.1  # before a worker that has rejected a batch is sent another one
+REJECTED_BACKOFF_S = 0.1  # before a worker that has rejected a batch is sent another one
 KEEP_ABOVE = 256 * 2**10  # bytes of a result: larger ones stay at their worker
 
 
@@ -285,12 +285,12 @@ class JobRunner:
                 self._schedule(job)  # first, for the warnings of a client that is about to leave
             self._tell(client, JobOpened(job.opened.id, is_followed=is_followed))
             if is_running:
-                self._begin_stored(job)
+                self._start_stored(job)
 
         job.client = None
         self._store.commit(JobAccepted(job.opened, list(job.input), self._wall()), accepted)
 
-    def _begin_stored(self, job: RunningJob) -> None:
+    def _start_stored(self, job: RunningJob) -> None:
         """Run what is left of a durable job."""
         job.is_accepted = True
         done = self._store.table.jobs[job.opened.id].done
@@ -317,7 +317,7 @@ class JobRunner:
             job.input.total = stored.total
             tasks = self._schedule(job)
             tasks.code = job.code = stored.results[-1].code if stored.results else None
-            self._begin_stored(job)
+            self._start_stored(job)
             for task in stored.unknown_tasks():
                 self._on_lost(Lost(job_id, (task, task + 1), "", is_poison=False))
 
@@ -385,13 +385,13 @@ class JobRunner:
             self._end(job, JobEnded(job.opened.id, "failed", 0, error, lease.span[0]))
             return
         if job.times is None:
-            job.times = JobTimes(lease.began)
+            job.times = JobTimes(lease.started)
         if job.code != lease.job.code:
             self._note_code(job, lease.job.code or "")
         is_durable = job.opened.durable
         # What cannot be made again stays at its worker only if the store has no space for it.
         keep_above = KEEP_ABOVE if lease.may_repeat else self._store.result_bytes_max
-        batch = job.batch_of(lease, self._epoch, lease.began, keep_above if is_durable else None)
+        batch = job.batch_of(lease, self._epoch, lease.started, keep_above if is_durable else None)
         if lease.may_repeat or not is_durable:
             self._send_batch(job, lease, batch)
             return
@@ -458,7 +458,7 @@ class JobRunner:
             job.add_log(worker, done.log)
         if done.took_s is not None:
             tasks = lease.span[1] - lease.span[0]
-            times.note_batch(worker, tasks, self._clock() - lease.began, done.took_s)
+            times.note_batch(worker, tasks, self._clock() - lease.started, done.took_s)
 
     def _keep(self, job: RunningJob, results: StoredResults) -> None:
         def kept(error: BaseException | None) -> None:
@@ -489,12 +489,12 @@ class JobRunner:
         else:
             kept(None)
 
-    def on_refused(self, refused: BatchRefused) -> None:
+    def on_rejected(self, refused: BatchRefused) -> None:
         """Give a batch to another worker."""
-        rest_s = max(REFUSED_S, refused.retry_after_s)
+        backoff_s = max(REJECTED_BACKOFF_S, refused.retry_after_s)
         lease = self._scheduler.leases.get(refused.lease)
         if lease is not None:
-            self._scheduler.on_refused(refused.lease, self._clock() + rest_s)
+            self._scheduler.on_rejected(refused.lease, self._clock() + backoff_s)
             self._check_failed(lease)
 
     def on_crashed(self, crashed: BatchCrashed) -> None:
@@ -572,7 +572,7 @@ class JobRunner:
             if job.tasks is not None and not job.tasks.work.whole.workers:
                 text += f"; {self._workers.no_workers(job.needs)}"
             self._fail(job, described(JobTimeout(text)), None, "")
-        for job in () if expects_workers else self._watch.starved(now, self._workers.patience_s):
+        for job in () if expects_workers else self._watch.starved(now, self._workers.max_wait_s):
             self._fail(job, described(self._workers.no_workers(job.needs)), None, "")
 
     def _end_deadlock(self, job: RunningJob) -> None:

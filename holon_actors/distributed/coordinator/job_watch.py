@@ -62,11 +62,11 @@ def _held_by_submitters(stuck: list[RunningJob], all_leases: Iterable[Lease]) ->
     """
     works = {job.tasks.work for job in stuck if job.tasks is not None}
     workers = {worker for work in works for worker in work.workers.values()}
-    if any(worker.has_room() for worker in workers):
+    if any(worker.has_capacity() for worker in workers):
         return set()
     opened_at = max(job.opened_at for job in stuck)
     leases = {number for worker in workers for number in worker.leases}
-    older = [lease for lease in all_leases if lease.began <= opened_at]
+    older = [lease for lease in all_leases if lease.started <= opened_at]
     are_all_waiting = len(older) <= len({job.submitter for job in stuck})
     return leases if are_all_waiting and leases <= {lease.number for lease in older} else set()
 
@@ -148,23 +148,23 @@ class JobWatch:
                 late.append(job)
         return late
 
-    def starved(self, now: float, patience_s: Callable[[RunningJob], float]) -> list[RunningJob]:
+    def starved(self, now: float, max_wait_s: Callable[[RunningJob], float]) -> list[RunningJob]:
         """Return the jobs that no worker could run for as long as they wait."""
-        return [job for key in self._flows for job in self._starved_of(key, now, patience_s)]
+        return [job for key in self._flows for job in self._starved_of(key, now, max_wait_s)]
 
     def _starved_of(
-        self, key: _Key, now: float, patience_of: Callable[[RunningJob], float]
+        self, key: _Key, now: float, max_wait_of: Callable[[RunningJob], float]
     ) -> Iterator[RunningJob]:
         jobs = self._flows[key].values()
         if key[0].workers:
             self._starved.pop(key, None)
             return
         since = self._starved.setdefault(key, now)
-        patience_s = patience_of(next(iter(jobs)))
-        if now - since < patience_s:
+        max_wait_s = max_wait_of(next(iter(jobs)))
+        if now - since < max_wait_s:
             return
         for job in jobs:
-            if now - job.opened_at < patience_s:
+            if now - job.opened_at < max_wait_s:
                 return
             yield job
 

@@ -12,14 +12,14 @@ from holon_actors.distributed.kept import DropKept, KeptSent, ReadKept, SendKept
 from holon_actors.distributed.packed import Packed
 from holon_actors.distributed.reports import NotLeading
 
-Answer = Callable[[Packed | NotLeading | None], None]
+SendReply = Callable[[Packed | NotLeading | None], None]
 
 
 @dataclass(slots=True)
 class _Read:
     job: str
     worker: str
-    answers: list[Answer] = field(default_factory=list)
+    replies: list[SendReply] = field(default_factory=list)
 
 
 class KeptReads:
@@ -35,23 +35,23 @@ class KeptReads:
         self._run_again = run_again
         self._reads: dict[str, _Read] = {}  # by key
 
-    def read(self, wanted: ReadKept, answer: Answer) -> None:
-        """Ask the worker for a result. `answer` gets None if it is lost, once the job runs."""
+    def read(self, wanted: ReadKept, reply: SendReply) -> None:
+        """Ask the worker for a result. `reply` gets None if it is lost, once the job runs."""
         stored = self._store.table.jobs.get(wanted.job)
         results = [] if stored is None else stored.results
         span = wanted.start, wanted.stop
         part = next((x for x in results if x.kept and (x.start, x.stop) == span), None)
         if part is None:
-            answer(None)  # an earlier read has found that out
+            reply(None)  # an earlier read has found that out
             return
         read = self._reads.get(part.kept)
         if read is None:
             read = self._reads[part.kept] = _Read(wanted.job, part.worker)
             if not self._workers.send(part.worker, SendKept(part.kept)):
-                read.answers.append(answer)
+                read.replies.append(reply)
                 self.on_sent(KeptSent(part.kept, None))
                 return
-        read.answers.append(answer)
+        read.replies.append(reply)
 
     def on_sent(self, sent: KeptSent) -> None:
         """Pass on a result, or run its tasks again."""
@@ -59,15 +59,15 @@ class KeptReads:
         if read is None:
             return
         if sent.results is not None:
-            for answer in read.answers:
-                answer(sent.results)
+            for reply in read.replies:
+                reply(sent.results)
             return
 
         def lost(error: BaseException | None) -> None:
             if error is None:
                 self._run_again(read.job)
-            for answer in read.answers:
-                answer(None)
+            for reply in read.replies:
+                reply(None)
 
         self._store.commit(ResultsLost(read.job, read.worker), lost)
 
@@ -75,8 +75,8 @@ class KeptReads:
         """Send those who wait to the next coordinator that leads."""
         reads, self._reads = self._reads, {}
         for read in reads.values():
-            for answer in read.answers:
-                answer(NotLeading())
+            for reply in read.replies:
+                reply(NotLeading())
 
     def lose_worker(self, name: str) -> None:
         """Record that a worker has ended."""

@@ -192,11 +192,11 @@ class ReplicatedStore:
         steps down. Raises `MemberStopped` when the member is out of service.
         """
         async with self._group.watch() as events:
-            await self._begin_lead(lead)
+            await self._start_leading(lead)
             async for event in events:
                 if isinstance(event, LeaderChanged | EventsLost) and not self._leads(self._epoch):
                     lead(None)
-                    await self._begin_lead(lead)
+                    await self._start_leading(lead)
         lead(None)
         await self._group.serve_forever()
 
@@ -204,7 +204,7 @@ class ReplicatedStore:
         group = self._group  # its whole status would take longer than the rest of a change
         return group.leader == self._own and group._started_state.core.term == term
 
-    async def _begin_lead(self, lead: Callable[[int | None], None]) -> None:
+    async def _start_leading(self, lead: Callable[[int | None], None]) -> None:
         """Lead, if this member was elected. The table then has all changes of earlier leaders."""
         term = self._group.status().term
         while self._leads(term):

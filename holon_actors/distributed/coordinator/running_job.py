@@ -113,10 +113,10 @@ class JobTimes:
     take no space.
     """
 
-    __slots__ = ("_shares", "_transfer_s", "began_at", "retries")
+    __slots__ = ("_shares", "_transfer_s", "retries", "started")
 
     def __init__(self, now: float) -> None:
-        self.began_at = now
+        self.started = now
         self.retries = 0  # tasks that were lost with a worker
         self._transfer_s = 0.0
         self._shares: dict[str, tuple[int, float]] = {}  # by worker: tasks, and seconds
@@ -134,7 +134,7 @@ class JobTimes:
         shares = [WorkerShare(name, *share) for name, share in self._shares.items()]
         shares.sort(key=lambda share: share.running_s / share.tasks, reverse=True)
         running_s = sum(share.running_s for share in shares)
-        queued_s = self.began_at - opened_at
+        queued_s = self.started - opened_at
         return JobTrace(queued_s, running_s, self._transfer_s, self.retries, shares)
 
 

@@ -15,7 +15,7 @@ from holon_actors.distributed.scheduling import FlowKey, Lease, Needs, Offer, Sc
 from holon_actors.distributed.scheduling.worker import WorkerLoad
 
 Ref = ActorRef[Any]
-_PATIENCE_S = 30.0  # without any worker, or while the job's workers may be restarting
+_WORKER_WAIT_S = 30.0  # without any worker, or while the job's workers may be restarting
 _RESTART_S = 300.0  # the latter for a submitted job, for which nobody has to wait
 _LACKING_S = 3.0  # with workers, of which none has had the flow
 _GONE_MAX = 256
@@ -114,7 +114,7 @@ class WorkerRegistry:
             jobs=list(dict.fromkeys(lease.job.plan.id for lease in leases))[:_JOBS_SHOWN],
         )
 
-    def patience_s(self, job: RunningJob) -> float:
+    def max_wait_s(self, job: RunningJob) -> float:
         """Return how long a job waits for a worker that can run it."""
         for given in (job.opened.wait_for_workers_s, self._wait_s):
             if given is not None:
@@ -123,8 +123,8 @@ class WorkerRegistry:
             return _RESTART_S
         since = min(job.opened_at, self._clock()) - _RESTART_S
         if any(at > since and worker.serves(job.needs) for at, worker in self._gone):
-            return _RESTART_S if job.opened.durable else _PATIENCE_S
-        return _LACKING_S if self._refs else _PATIENCE_S
+            return _RESTART_S if job.opened.durable else _WORKER_WAIT_S
+        return _LACKING_S if self._refs else _WORKER_WAIT_S
 
     def no_workers(self, needs: Needs) -> NoWorkers:
         """Return the error of a job that has waited so long."""

@@ -168,7 +168,7 @@ class Scheduler:
         self._waiting: dict[FlowWork, None] = {}  # with jobs in a line
         self._turns = count(1)
         self._workers_changed = False  # jobs may belong in other lines
-        self._resting: dict[str, float] = {}  # workers that rejected a batch, and until when
+        self._backing_off: dict[str, float] = {}  # workers that rejected a batch, and until when
         self._suspicious: dict[str, JobTasks] = {}  # with tasks that have to run alone
         self._reserved: list[WorkerLoad] = []  # get no other tasks, so that those can start
 
@@ -351,7 +351,7 @@ class Scheduler:
         """Yield leases, as long as tasks wait and workers have capacity."""
         if self._workers_changed:
             self._place_again()
-        if self._resting:
+        if self._backing_off:
             self._wake(now)
         if self._suspicious or self._reserved:
             yield from self._assign_suspects(now)
@@ -386,11 +386,11 @@ class Scheduler:
         self._queue_again(jobs)
 
     def _wake(self, now: float) -> None:
-        for name in [name for name, until in self._resting.items() if until <= now]:
-            del self._resting[name]
+        for name in [name for name, until in self._backing_off.items() if until <= now]:
+            del self._backing_off[name]
             worker = self.workers.get(name)
             if worker is not None:
-                worker.resting = False
+                worker.backing_off = False
                 worker.update()
 
     def _next_work(self) -> FlowWork | None:
@@ -502,15 +502,15 @@ class Scheduler:
         if not lease.left.count:
             self._end(lease)
 
-    def on_refused(self, number: int, until: float = 0.0) -> None:
+    def on_rejected(self, number: int, until: float = 0.0) -> None:
         """Record that a worker has not started the rest of a batch, and will not. It gets nothing
         `until` then: it would reject that too.
         """
         lease = self.leases.get(number)
         if lease is not None:
             self._end(lease)
-            self._resting[lease.worker.name] = until
-            lease.worker.resting = True
+            self._backing_off[lease.worker.name] = until
+            lease.worker.backing_off = True
             lease.worker.update()
             if lease.is_recalled:
                 lease.job.work.whole.note_pace(QUICK_S)  # or it would be sent ahead again
@@ -541,8 +541,8 @@ class Scheduler:
         for worker in self.workers.values():
             oldest = next(iter(worker.leases.values()), None)
             # While batches end there, it is more likely that the whole machine is slow.
-            patience_s, worker.has_ended = _MOVING_S if worker.has_ended else QUICK_S, False
-            if oldest is None or now - oldest.began < patience_s:
+            max_wait_s, worker.has_ended = _MOVING_S if worker.has_ended else QUICK_S, False
+            if oldest is None or now - oldest.started < max_wait_s:
                 continue
             self._weigh_again(worker, now)
             if worker.offer.is_current:
@@ -555,7 +555,7 @@ class Scheduler:
     def _weigh_again(worker: WorkerLoad, now: float) -> None:
         """Let batches that were expected to be quick, and are not, fill their slots."""
         for lease in worker.leases.values():
-            if lease.weight < SLOT and now - lease.began >= QUICK_S:
+            if lease.weight < SLOT and now - lease.started >= QUICK_S:
                 worker.load += SLOT - lease.weight
                 lease.job.work.whole.load += SLOT - lease.weight
                 lease.weight = SLOT
@@ -567,7 +567,7 @@ class Scheduler:
         """
         for lease in list(self.leases.values()):
             job = lease.job
-            if not _may_copy(lease) or now - lease.began < self._patience_s(lease):
+            if not _may_copy(lease) or now - lease.started < self._max_wait_s(lease):
                 continue
             for worker in self._placement.work_of(job).workers.values():
                 if not worker.is_idle() or worker is lease.worker:
@@ -581,7 +581,7 @@ class Scheduler:
                     yield copy
                 break
 
-    def _patience_s(self, lease: Lease) -> float:
+    def _max_wait_s(self, lease: Lease) -> float:
         """Return how long a lease may take: it may have waited for another one."""
         settings, pace_s = self._settings, lease.job.pace_s
         if pace_s is None:
@@ -623,7 +623,7 @@ def _for_idle(worker: WorkerLoad, idle: list[WorkerLoad], now: float) -> list[Le
     """
     found = []
     for lease in reversed(worker.leases.values()) if idle else ():
-        if lease.is_recalled or now - lease.began < QUICK_S:
+        if lease.is_recalled or now - lease.started < QUICK_S:
             continue
         other = next((each for each in idle if each.name in lease.job.work.workers), None)
         if other is not None:

@@ -41,7 +41,7 @@ class Lease:
     span: Span
     slots: int  # that it takes of the worker
     weight: int
-    began: float
+    started: float
     may_repeat: bool  # its tasks may run twice
     is_copy: bool = False  # of tasks that another worker has had for too long
     is_copied: bool = False
@@ -88,11 +88,12 @@ class Offer:
 class WorkerLoad:
     """A worker, and what it has to do.
 
-    Invariant: its members are usable just when `has_room` is true.
+    Invariant: its members are usable just when `has_capacity` is true.
     """
 
     __slots__ = (
         "alone",
+        "backing_off",
         "busy",
         "code",
         "draining",
@@ -106,7 +107,6 @@ class WorkerLoad:
         "name",
         "offer",
         "reserved",
-        "resting",
         "slots",
         "used",
     )
@@ -125,7 +125,7 @@ class WorkerLoad:
         self.has_ended = False  # a lease, since the scheduler has last looked for slow ones
         self.draining = False
         self.reserved = False  # for a task that has to run alone
-        self.resting = False  # it has rejected a batch
+        self.backing_off = False  # it has rejected a batch
         self.busy = False  # its process lives, but does not respond
 
     def change(self, slots: int, flows: Mapping[FlowKey, bool], offer: Offer) -> None:
@@ -168,7 +168,7 @@ class WorkerLoad:
         """Return how many batches and cancelled tasks it has, but for those that wait for jobs."""
         return len(self.leases) - self.extra
 
-    def has_room(self) -> bool:
+    def has_capacity(self) -> bool:
         """Return whether another batch may be sent. Short ones weigh less than a slot, so that the
         worker never waits for the next.
         """
@@ -178,11 +178,11 @@ class WorkerLoad:
 
     def takes_tasks(self) -> bool:
         """Return whether it may be sent tasks once it has capacity."""
-        return not (self.draining or self.resting or self.busy)
+        return not (self.draining or self.backing_off or self.busy)
 
     def update(self) -> None:
         """Enable or disable its pool members after its load has changed."""
-        if not self.has_room():
+        if not self.has_capacity():
             for member in self.members.values():
                 member.pool.leave_out(member)
             return

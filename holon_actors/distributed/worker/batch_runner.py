@@ -37,7 +37,7 @@ from holon_actors.util.secret_errors import without_secrets
 _OF_EXECUTIONS = (MemoryLimitExceeded, CpuTimeExceeded)
 _SLOW_S = 0.25  # then the rest of a batch goes back to the coordinator
 
-BatchAnswer = BatchDone | BatchRefused | BatchCrashed
+BatchReply = BatchDone | BatchRefused | BatchCrashed
 
 
 class BatchRunner:
@@ -53,7 +53,7 @@ class BatchRunner:
         server: FlowServer,
         message: RunBatch,
         clock: Callable[[], float],
-        send: Callable[[BatchAnswer], None],
+        send: Callable[[BatchReply], None],
         log: TaskLog,
         served: ServedFlow | None = None,
     ) -> None:
@@ -70,16 +70,16 @@ class BatchRunner:
         self._slices: list[Any] = []  # that have not run
         self._slice_stop = message.start  # the end of the one that runs
         self._next = message.start  # the first task that has no result
-        self._began = clock()
-        self._called_at = self._began
+        self._started_at = clock()
+        self._called_at = self._started_at
         self._waited_s = 0.0  # for a slot, a thread or the event loop
         self._one_by_one = server.retries
         self._batch: Batch | None = None
         self._execution: Execution[Any] | None = None
 
-    def begin(self) -> None:
+    def start(self) -> None:
         """Run the batch."""
-        self._waited_s = self._clock() - self._began
+        self._waited_s = self._clock() - self._started_at
         message = self._message
         try:
             parts = [sliced(_decoded(each.value), each.first, each.last) for each in message.input]
@@ -234,7 +234,7 @@ class BatchRunner:
         error, left = part.error, len(part.results)
         if part.seconds is not None and not self._one_by_one:
             self._waited_s += max(0.0, self._clock() - self._called_at - part.seconds)
-        is_slow = bool(self._message.protocol) and self._clock() - self._began > _SLOW_S
+        is_slow = bool(self._message.protocol) and self._clock() - self._started_at > _SLOW_S
         returned = is_slow and error is None and 0 < left < self._stop - self._next
         if returned:
             self._stop = self._next + left
@@ -261,7 +261,7 @@ class BatchRunner:
     ) -> None:
         """Send results. Raises `CodecError` if they are too large for the coordinator."""
         is_last = stop >= self._stop or error is not None
-        took_s = self._clock() - self._began if is_last else None
+        took_s = self._clock() - self._started_at if is_last else None
         described = None if error is None else describe(error)
         facts = self._message.lease, self._next, stop, results, described, took_s, self._log.take()
         self._send(BatchDone(*facts, "", self._waited_s, returned and is_last))

@@ -70,9 +70,9 @@ class GilWatch:
 
     def _sample(self) -> Sample:
         before = {thread: thread.cpu_time_s() for thread in self._threads()}
-        process_s, began = time.process_time(), time.monotonic()
+        process_s, started = time.process_time(), time.monotonic()
         self._stopping.wait(_SAMPLE_S)
-        seconds = time.monotonic() - began
+        seconds = time.monotonic() - started
         used = {
             (id(thread), execution.flow.meta.name): max(0.0, thread.cpu_time_s() - before[thread])
             for thread, execution in self._running().items()

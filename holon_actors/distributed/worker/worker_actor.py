@@ -25,7 +25,7 @@ from holon_actors.distributed.messages import (
 from holon_actors.distributed.packed import owned, size_of
 from holon_actors.distributed.peer_link import Linked, NotLinked, PeerLink
 from holon_actors.distributed.reports import DescribeJobs, NotLeading
-from holon_actors.distributed.worker.batch_runner import BatchAnswer, BatchRunner
+from holon_actors.distributed.worker.batch_runner import BatchReply, BatchRunner
 from holon_actors.distributed.worker.offers import Offers
 from holon_actors.distributed.worker.task_log import LogCapture, TaskLog
 from holon_actors.errors import HolonError
@@ -268,28 +268,28 @@ class WorkerActor(Actor):
             pieces = [replace(piece, value=owned(piece.value)) for piece in message.input]
             message = replace(message, input=pieces)
         key = sender, message.lease
-        answer = partial(self._answer, key, message.keep_above)
+        reply = partial(self._reply, key, message.keep_above)
         log = TaskLog(self._capture, self._on_logged)
-        runner = BatchRunner(self._server, message, self.system.loop.time, answer, log, served)
+        runner = BatchRunner(self._server, message, self.system.loop.time, reply, log, served)
         self._running[key] = runner
         if message.protocol:
             self._slots.setdefault(sender, _AS_LEASED)
         self._look_later()
-        runner.begin()
+        runner.start()
 
-    def _answer(
-        self, key: tuple[ActorRef[Any], int], keep_above: int | None, answer: BatchAnswer
+    def _reply(
+        self, key: tuple[ActorRef[Any], int], keep_above: int | None, reply: BatchReply
     ) -> None:
         runner = self._running.get(key)
         if runner is None:
             return  # cancelled
-        if not isinstance(answer, BatchDone):
+        if not isinstance(reply, BatchDone):
             if (logged := runner.logged(live=False)) is not None:
                 self._send(key[0], logged)
         elif keep_above is not None:
-            answer = self._keep_large(answer, keep_above)
-        self._send(key[0], answer)  # if it raises, the runner sends that error
-        if not isinstance(answer, BatchDone) or answer.took_s is not None:
+            reply = self._keep_large(reply, keep_above)
+        self._send(key[0], reply)  # if it raises, the runner sends that error
+        if not isinstance(reply, BatchDone) or reply.took_s is not None:
             del self._running[key]
 
     def _on_logged(self) -> None:
@@ -330,10 +330,10 @@ class WorkerActor(Actor):
         else:
             self._send(sender, KeptSent(message.key, self._kept.get(message.key)))
 
-    def _keep_large(self, answer: BatchDone, most: int) -> BatchDone:
+    def _keep_large(self, reply: BatchDone, most: int) -> BatchDone:
         """Keep a result here that has more than so many bytes, and return the reply without it."""
-        if answer.results is None or size_of(answer.results) <= most:
-            return answer
+        if reply.results is None or size_of(reply.results) <= most:
+            return reply
         key = f"{self.system.rng.randrange(1 << 64):016x}"
-        self._kept.keep(key, answer.results)
-        return replace(answer, results=None, kept=key)
+        self._kept.keep(key, reply.results)
+        return replace(reply, results=None, kept=key)

@@ -74,20 +74,20 @@ class Balancer:
     # A router may have thousands of balancers. What a choice takes is mostly the time in which the
     # memory brings what it looks at, so that is little.
     __slots__ = (
-        "_began",
         "_choose",
         "_compare_at",
         "_due",
         "_due_at",
+        "_ejected",
         "_members",
         "_numbers",
         "_pinned",
         "_pool",
         "_pools",
-        "_resting",
         "_rings",
         "_rng",
         "_settings",
+        "_started_at",
         "_usual_s",
     )
 
@@ -107,12 +107,12 @@ class Balancer:
         self._pool: Pool | None = None  # None: no pool has enough usable members
         self._rings: dict[tuple[int, ...], PoolRing] = {}  # see `_ring`
         self._pinned: OrderedDict[int, str] = OrderedDict()  # instances, by the hash of a key
-        self._resting: list[tuple[float, int, PoolMember]] = []  # a heap by the end of the rest
+        self._ejected: list[tuple[float, int, PoolMember]] = []  # a heap by the end of the rest
         self._due: deque[PoolMember] = deque()  # one call each may find out whether they are back
         self._due_at = inf  # when the first ejection ends; -inf while there are due members
         self._numbers = count()
         self._usual_s = 0.0  # that calls take which succeed
-        self._began: float | None = None
+        self._started_at: float | None = None
         self._compare_at = 0.0
 
     # --- what discovery reports ---
@@ -121,11 +121,11 @@ class Balancer:
         """Apply changes: new or changed endpoints, and removed instances. Calls in flight to
         removed instances continue.
         """
-        if self._began is None:
-            self._began = now
+        if self._started_at is None:
+            self._started_at = now
             self._compare_at = now + self._settings.eject_interval
         # All are new at the start, so none is given less than the others.
-        new = now > self._began
+        new = now > self._started_at
         for instance in removed:
             self._remove(instance)
         for endpoint in added:
@@ -250,7 +250,7 @@ class Balancer:
         is_probe = member.breaker.state == "due"
         if is_probe:
             self._due.remove(member)
-            member.breaker.begin_probe()
+            member.breaker.start_probe()
         return self._picked(member, now, is_probe=is_probe)
 
     def pinned_to(self, key: str) -> str | None:
@@ -283,7 +283,7 @@ class Balancer:
         due = self._next_due(tried, may_probe=may_probe)
         if due is None:
             return None
-        due.breaker.begin_probe()
+        due.breaker.start_probe()
         return self._picked(due, now, is_probe=True)
 
     def pick_check(self, now: float) -> Pick | None:
@@ -295,7 +295,7 @@ class Balancer:
         for _ in range(len(self._due)):
             member = self._next_due((), may_probe=True)
             if member is not None and not member.breaker.is_alive:
-                member.breaker.begin_probe()
+                member.breaker.start_probe()
                 return self._picked(member, now, is_probe=True)
             if member is not None:
                 self._put_due(member)
@@ -378,7 +378,7 @@ class Balancer:
                 self._put_due(member)
             elif state == "open":
                 until = member.breaker.until
-                heappush(self._resting, (until, next(self._numbers), member))
+                heappush(self._ejected, (until, next(self._numbers), member))
                 self._due_at = min(self._due_at, until)
         self._choose_pool()
 
@@ -387,8 +387,8 @@ class Balancer:
         self._due_at = -inf
 
     def _wake(self, now: float) -> None:
-        while self._resting and self._resting[0][0] <= now:
-            until, _, member = heappop(self._resting)
+        while self._ejected and self._ejected[0][0] <= now:
+            until, _, member = heappop(self._ejected)
             breaker = member.breaker
             if breaker.state == "open" and breaker.until == until:
                 breaker.wake()
@@ -407,7 +407,7 @@ class Balancer:
         else:
             member = None
         if not self._due:
-            self._due_at = self._resting[0][0] if self._resting else inf
+            self._due_at = self._ejected[0][0] if self._ejected else inf
         return member
 
     def _choose_pool(self) -> None:
@@ -465,8 +465,8 @@ class Balancer:
         for member in self._ring(pool.rank).walk_all(key, () if is_even else _cold(pool, now, key)):
             if member.place >= 0 and member.endpoint.instance not in tried:
                 own = own or member
-                has_room = member.in_flight < (most if is_even else most * member.share(now))
-                if has_room and member.may_relieve(own):
+                has_capacity = member.in_flight < (most if is_even else most * member.share(now))
+                if has_capacity and member.may_relieve(own):
                     return member
         return own or min(pool.usable, key=lambda member: member.in_flight)
 
@@ -497,7 +497,7 @@ class Balancer:
         outliers = find_outliers(members, settings)
         for member in outliers:
             member.ejections += 1
-            member.breaker.rest(settings.eject_time * member.ejections, "outlier", now, self._rng)
+            member.breaker.eject(settings.eject_time * member.ejections, "outlier", now, self._rng)
             self._follow(member, changed=True)
         for member in judged:
             if member.place >= 0 and member.ejections:
@@ -532,8 +532,8 @@ def find_outliers(members: Collection[PoolMember], settings: BalancerSettings) -
     for member in members:
         member.calls = member.failed = 0
     out = sum(member.breaker.reason == "outlier" and member.place < 0 for member in members)
-    room = max(1, int(len(members) * settings.eject_share_max)) - out
-    return worst[: max(0, room)]
+    allowed = max(1, int(len(members) * settings.eject_share_max)) - out
+    return worst[: max(0, allowed)]
 
 
 def _worst(rates: dict[PoolMember, float]) -> list[PoolMember]:

@@ -88,7 +88,7 @@ class Breaker:
     """
 
     __slots__ = (
-        "_rests",
+        "_ejections",
         "_settings",
         "failures",
         "is_alive",
@@ -100,7 +100,7 @@ class Breaker:
 
     def __init__(self, settings: BalancerSettings) -> None:
         self._settings = settings
-        self._rests = 0  # in a row, without a success in between
+        self._ejections = 0  # in a row, without a success in between
         self.failures = 0  # in a row
         self.state: BreakerState = "closed"
         self.reason = ""  # why it is ejected
@@ -113,14 +113,14 @@ class Breaker:
         assert self.state == "open"
         self.state = "due"
 
-    def begin_probe(self) -> None:
+    def start_probe(self) -> None:
         """The next call goes to the endpoint, and no other until it has ended."""
         assert self.state == "due"
         self.state = "probing"
 
     def close(self) -> None:
         """Let all calls go to the endpoint."""
-        self.failures = self._rests = 0
+        self.failures = self._ejections = 0
         self.state = "closed"
 
     def on_outcome(
@@ -144,7 +144,7 @@ class Breaker:
         elif outcome is HealthOutcome.CANCELLED:
             if self.state == "probing":  # were it due at once, a hung endpoint would get every call
                 seconds = max(_WAITS * (now - sent_at), self._settings.refusal_rest)
-                self.rest(min(seconds, self._settings.rest_max), self.reason, now, rng)
+                self.eject(min(seconds, self._settings.rest_max), self.reason, now, rng)
         elif outcome in (HealthOutcome.SUCCEEDED, HealthOutcome.ERRED, HealthOutcome.REJECTED):
             self.close()
         elif self.state == "closed" or is_probe:
@@ -152,7 +152,7 @@ class Breaker:
                 # At least as long as it asks for. Repeated short ejections still grow, or a caller
                 # with few calls would send it every second one.
                 seconds = max(pause_s / _SHORTEST, self._grown(self._settings.refusal_rest))
-                self.rest(min(seconds, self._settings.rest_max), "overloaded", now, rng)
+                self.eject(min(seconds, self._settings.rest_max), "overloaded", now, rng)
             else:
                 self._on_failure(outcome, is_probe, now, rng)
 
@@ -166,14 +166,14 @@ class Breaker:
             or outcome is HealthOutcome.UNREACHABLE
             or self.failures >= settings.failures_max
         ):
-            self.rest(self._grown(settings.rest), outcome.value, now, rng)
+            self.eject(self._grown(settings.rest), outcome.value, now, rng)
 
     def _grown(self, first_s: float) -> float:
         """Return the length of the next ejection: twice as long each time, up to the limit."""
-        self._rests += 1
-        return backoff_s(self._rests, first_s, max(first_s, self._settings.rest_max))
+        self._ejections += 1
+        return backoff_s(self._ejections, first_s, max(first_s, self._settings.rest_max))
 
-    def rest(self, seconds: float, reason: str, now: float, rng: UniformSource) -> None:
+    def eject(self, seconds: float, reason: str, now: float, rng: UniformSource) -> None:
         """Eject the endpoint. The time varies by a fifth, so callers do not return together."""
         self.state = "open"
         self.is_alive = False

@@ -20,7 +20,7 @@ TTL_S = 15.0
 KEPT_PER_TTL = 3
 FORGOTTEN_AFTER = "10m"  # Consul keeps the entry of a dead node so long, without showing it
 WAIT_S = 60  # for a change; Consul adds up to a sixteenth
-ANSWER_S = 10.0
+TIMEOUT_S = 10.0
 # If the nodes change without pause, Consul is asked every few seconds, and not all the time.
 QUESTIONS = RateLimit(1, interval=5.0, burst=2)
 
@@ -84,7 +84,7 @@ class ConsulDiscovery:
                 query = {"passing": "true"}
                 if index:
                     query |= {"index": str(index), "wait": f"{WAIT_S}s"}
-                silence_s = ANSWER_S + (WAIT_S * 17 / 16 if index else 0)
+                silence_s = TIMEOUT_S + (WAIT_S * 17 / 16 if index else 0)
                 entries, headers = await session.json("GET", path, silence_s, params=query)
                 is_filtered = headers.get("X-Consul-Results-Filtered-By-ACLs") == "true"
                 if is_filtered and not was_filtered:
@@ -157,11 +157,11 @@ class ConsulDiscovery:
             await announcement.end()
 
 
-def next_index(last: int, answered: int) -> int:
+def next_index(last: int, returned: int) -> int:
     """Return the index for the next question, by Consul's rules for blocking queries. One that goes
     backwards restarts with 0. Otherwise it is at least 1, as 0 would not wait.
     """
-    return 0 if answered < last else max(answered, 1)
+    return 0 if returned < last else max(returned, 1)
 
 
 def _nodes(entries: Any) -> list[NodeAddress]:

@@ -59,10 +59,10 @@ class DnsDiscovery:
     async def _read(self, view: DnsView) -> NodeSets:
         rng = random.Random()  # noqa: S311  # spreads the load
         while True:
-            answer = await self._client.ask()
-            view.take(answer, asyncio.get_running_loop().time())
+            response = await self._client.ask()
+            view.take(response, asyncio.get_running_loop().time())
             yield [self._named(node) for node in view.nodes]
-            await asyncio.sleep(view.pause_s(answer, rng))
+            await asyncio.sleep(view.pause_s(response, rng))
 
     def _named(self, node: NodeAddress) -> NodeAddress:
         return node if self._peer is None else replace(node, url=with_peer(node.url, self._peer))

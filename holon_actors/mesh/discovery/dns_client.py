@@ -16,7 +16,7 @@ import dns.resolver
 
 from holon_actors.errors import ConfigError
 from holon_actors.mesh.discovery.base import NodeAddress
-from holon_actors.mesh.discovery.dns_view import DnsAnswer, proportional
+from holon_actors.mesh.discovery.dns_view import DnsResponse, proportional
 from holon_actors.mesh.discovery.host_port import split_host_port, tcp_url
 
 DNS_ERRORS: tuple[type[Exception], ...] = (dns.exception.DNSException, OSError)
@@ -53,38 +53,38 @@ class DnsClient:
         self._resolver.timeout = timeout_s / 3  # for one of several tries
         self._addresses: dict[Any, str] = {}  # by target, in case only its address lookup fails
 
-    async def ask(self) -> DnsAnswer:
+    async def ask(self) -> DnsResponse:
         """Return the nodes of the name. Raises one of `DNS_ERRORS` if the DNS does not respond."""
         for name in self._names:
             found = await self._records(name, "SRV")
             if found is not None:
                 return await self._services(found)
         if self._port is None:
-            return DnsAnswer(ttl_s=ABSENT_S)
+            return DnsResponse(ttl_s=ABSENT_S)
         for kind in ("A", "AAAA"):  # only one kind, as a host may have both
             found = await self._records(self._host, kind)
             if found is not None:
                 urls = sorted(tcp_url(record.address, self._port) for record in found.rrset)
-                return DnsAnswer(tuple(map(NodeAddress, urls)), found.rrset.ttl)
-        return DnsAnswer(ttl_s=ABSENT_S)
+                return DnsResponse(tuple(map(NodeAddress, urls)), found.rrset.ttl)
+        return DnsResponse(ttl_s=ABSENT_S)
 
     async def _records(self, name: Any, kind: Any) -> Any:
         """Return the response, or None if there are no such records."""
         try:
             with _cancellable():
-                answer = await self._resolver.resolve(name, kind, raise_on_no_answer=False)
+                response = await self._resolver.resolve(name, kind, raise_on_no_answer=False)
         except dns.resolver.NXDOMAIN:
             return None
-        return answer if answer.rrset else None
+        return response if response.rrset else None
 
-    async def _services(self, found: Any) -> DnsAnswer:
+    async def _services(self, found: Any) -> DnsResponse:
         # The target "." means that there is no such service.
         records = [r for r in found.rrset if r.port and r.target != dns.name.root]
         targets = list(dict.fromkeys(record.target for record in records))
-        answers = await asyncio.gather(*(self._address(found, target) for target in targets))
+        results = await asyncio.gather(*(self._address(found, target) for target in targets))
         self._addresses = {
             target: address
-            for target, (address, _) in zip(targets, answers, strict=True)
+            for target, (address, _) in zip(targets, results, strict=True)
             if address is not None
         }
         nodes = (
@@ -96,7 +96,8 @@ class DnsClient:
             for record in sorted(records)
             if record.target in self._addresses
         )
-        return DnsAnswer(proportional(nodes), min([found.rrset.ttl, *(ttl for _, ttl in answers)]))
+        ttl_s = min([found.rrset.ttl, *(ttl for _, ttl in results)])
+        return DnsResponse(proportional(nodes), ttl_s)
 
     async def _address(self, found: Any, target: Any) -> tuple[str | None, float]:
         """Return the address of a target, and for how long it holds. Of several it is always the
@@ -108,9 +109,9 @@ class DnsClient:
                     return _first(rrset)
         try:
             for kind in (dns.rdatatype.A, dns.rdatatype.AAAA):
-                answer = await self._records(target, kind)
-                if answer is not None:
-                    return _first(answer.rrset)
+                response = await self._records(target, kind)
+                if response is not None:
+                    return _first(response.rrset)
         except DNS_ERRORS:
             return self._addresses.get(target), 0.0
         return None, ABSENT_S

@@ -54,7 +54,7 @@ class DnsSettings:
 
 
 @dataclass(frozen=True)
-class DnsAnswer:
+class DnsResponse:
     """The nodes in a response, none for a name that does not exist, and for how long it holds."""
 
     nodes: tuple[NodeAddress, ...] = ()
@@ -74,22 +74,22 @@ class DnsView:
         """The nodes that count now."""
         return tuple(self._nodes.values())
 
-    def take(self, answer: DnsAnswer, now: float) -> None:
+    def take(self, response: DnsResponse, now: float) -> None:
         """Handle a response."""
-        answered = {node.url: node for node in answer.nodes}
-        missing = sum(url not in answered for url in self._nodes)
+        listed = {node.url: node for node in response.nodes}
+        missing = sum(url not in listed for url in self._nodes)
         if 2 * missing > len(self._nodes):
             if self._doubted_since is None:
                 self._doubted_since = now
             if now - self._doubted_since < self._settings.doubt_s:
-                self._nodes |= answered
+                self._nodes |= listed
                 return
         self._doubted_since = None
-        self._nodes = answered
+        self._nodes = listed
 
-    def pause_s(self, answer: DnsAnswer, rng: UniformSource) -> float:
+    def pause_s(self, response: DnsResponse, rng: UniformSource) -> float:
         """Return the time until the next question, in seconds."""
-        ttl_s = min(max(answer.ttl_s, self._settings.ttl_min_s), self._settings.ttl_max_s)
+        ttl_s = min(max(response.ttl_s, self._settings.ttl_min_s), self._settings.ttl_max_s)
         return ttl_s * (1 + JITTER * rng.random())
 
 

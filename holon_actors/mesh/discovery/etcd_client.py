@@ -13,8 +13,8 @@ from typing import Any
 from holon_actors.errors import ConfigError
 from holon_actors.mesh.discovery.following import SourceFailed
 from holon_actors.mesh.discovery.http_client import (
-    ANSWER_S,
     HTTP_ERRORS,
+    TIMEOUT_S,
     HttpClient,
     HttpSession,
     check_status,
@@ -41,7 +41,7 @@ class EtcdClient:
         self.login = next(iter(logins), None)
         self.preferred = 0  # the member that responded last
         # A member that hangs must leave time to renew a lease through the next one.
-        self.answer_s = ANSWER_S if len(urls) == 1 else min(ANSWER_S, max(0.5, ttl_s / 5))
+        self.timeout_s = TIMEOUT_S if len(urls) == 1 else min(TIMEOUT_S, max(0.5, ttl_s / 5))
 
     @asynccontextmanager
     async def session(self) -> AsyncIterator[EtcdSession]:
@@ -97,22 +97,22 @@ class EtcdSession:
         try:
             # Checking a password takes etcd much longer than other requests.
             login = {"name": name, "password": password}
-            answer, _ = await member.json("POST", "/v3/auth/authenticate", json=login)
+            data, _ = await member.json("POST", "/v3/auth/authenticate", json=login)
         except SourceFailed as error:
             raise SourceFailed(f"the login failed: {error}") from None
-        member.headers["Authorization"] = _result(answer)["token"]
+        member.headers["Authorization"] = _result(data)["token"]
         return await self._post(member, method, request)
 
     async def _post(self, member: HttpSession, method: str, request: Any) -> dict[str, Any]:
-        answer, _ = await member.json("POST", f"/v3/{method}", self._client.answer_s, json=request)
-        return _result(answer)
+        data, _ = await member.json("POST", f"/v3/{method}", self._client.timeout_s, json=request)
+        return _result(data)
 
     async def watch(
         self, request: dict[str, Any], silence_s: float
     ) -> AsyncGenerator[dict[str, Any], None]:
         """Yield the results of a watch at the member in use, until a silence of `silence_s`."""
         member, body = self._members[self._current], {"create_request": request}
-        async with asyncio.timeout(ANSWER_S):
+        async with asyncio.timeout(TIMEOUT_S):
             response = await member.request("POST", "/v3/watch", silence_s, json=body)
         async with response:
             check_status(response)
@@ -140,11 +140,11 @@ class EtcdSession:
             return part
 
 
-def _result(answer: Any) -> dict[str, Any]:
+def _result(data: Any) -> dict[str, Any]:
     """Return the result in a response. The responses of streams have it in a frame."""
-    if not isinstance(answer, dict) or "error" in answer:
+    if not isinstance(data, dict) or "error" in data:
         raise SourceFailed("the request was rejected")
-    result = answer.get("result", answer)
+    result = data.get("result", data)
     if not isinstance(result, dict):
         raise SourceFailed("the response is malformed")
     return result

@@ -115,7 +115,7 @@ async def _persist(
     rng = random.Random()  # noqa: S311  # spreads the load
     failures, failing = 0, False
     while True:
-        began = clock()
+        started = clock()
         try:
             async with aclosing(read()) as items:
                 async for item in items:
@@ -129,7 +129,7 @@ async def _persist(
             if not failing:
                 _logger.warning("%s failed, retrying: %s", source, _reason(error))
             failing = True
-            failures = 1 if clock() - began > RETRY_MAX_S else failures + 1
+            failures = 1 if clock() - started > RETRY_MAX_S else failures + 1
             await asyncio.sleep(jittered_backoff_s(failures, RETRY_S, RETRY_MAX_S, rng))
 
 

@@ -13,7 +13,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.mesh.discovery.following import SourceFailed
 
 CONNECT_S = 3.0
-ANSWER_S = 5.0
+TIMEOUT_S = 5.0
 
 # A ValueError comes from a response that is no JSON, a KeyError from one that lacks something.
 HTTP_ERRORS: tuple[type[Exception], ...] = (
@@ -74,7 +74,7 @@ class HttpSession:
     async def __aexit__(self, *exc_info: object) -> None:
         await self._session.close()
 
-    def request(self, method: str, path: str, silence_s: float = ANSWER_S, **options: Any) -> Any:
+    def request(self, method: str, path: str, silence_s: float = TIMEOUT_S, **options: Any) -> Any:
         """Return a response to await or to enter. `silence_s` is how long the server may send
         nothing. Other servers are not asked, as the headers may contain a secret.
         """
@@ -90,7 +90,7 @@ class HttpSession:
         )
 
     async def json(
-        self, method: str, path: str, silence_s: float = ANSWER_S, **options: Any
+        self, method: str, path: str, silence_s: float = TIMEOUT_S, **options: Any
     ) -> tuple[Any, Any]:
         """Return the body and the headers of a response. Raises one of `HTTP_ERRORS`."""
         async with self.request(method, path, silence_s, **options) as response:

@@ -53,10 +53,10 @@ class Browsing:
         self._changed.clear()
         names = tuple(self._unresolved)
         infos = [AsyncServiceInfo(self._type, name) for name in names]
-        answered = await asyncio.gather(
+        resolved = await asyncio.gather(
             *(info.async_request(self._zeroconf, RESOLVE_MS) for info in infos)
         )
-        for name, info, known in zip(names, infos, answered, strict=True):
+        for name, info, known in zip(names, infos, resolved, strict=True):
             if name not in self._unresolved:
                 continue  # removed in the meantime
             del self._unresolved[name]

@@ -248,7 +248,7 @@ def test_a_request_that_makes_no_sense_ends_with_an_error(request_) -> None:
 async def test_commands_that_cannot_be_read_are_refused_by_each_member(sim, group) -> None:
     for member in group.groups.values():
         request = rq.Submit(1, 1, [], b"\xff\xff", id_of(member))
-        refusal = rq.whole_refusal(await member._ref.ask(request))
+        refusal = rq.common_refusal(await member._ref.ask(request))
         assert (refusal.reason, refusal.unknown) == (UNREADABLE, False)
     await settle(group)
 

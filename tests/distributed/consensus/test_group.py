@@ -37,8 +37,8 @@ from holon_actors.distributed.consensus.client.request_sender import member_addr
 from holon_actors.distributed.consensus.core.effects import Placed
 from holon_actors.distributed.consensus.core.reasons import NOT_LEADER
 from holon_actors.distributed.consensus.member.calls import MemberCall
-from holon_actors.distributed.consensus.member.member import pass_answers_on
-from holon_actors.distributed.consensus.wire.requests import Reads, Submit, whole_refusal
+from holon_actors.distributed.consensus.member.member import pass_replies_on
+from holon_actors.distributed.consensus.wire.requests import Reads, Submit, common_refusal
 from holon_actors.testing import Simulation, eventually
 from tests.distributed.consensus.kit import SMALL, Registers, SimGroup, with_core
 from tests.support.soak import SOAK, runs
@@ -168,7 +168,7 @@ async def test_a_call_whose_place_was_passed_unseen_is_not_left_waiting(sim, gro
     assert member._applier.index >= 1
     call = Kept()
     member._calls.add(7, call)
-    pass_answers_on((Placed(7, 1, 1),), member._calls, member._member_state)
+    pass_replies_on((Placed(7, 1, 1),), member._calls, member._member_state)
     assert call.refusals == [("overtaken", True)]
     assert len(member._calls) == 0
 
@@ -178,7 +178,7 @@ class Kept(MemberCall):
         super().__init__(None)
         self.refusals: list[tuple[str, bool]] = []
 
-    def refuse(self, reason: str, detail: str, unknown: bool, answering: Any) -> None:
+    def reject(self, reason: str, detail: str, unknown: bool, make_reply: Any) -> None:
         self.refusals.append((reason, unknown))
 
 
@@ -680,7 +680,7 @@ def test_only_a_leader_takes_commands_for_a_state_machine_that_knows_the_time() 
             ref = sim.node("client").ref(member_address("raft", name, url))
             group_id = int(group.groups[name].status().group_id, 16)
             answers = await ref.ask(Submit(1, 1, [], body.data(), group_id))
-            refused = whole_refusal(answers)
+            refused = common_refusal(answers)
             assert refused is not None
             assert refused.reason == (EXPIRED if name == group.leader else NOT_LEADER)
             assert answers.leader == group.leader

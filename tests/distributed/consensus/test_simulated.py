@@ -23,7 +23,7 @@ from holon_actors.distributed.consensus.apply.entry_codec import CommandPacker
 from holon_actors.distributed.consensus.apply.outcomes import value_of
 from holon_actors.distributed.consensus.client.request_sender import member_address
 from holon_actors.distributed.consensus.member import snapshotting as slicing
-from holon_actors.distributed.consensus.wire.requests import Reads, whole_refusal
+from holon_actors.distributed.consensus.wire.requests import Reads, common_refusal
 from holon_actors.testing import (
     FaultPlan,
     Operation,
@@ -112,7 +112,7 @@ async def read_at(sim: Simulation, group: SimGroup, member: str, key: str) -> An
         answers = await ref.ask(Reads(False, body.data()), timeout=2.0)
     except (ActorError, MemberStopped) as error:
         raise NoLeader("raft", 2.0, str(error)) from error
-    refusal = whole_refusal(answers)
+    refusal = common_refusal(answers)
     if refusal is not None:
         raise NoLeader("raft", 2.0, refusal.reason)
     return value_of(answers.outcomes[0])

@@ -147,7 +147,7 @@ class Cluster:
         if kind < 3:
             self.runner.on_crashed(BatchCrashed(lease, "killed"))
         elif kind == 3:
-            self.runner.on_refused(BatchRefused(lease, "full"))
+            self.runner.on_rejected(BatchRefused(lease, "full"))
         elif kind == 4 and self.rng.random() < 0.3:
             self.runner.on_done(BatchDone(lease, start, start, None, ERROR, 0.1))
         elif kind == 5 and middle < batch.stop and batch.slice_of is None:
@@ -211,5 +211,5 @@ def test_all_jobs_end_and_all_workers_are_free_after_messages_in_any_order():
         scheduler = cluster.scheduler
         assert not cluster.runner.jobs, seed
         assert not scheduler.leases, seed
-        assert all(worker.has_room() for worker in scheduler.workers.values()), seed
+        assert all(worker.has_capacity() for worker in scheduler.workers.values()), seed
         assert not scheduler._waiting, seed

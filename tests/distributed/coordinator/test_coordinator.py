@@ -139,7 +139,7 @@ def test_the_tasks_of_a_worker_whose_actor_restarts_run_again(
     async def scenario(_sim: Simulation, coordinator: Coordinator) -> None:
         running = await coordinator.submit(nap, 5.0)
         await asyncio.sleep(1.0)
-        monkeypatch.setattr(BatchRunner, "begin", fail_once)
+        monkeypatch.setattr(BatchRunner, "start", fail_once)
         async with asyncio.timeout(60.0):
             assert await asyncio.gather(running, coordinator.execute(nap, 1.0)) == [5.0, 1.0]
 

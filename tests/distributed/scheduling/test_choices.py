@@ -103,12 +103,12 @@ def test_a_worker_that_refuses_gets_nothing_for_a_while() -> None:
     scheduler = scheduler_of(1, 1)
     scheduler.add_job(JobPlan(id="a", flow=FLOW, count=2), 0.0)
     refused, kept = scheduler.assign(0.0)
-    scheduler.on_refused(refused.number, until=5.0)
+    scheduler.on_rejected(refused.number, until=5.0)
     assert list(scheduler.assign(1.0)) == []
     finish(scheduler, kept, 1.0)
     (again,) = scheduler.assign(1.0)
     assert (again.worker, again.span) == (kept.worker, refused.span)
-    scheduler.on_refused(again.number, until=9.0)
+    scheduler.on_rejected(again.number, until=9.0)
     (last,) = scheduler.assign(5.0)
     assert last.worker is refused.worker
 

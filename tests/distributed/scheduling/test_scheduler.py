@@ -46,7 +46,7 @@ class Cluster:
         if lease.number not in self.scheduler.leases:
             return
         if self.rng.random() < 0.02:
-            self.scheduler.on_refused(lease.number)
+            self.scheduler.on_rejected(lease.number)
         elif self.is_deadly(lease):
             self.kill(lease.worker.name)
         else:

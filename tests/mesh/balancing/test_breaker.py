@@ -35,7 +35,7 @@ class Calls:
         """Wait for the end of the rest, and send the call that finds out."""
         self.now = self.breaker.until
         self.breaker.wake()
-        self.breaker.begin_probe()
+        self.breaker.start_probe()
         return self.end(outcome, is_probe=True)
 
     @property
@@ -92,7 +92,7 @@ def test_a_probe_that_says_nothing_leaves_the_way_open_for_another() -> None:
     calls = Calls()
     calls.end(UNREACHABLE)
     assert calls.probe(IGNORED) == "due"
-    calls.breaker.begin_probe()
+    calls.breaker.start_probe()
     assert calls.end(SUCCEEDED, is_probe=True) == "closed"
 
 
@@ -114,14 +114,14 @@ def test_whatever_happens_it_comes_back_after_one_good_probe(
         if calls.breaker.state == "open" and wait:
             calls.probe(outcome)
         elif calls.breaker.state == "due":
-            calls.breaker.begin_probe()
+            calls.breaker.start_probe()
             calls.end(outcome, is_probe=True)
         else:
             calls.end(outcome)
     if calls.breaker.state == "open":
         calls.probe(SUCCEEDED)
     elif calls.breaker.state == "due":
-        calls.breaker.begin_probe()
+        calls.breaker.start_probe()
         calls.end(SUCCEEDED, is_probe=True)
     assert calls.breaker.state == "closed"
 

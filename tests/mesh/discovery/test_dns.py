@@ -12,7 +12,7 @@ from dnslib import AAAA, QTYPE, RCODE, RD, RR, SRV, A
 
 from holon_actors import ConfigError
 from holon_actors.mesh import Change, DnsDiscovery, DnsSettings, NodeAddress
-from holon_actors.mesh.discovery.dns_view import DnsAnswer, DnsView
+from holon_actors.mesh.discovery.dns_view import DnsResponse, DnsView
 from tests.mesh.discovery.conformance import Remote, RemoteSource, Watcher, nodes
 from tests.mesh.discovery.dns_server import HOST, SERVICE, DnsServer
 from tests.support.waiting import until
@@ -88,7 +88,7 @@ async def test_the_shortest_time_to_live_counts(
 ) -> None:
     times: list[float] = []
 
-    def pause_s(view: DnsView, answer: DnsAnswer, rng: object) -> float:
+    def pause_s(view: DnsView, answer: DnsResponse, rng: object) -> float:
         times.append(answer.ttl_s)
         return 0.0
 

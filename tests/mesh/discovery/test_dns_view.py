@@ -8,7 +8,7 @@ import pytest
 
 from holon_actors import ConfigError
 from holon_actors.mesh import DnsSettings, NodeAddress
-from holon_actors.mesh.discovery.dns_view import DnsAnswer, DnsView, proportional
+from holon_actors.mesh.discovery.dns_view import DnsResponse, DnsView, proportional
 from tests.mesh.discovery.conformance import nodes
 
 SETTINGS = DnsSettings(ttl_min_s=1.0, ttl_max_s=60.0, doubt_s=10.0)
@@ -16,41 +16,41 @@ SETTINGS = DnsSettings(ttl_min_s=1.0, ttl_max_s=60.0, doubt_s=10.0)
 
 def view_of(*ports: int) -> DnsView:
     view = DnsView(SETTINGS)
-    view.take(DnsAnswer(nodes(*ports)), 0.0)
+    view.take(DnsResponse(nodes(*ports)), 0.0)
     return view
 
 
 @pytest.mark.parametrize(("ttl_s", "shortest"), [(0, 1), (1, 1), (5, 5), (60, 60), (86400, 60)])
 def test_the_time_to_live_counts_within_limits(ttl_s: float, shortest: float) -> None:
     rng = Random(1)
-    pauses = {DnsView(SETTINGS).pause_s(DnsAnswer(ttl_s=ttl_s), rng) for _ in range(100)}
+    pauses = {DnsView(SETTINGS).pause_s(DnsResponse(ttl_s=ttl_s), rng) for _ in range(100)}
     assert len(pauses) == 100
     assert shortest <= min(pauses) < max(pauses) <= 1.1 * shortest
 
 
 def test_nodes_survive_a_passing_nxdomain() -> None:
     view = view_of(1, 2)
-    view.take(DnsAnswer(), 5.0)
-    view.take(DnsAnswer(), 14.0)
+    view.take(DnsResponse(), 5.0)
+    view.take(DnsResponse(), 14.0)
     assert view.nodes == nodes(1, 2)
-    view.take(DnsAnswer(nodes(1, 2)), 14.5)
-    view.take(DnsAnswer(), 16.0)  # another one: it counts anew
+    view.take(DnsResponse(nodes(1, 2)), 14.5)
+    view.take(DnsResponse(), 16.0)  # another one: it counts anew
     assert view.nodes == nodes(1, 2)
-    view.take(DnsAnswer(), 26.0)
+    view.take(DnsResponse(), 26.0)
     assert view.nodes == ()
 
 
 def test_most_nodes_are_removed_only_after_some_time() -> None:
     view = view_of(1, 2, 3, 4, 5)
-    view.take(DnsAnswer(nodes(1, 6)), 1.0)
+    view.take(DnsResponse(nodes(1, 6)), 1.0)
     assert view.nodes == nodes(1, 2, 3, 4, 5, 6)
-    view.take(DnsAnswer(nodes(1, 6)), 11.0)
+    view.take(DnsResponse(nodes(1, 6)), 11.0)
     assert view.nodes == nodes(1, 6)
 
 
 def test_few_nodes_are_removed_at_once() -> None:
     view = view_of(1, 2, 3, 4)
-    view.take(DnsAnswer(nodes(1, 2)), 1.0)
+    view.take(DnsResponse(nodes(1, 2)), 1.0)
     assert view.nodes == nodes(1, 2)
 
 

@@ -30,7 +30,7 @@ from holon_actors.distributed.consensus.client.pipelines import (
     ReadPipeline,
     WaitPipeline,
 )
-from holon_actors.distributed.consensus.client.request_sender import NoAnswer, RequestSender
+from holon_actors.distributed.consensus.client.request_sender import NoReply, RequestSender
 from holon_actors.distributed.consensus.core.reasons import (
     BUSY,
     LOST_LEADERSHIP,
@@ -110,15 +110,15 @@ class BaseClient:
         call = self._commands.take(command)
         bucket = self._command_deadlines.bucket(timeout_s)
         if timeout_s != math.inf:
-            call.ends_at = bucket.add(call.answer, call, None)
+            call.ends_at = bucket.add(call.future, call, None)
 
-        def answered(answer: asyncio.Future[CommandOutcome]) -> None:
-            bucket.discard(call.answer)
-            if answer.cancelled():
+        def on_done(future: asyncio.Future[CommandOutcome]) -> None:
+            bucket.discard(call.future)
+            if future.cancelled():
                 call.batch.give_up(call)
                 return
             try:
-                result = answer.result()
+                result = future.result()
                 if type(result) in _SPECIAL:
                     result = self._special_result(result)
             except Exception as error:  # noqa: BLE001  # it is passed on
@@ -126,7 +126,7 @@ class BaseClient:
             else:
                 then(result, None)
 
-        call.answer.add_done_callback(answered)
+        call.future.add_done_callback(on_done)
 
     def _special_result(self, outcome: CommandOutcome) -> Any:
         if type(outcome) is Failure:
@@ -170,15 +170,15 @@ class BaseClient:
         reason = "the request has not been sent yet"
         while (left := ends_at - loop.time()) > 0:
             try:
-                answers, pause_due = await self._sender.ask(lambda: request, attempt_s=left)
+                reply, pause_due = await self._sender.ask(lambda: request, attempt_s=left)
             except MemberStopped as error:
                 raise OutcomeUnknown(self._group, timeout_s, str(error)) from error
-            if isinstance(answers, NoAnswer):
-                reason = answers.reason
-                if answers.maybe:
+            if isinstance(reply, NoReply):
+                reason = reply.reason
+                if reply.maybe:
                     raise OutcomeUnknown(self._group, timeout_s, reason)
             else:
-                outcome = answers.outcomes[0]
+                outcome = reply.outcomes[0]
                 if type(outcome) is not Refusal:
                     return
                 if outcome.unknown:
@@ -188,11 +188,11 @@ class BaseClient:
                 reason, pause_due = outcome.reason, True
             if pause_due:
                 await asyncio.sleep(self._pause_s)
-        raise self._no_answer(NoLeader, timeout_s, reason)
+        raise self._no_reply(NoLeader, timeout_s, reason)
 
     def close(self) -> None:
         """Close the session and fail all calls in progress."""
-        self._commands.close(lambda batch: self._unanswered(batch, 0.0, "the client was closed"))
+        self._commands.close(lambda batch: self._batch_error(batch, 0.0, "the client was closed"))
         for pipeline in (*self._reads.values(), self._waits):
             pipeline.close(lambda batch: NoLeader(self._group, 0.0, "the client was closed"))
         for deadlines in (self._command_deadlines, self._read_deadlines, self._wait_deadlines):
@@ -213,12 +213,12 @@ class BaseClient:
     ) -> CommandOutcome:
         bucket = deadlines.bucket(timeout_s)
         if timeout_s != math.inf:
-            call.ends_at = bucket.add(call.answer, call, None)
+            call.ends_at = bucket.add(call.future, call, None)
         try:
-            return await call.answer
+            return await call.future
         finally:
-            bucket.discard(call.answer)
-            if not call.answer.done() or call.answer.cancelled():
+            bucket.discard(call.future)
+            if not call.future.done() or call.future.cancelled():
                 call.batch.give_up(call)
 
     async def _waited_for(self, request: Any, ends_at: float) -> CommandOutcome:
@@ -233,27 +233,29 @@ class BaseClient:
     def _unknown(self, reason: str) -> OutcomeUnknown:
         return OutcomeUnknown(self._group, 0.0, reason)
 
-    async def _open_session(self) -> int | NoAnswer:
-        answers, _ = await self._sender.ask(OpenSession)
-        if isinstance(answers, NoAnswer):
-            return answers
-        outcome = answers.outcomes[0] if answers.outcomes else None
+    async def _open_session(self) -> int | NoReply:
+        reply, _ = await self._sender.ask(OpenSession)
+        if isinstance(reply, NoReply):
+            return reply
+        outcome = reply.outcomes[0] if reply.outcomes else None
         if type(outcome) is int:
             return outcome
         reason = outcome.reason if type(outcome) is Refusal else f"{outcome!r:.80}"
-        return NoAnswer(f"no session was opened: {reason}", maybe=False)
+        return NoReply(f"no session was opened: {reason}", maybe=False)
 
     def _command_expired(self, call: ClientCall, _message: None, timeout_s: float) -> Exception:
         batch = call.batch
         batch.give_up(call)
         reason = "no response has arrived yet" if batch.asking else batch.reason
-        return self._unanswered(batch, timeout_s, reason)
+        return self._batch_error(batch, timeout_s, reason)
 
-    def _unanswered(self, batch: Batch, timeout_s: float, reason: str) -> NoLeader | OutcomeUnknown:
+    def _batch_error(
+        self, batch: Batch, timeout_s: float, reason: str
+    ) -> NoLeader | OutcomeUnknown:
         kind = OutcomeUnknown if batch.maybe or batch.asking else NoLeader
-        return self._no_answer(kind, timeout_s, reason)
+        return self._no_reply(kind, timeout_s, reason)
 
-    def _no_answer(
+    def _no_reply(
         self, kind: type[NoLeader | OutcomeUnknown], timeout_s: float, reason: str
     ) -> NoLeader | OutcomeUnknown:
         """Return the error of a call without a reply, with the reasons of stopped members."""
@@ -264,7 +266,7 @@ class BaseClient:
 
     def _read_expired(self, call: ClientCall, _message: None, timeout_s: float) -> Exception:
         call.batch.give_up(call)
-        return self._no_answer(NoLeader, timeout_s, call.batch.reason)
+        return self._no_reply(NoLeader, timeout_s, call.batch.reason)
 
     def _wait_expired(self, call: ClientCall, _message: None, timeout_s: float) -> Exception:
         call.batch.give_up(call)

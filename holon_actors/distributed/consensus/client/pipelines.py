@@ -26,7 +26,7 @@ from holon_actors.distributed.consensus.apply.outcomes import (
     Refusal,
 )
 from holon_actors.distributed.consensus.apply.sessions import RESULTS_MAX
-from holon_actors.distributed.consensus.client.request_sender import NoAnswer, RequestSender
+from holon_actors.distributed.consensus.client.request_sender import NoReply, RequestSender
 from holon_actors.distributed.consensus.core.reasons import TOO_LARGE
 from holon_actors.distributed.consensus.errors import (
     NoLeader,
@@ -40,7 +40,7 @@ from holon_actors.distributed.consensus.wire.requests import (
     Reads,
     Submit,
     WaitingRead,
-    whole_refusal,
+    common_refusal,
 )
 from holon_actors.util.asyncio_private import quiet_shield
 
@@ -70,12 +70,12 @@ class ClientCall:
     the loop's clock.
     """
 
-    __slots__ = ("answer", "batch", "ends_at", "sequence")
+    __slots__ = ("batch", "ends_at", "future", "sequence")
 
-    def __init__(self, sequence: int, batch: Batch, answer: asyncio.Future[CommandOutcome]) -> None:
+    def __init__(self, sequence: int, batch: Batch, future: asyncio.Future[CommandOutcome]) -> None:
         self.sequence = sequence
         self.batch = batch
-        self.answer = answer
+        self.future = future
         self.ends_at = inf
 
 
@@ -115,13 +115,13 @@ class Batch:
         self._data: bytes | None = None
 
     def add(
-        self, sequence: int, value: Any, answer: asyncio.Future[CommandOutcome]
+        self, sequence: int, value: Any, future: asyncio.Future[CommandOutcome]
     ) -> ClientCall | None:
         """Add a call. Returns None if the batch is full. Raises what `CommandPacker.add` does."""
         assert self._data is None, "the batch is in flight"
         if not self.body.add(sequence, value):
             return None
-        call = ClientCall(sequence, self, answer)
+        call = ClientCall(sequence, self, future)
         self.calls.append(call)
         return call
 
@@ -134,7 +134,7 @@ class Batch:
     def waited_for(self) -> bool:
         """True while at least one caller waits."""
         return len(self.left_out) < len(self.calls) and any(
-            not call.answer.done() for call in self.calls
+            not call.future.done() for call in self.calls
         )
 
     def data(self) -> bytes:
@@ -154,17 +154,17 @@ class Batch:
         """
         self.left_out.append(call.sequence)
 
-    def answer(self, outcomes: list[CommandOutcome]) -> None:
+    def set_outcomes(self, outcomes: list[CommandOutcome]) -> None:
         """Set the outcomes of the calls."""
         for call, outcome in zip(self.calls, outcomes, strict=True):
-            if not call.answer.done():
-                call.answer.set_result(outcome)
+            if not call.future.done():
+                call.future.set_result(outcome)
 
     def fail(self, error: Exception) -> None:
         """Fail the calls without an outcome."""
         for call in self.calls:
-            if not call.answer.done():
-                call.answer.set_exception(error)
+            if not call.future.done():
+                call.future.set_exception(error)
 
 
 class Pipeline:
@@ -198,15 +198,15 @@ class Pipeline:
 
     def take(self, value: Any) -> ClientCall:
         """Add a call. Raises `CodecError` and `ProposalTooLarge`."""
-        answer: asyncio.Future[CommandOutcome] = self._system.loop.create_future()
+        future: asyncio.Future[CommandOutcome] = self._system.loop.create_future()
         number, call = self._numbers(), None
         batch = self._waiting[-1] if self._waiting else None
         if batch is not None and not self._full(batch):
-            call = batch.add(number, value, answer)
+            call = batch.add(number, value, future)
         if call is None:
             encoder, self._encoder = self._encoder, None  # dropped after an error: it may be large
             batch = Batch(self._body_max, encoder)
-            call = batch.add(number, value, answer)
+            call = batch.add(number, value, future)
             assert call is not None, "an empty batch has space"
             self._waiting.append(batch)
         if self._may_go_at_once:
@@ -273,13 +273,13 @@ class Pipeline:
             batch.asking = asked is not None
             return asked
 
-        answers, pause_due = await self._sender.ask(request, self._attempt_s(batch))
+        reply, pause_due = await self._sender.ask(request, self._attempt_s(batch))
         batch.asking = False
-        if isinstance(answers, NoAnswer):
-            batch.missed(answers.reason, answers.maybe)
+        if isinstance(reply, NoReply):
+            batch.missed(reply.reason, reply.maybe)
             if pause_due:
                 await self._pause()
-        elif not self._conclude(batch, asked, answers):
+        elif not self._conclude(batch, asked, reply):
             await self._pause()
 
     def _attempt_s(self, batch: Batch) -> float | None:
@@ -304,20 +304,20 @@ class Pipeline:
         """Return the request to send for a batch now, or None if all its calls have ended."""
         raise NotImplementedError
 
-    def _conclude(self, batch: Batch, request: Any, answers: Answers) -> bool:
+    def _conclude(self, batch: Batch, request: Any, reply: Answers) -> bool:
         """Process the reply. Returns False if the batch has to back off before a retry."""
-        refusal = whole_refusal(answers)
+        refusal = common_refusal(reply)
         if refusal is not None:
-            return self._refused(batch, request, refusal)
-        if len(answers.outcomes) != len(batch.calls):
+            return self._on_refusal(batch, request, refusal)
+        if len(reply.outcomes) != len(batch.calls):
             # The member has received the request, whatever it has done with it.
-            count = f"{len(answers.outcomes)} results for {len(batch.calls)} calls"
+            count = f"{len(reply.outcomes)} results for {len(batch.calls)} calls"
             batch.missed(count, maybe=True)
             return False
-        batch.answer(answers.outcomes)
+        batch.set_outcomes(reply.outcomes)
         return True
 
-    def _refused(self, batch: Batch, request: Any, refusal: Refusal) -> bool:
+    def _on_refusal(self, batch: Batch, request: Any, refusal: Refusal) -> bool:
         if refusal.reason == TOO_LARGE and not batch.maybe:
             limit = self._settings.core.proposal_bytes_max
             batch.fail(ProposalTooLarge(len(batch.data()), limit))
@@ -344,7 +344,7 @@ class CommandPipeline(Pipeline):
         sender: RequestSender,
         settings: RaftSettings,
         numbers: Callable[[], int],
-        open_session: Callable[[], Awaitable[int | NoAnswer]],
+        open_session: Callable[[], Awaitable[int | NoReply]],
         group: str,
     ) -> None:
         super().__init__(system, sender, settings, numbers)
@@ -370,15 +370,15 @@ class CommandPipeline(Pipeline):
         left_out, group_id = list(batch.left_out), self._sender.group_id
         return Submit(self.session, oldest.first, left_out, batch.data(), group_id)
 
-    async def _opened(self) -> NoAnswer | None:
+    async def _opened(self) -> NoReply | None:
         """Open a session if necessary, or wait for the session that is being opened."""
         if self._opening is not None:
             await quiet_shield(self._opening)
-            return None if self.session else NoAnswer("no session could be opened", maybe=False)
+            return None if self.session else NoReply("no session could be opened", maybe=False)
         self._opening = self._system.loop.create_future()
         try:
             opened = await self._open_session()
-            if isinstance(opened, NoAnswer):
+            if isinstance(opened, NoReply):
                 return opened
             self.session = opened
             return None
@@ -386,9 +386,9 @@ class CommandPipeline(Pipeline):
             self._opening.set_result(None)
             self._opening = None
 
-    def _refused(self, batch: Batch, request: Any, refusal: Refusal) -> bool:
+    def _on_refusal(self, batch: Batch, request: Any, refusal: Refusal) -> bool:
         if refusal.reason != EXPIRED:
-            return super()._refused(batch, request, refusal)
+            return super()._on_refusal(batch, request, refusal)
         if self.session == request.session:  # otherwise another batch has reset it already
             self.session = 0
         if batch.maybe:
@@ -425,10 +425,10 @@ class ReadPipeline(Pipeline):
     def _request(self, batch: Batch) -> Reads:
         return Reads(self._lease, batch.data())
 
-    def _refused(self, batch: Batch, request: Any, refusal: Refusal) -> bool:
+    def _on_refusal(self, batch: Batch, request: Any, refusal: Refusal) -> bool:
         if refusal.reason != NOT_YET:
-            return super()._refused(batch, request, refusal)
-        batch.answer([refusal] * len(batch.calls))
+            return super()._on_refusal(batch, request, refusal)
+        batch.set_outcomes([refusal] * len(batch.calls))
         return True
 
 

@@ -1,6 +1,6 @@
 """Sends a client's requests to members, and reports whether a failed request may have arrived.
 
-An attempt ends with the member's reply or with `NoAnswer`. After a failed attempt the client must
+An attempt ends with the member's reply or with `NoReply`. After a failed attempt the client must
 know if the member may have received the request: a command not received by any member has certainly
 had no effect.
 """
@@ -34,7 +34,7 @@ from holon_actors.distributed.consensus.wire.requests import (
     Answers,
     WaitingRead,
     Withdraw,
-    whole_refusal,
+    common_refusal,
 )
 from holon_actors.storage.errors import FULL
 
@@ -119,7 +119,7 @@ def member_address(group: str, member: str, url: str) -> Address:
 
 
 @dataclass(frozen=True, slots=True)
-class NoAnswer:
+class NoReply:
     """A failed attempt. `maybe`: the member may have received the request all the same."""
 
     reason: str
@@ -192,7 +192,7 @@ class RequestSender:
         self,
         request: Callable[[], Any],
         attempt_s: float | None = None,
-    ) -> tuple[Answers | NoAnswer, bool]:
+    ) -> tuple[Answers | NoReply, bool]:
         """Send a request to one member, once. Returns the reply, and True if the client should
         pause before the next attempt.
 
@@ -204,14 +204,14 @@ class RequestSender:
         """
         name = self.targets.pick()
         result = await self._attempt(name, request, attempt_s)
-        if isinstance(result, NoAnswer):
+        if isinstance(result, NoReply):
             self._doubt_link(name)
             return result, self.targets.missed(name)
         self.stopped.forget(name)
         self.targets.learn(result.leader, result.members)
-        refusal = whole_refusal(result)
+        refusal = common_refusal(result)
         if refusal is None or refusal.reason in _SAME_EVERYWHERE:
-            self.targets.answered()
+            self.targets.replied()
             self.stopped.clear()
         elif result.leader in ("", name):
             self._doubt_link(name)
@@ -230,12 +230,12 @@ class RequestSender:
 
     async def _attempt(
         self, name: str, request: Callable[[], Any], attempt_s: float | None
-    ) -> Answers | NoAnswer:
+    ) -> Answers | NoReply:
         ref = self._ref(name)  # first: while this waits, another reply may remove the member
         if attempt_s is None and name in self._local:  # it learns of a new leader by itself
             return await self._asked(name, ref, request, self._attempt_s)
         if self._system.is_busy(ref):
-            return NoAnswer(f"{name} is busy", maybe=False)
+            return NoReply(f"{name} is busy", maybe=False)
         sent = False
 
         def sending() -> Any:
@@ -256,7 +256,7 @@ class RequestSender:
                     del self._waiting[scope]
                     self._asking.pop(scope, None)
         except TimeoutError:
-            return NoAnswer(f"{name} did not respond", maybe=sent)
+            return NoReply(f"{name} did not respond", maybe=sent)
 
     def _ref(self, name: str) -> ActorRef[Any]:
         local = self._local.get(name)
@@ -267,42 +267,42 @@ class RequestSender:
 
     async def _asked(
         self, name: str, ref: ActorRef[Any], request: Callable[[], Any], limit_s: float = math.inf
-    ) -> Answers | NoAnswer:
+    ) -> Answers | NoReply:
         try:
             if name not in self._local:
                 await self._reach(name)
         except NodeUnreachable as error:
-            return NoAnswer(str(error), maybe=False)
+            return NoReply(str(error), maybe=False)
         asked = request()
         if asked is None:
-            return NoAnswer("no caller is waiting any more", maybe=False)
+            return NoReply("no caller is waiting any more", maybe=False)
         try:
-            answers = await ref.ask(asked, timeout=limit_s)
+            reply = await ref.ask(asked, timeout=limit_s)
         except asyncio.CancelledError:
             if isinstance(asked, WaitingRead):
                 tell_always(ref, Withdraw(asked.number), None)
             raise
         except AskTimeout:
-            return NoAnswer(f"{name} did not respond", maybe=True)
+            return NoReply(f"{name} did not respond", maybe=True)
         except (ActorNotFound, MailboxFull) as error:
-            return NoAnswer(str(error), maybe=False)
+            return NoReply(str(error), maybe=False)
         except MemberStopped as error:
             return self._has_stopped(name, error)
         except (ActorStopped, NodeUnreachable) as error:
-            return NoAnswer(str(error), maybe=True)
-        if not isinstance(answers, Answers):
-            return NoAnswer(f"{name} sent an invalid response: {answers!r:.80}", maybe=True)
-        if self._is_foreign(answers.group_id):
-            return NoAnswer(
+            return NoReply(str(error), maybe=True)
+        if not isinstance(reply, Answers):
+            return NoReply(f"{name} sent an invalid response: {reply!r:.80}", maybe=True)
+        if self._is_foreign(reply.group_id):
+            return NoReply(
                 f"{name} is in a different group from the members that responded before", maybe=True
             )
-        return answers
+        return reply
 
-    def _has_stopped(self, name: str, error: MemberStopped) -> NoAnswer:
+    def _has_stopped(self, name: str, error: MemberStopped) -> NoReply:
         self.stopped.add(name, error)
         if self.stopped.are_all(self.targets.addresses):
             raise error
-        return NoAnswer(str(error), maybe=True)
+        return NoReply(str(error), maybe=True)
 
     def _is_foreign(self, group_id: int) -> bool:
         self.group_id = self.group_id or group_id

@@ -57,7 +57,7 @@ class Targets:
         names = list(self.addresses)
         return names[self._next % len(names)]
 
-    def answered(self) -> None:
+    def replied(self) -> None:
         """Record that the member has replied."""
         self._missed = 0
 

@@ -49,13 +49,13 @@ class Election:
         """Start an election at once, as the leader transfers its leadership to this member."""
         state = self._state
         if state.role is FOLLOWER and state.may_campaign:
-            self._begin_election(transfer=True)
+            self._start_election(transfer=True)
 
     def _campaign(self) -> None:
         if self._state.settings.pre_vote:
             self._ask_for_pre_votes()
         else:
-            self._begin_election(transfer=False)
+            self._start_election(transfer=False)
 
     def _ask_for_pre_votes(self) -> None:
         state = self._state
@@ -64,7 +64,7 @@ class Election:
             state.outbox.send(request)
         self._take_vote(state.node, True)
 
-    def _begin_election(self, transfer: bool) -> None:
+    def _start_election(self, transfer: bool) -> None:
         # The request contains this log's last index, so the log has to be durable as well.
         state = self._state
         state.become_candidate()
@@ -111,7 +111,7 @@ class Election:
         if tally is LOST:
             state.become_follower(state.term, None)
         elif state.role is PRE_CANDIDATE:
-            self._begin_election(transfer=False)
+            self._start_election(transfer=False)
         else:
             state.become_leader()
             self._lead()

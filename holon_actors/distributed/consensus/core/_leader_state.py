@@ -36,7 +36,7 @@ class CatchUp:
     """A new voter that catches up with the log, in rounds (Ongaro's thesis, section 4.2.1)."""
 
     target: int  # the last index when the round started
-    began_at: int  # tick
+    started_at: int  # tick
     rounds: int = 1
     ready: bool = False
     seen: tuple[int, int] = (0, 0)  # match and snapshot offset

@@ -31,7 +31,7 @@ from holon_actors.distributed.consensus.core._reads import ReadIndexes
 from holon_actors.distributed.consensus.core._replication import Replication
 from holon_actors.distributed.consensus.core._state import CoreState
 from holon_actors.distributed.consensus.core.configuration import Configuration
-from holon_actors.distributed.consensus.core.effects import RequestDone, RequestRefused
+from holon_actors.distributed.consensus.core.effects import RequestDone, RequestRejected
 from holon_actors.distributed.consensus.core.entries import EntryKind
 from holon_actors.distributed.consensus.core.inputs import ConfigurationChange
 from holon_actors.distributed.consensus.core.reasons import (
@@ -65,14 +65,14 @@ class Membership:
     def on_change(self, event: ConfigurationChange) -> None:
         """Start a change, or reject it."""
         leader_state = self._state.leader_state
-        refusal = self._refusal(leader_state, event)
-        if refusal is not None or leader_state is None:
-            reason, detail = refusal or (NO_LEADER, "")
-            self._state.outbox.answer(RequestRefused(event.request, reason, detail))
+        rejection = self._rejection(leader_state, event)
+        if rejection is not None or leader_state is None:
+            reason, detail = rejection or (NO_LEADER, "")
+            self._state.outbox.reply(RequestRejected(event.request, reason, detail))
             return
-        self._begin(leader_state, event)
+        self._start(leader_state, event)
 
-    def _refusal(
+    def _rejection(
         self, leader_state: LeaderState | None, event: ConfigurationChange
     ) -> tuple[str, str] | None:
         state = self._state
@@ -84,7 +84,7 @@ class Membership:
             return TRANSFERRING, leader_state.transfer.target
         if self._is_changing(leader_state):
             return CHANGE_PENDING, ""
-        return changes.refusal(state.log.configuration, event)
+        return changes.rejection(state.log.configuration, event)
 
     def _is_changing(self, leader_state: LeaderState) -> bool:
         return (
@@ -97,7 +97,7 @@ class Membership:
         log = self._state.log
         return log.configuration_index <= log.commit
 
-    def _begin(self, leader_state: LeaderState, event: ConfigurationChange) -> None:
+    def _start(self, leader_state: LeaderState, event: ConfigurationChange) -> None:
         state = self._state
         waiting = {
             name: CatchUp(state.log.last_index, state.ticks, moved_at=state.ticks)
@@ -134,16 +134,16 @@ class Membership:
             leader_state.change.appended = True
         self._replication.append(leader_state, EntryKind.CONFIGURATION, (configuration.encode(),))
 
-    def _refuse(
+    def _reject(
         self, leader_state: LeaderState, change: PendingChange, reason: str, detail: str
     ) -> None:
         leader_state.change = None
-        self._state.outbox.answer(RequestRefused(change.event.request, reason, detail))
+        self._state.outbox.reply(RequestRejected(change.event.request, reason, detail))
 
     # --- the check for a live quorum ---
 
     def _start_check(self, leader_state: LeaderState, index: int) -> QuorumCheck:
-        self._reads.begin_round(leader_state)
+        self._reads.start_round(leader_state)
         ends_at = self._state.ticks + 2 * self._state.settings.election_ticks
         return QuorumCheck(leader_state.round, index, ends_at, _behind(leader_state, index))
 
@@ -164,7 +164,7 @@ class Membership:
             return
         voters = self._wanted(change.event).voter_addresses.keys()
         missing = sorted(voters - self._live(leader_state, check))
-        self._refuse(leader_state, change, NOT_RESPONDING, ", ".join(missing))
+        self._reject(leader_state, change, NOT_RESPONDING, ", ".join(missing))
 
     # --- next steps ---
 
@@ -179,7 +179,7 @@ class Membership:
         change = leader_state.change
         if change is not None and change.entered:
             leader_state.change = None
-            self._state.outbox.answer(RequestDone(change.event.request))
+            self._state.outbox.reply(RequestDone(change.event.request))
         elif change is not None and all(each.ready for each in change.waiting.values()):
             self._enter(leader_state, change)
         if self._state.node not in configuration.voters:
@@ -199,7 +199,7 @@ class Membership:
     def _watch(self, leader_state: LeaderState, change: PendingChange) -> None:
         for name, catch_up in change.waiting.items():
             if not catch_up.ready and self._is_hopeless(catch_up, leader_state.progress[name]):
-                self._refuse(leader_state, change, NOT_CAUGHT_UP, name)
+                self._reject(leader_state, change, NOT_CAUGHT_UP, name)
                 return
         self.advance(leader_state)
 
@@ -211,9 +211,9 @@ class Membership:
             catch_up.seen, catch_up.moved_at = seen, ticks
         if progress.match >= catch_up.target:
             self._end_round(catch_up, progress.match)
-        patience = settings.election_ticks * settings.catch_up_rounds_max
+        timeout = settings.election_ticks * settings.catch_up_rounds_max
         return not catch_up.ready and (
-            catch_up.rounds > settings.catch_up_rounds_max or ticks - catch_up.moved_at >= patience
+            catch_up.rounds > settings.catch_up_rounds_max or ticks - catch_up.moved_at >= timeout
         )
 
     def _end_round(self, catch_up: CatchUp, match: int) -> None:
@@ -222,11 +222,11 @@ class Membership:
         meanwhile.
         """
         state = self._state
-        if state.ticks - catch_up.began_at < state.settings.election_ticks:
+        if state.ticks - catch_up.started_at < state.settings.election_ticks:
             catch_up.ready = True
         else:
             catch_up.rounds += 1
-            catch_up.target, catch_up.began_at = state.log.last_index, state.ticks
+            catch_up.target, catch_up.started_at = state.log.last_index, state.ticks
             catch_up.ready = match >= catch_up.target
 
 

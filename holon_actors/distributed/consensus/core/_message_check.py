@@ -52,7 +52,7 @@ class MessageCheck:
             VoteReply: self._vote_reply,
         }
 
-    def refusal(self, message: Message) -> str | None:
+    def rejection(self, message: Message) -> str | None:
         """Return the reason to reject a message, or None to accept it. The fields of a message from
         an earlier term are not checked, as they have no effect.
         """

@@ -7,13 +7,13 @@ from collections.abc import Sequence
 
 from holon_actors.distributed.consensus.core.configuration import Configuration
 from holon_actors.distributed.consensus.core.effects import (
-    Answer,
     ChunkToSend,
     ChunkToStore,
     Effects,
     Leadership,
     Record,
-    RefusedMessage,
+    RejectedMessage,
+    ShellReply,
 )
 from holon_actors.distributed.consensus.core.entries import Entry, SnapshotMeta
 from holon_actors.distributed.consensus.core.messages import Message
@@ -23,12 +23,12 @@ class Outbox:
     """The effects of the current step. `used` is True if there are any."""
 
     __slots__ = (
-        "_answers",
         "_chunks",
         "_held",
         "_messages",
         "_rare",
-        "_refused",
+        "_rejected",
+        "_replies",
         "_restore",
         "_to_store",
         "promises",
@@ -42,9 +42,9 @@ class Outbox:
         self.promises: list[Message] = []  # this step's messages that wait for the disk
         # Messages of earlier steps, each with the number of the record that it waits for.
         self._held: deque[tuple[int, Message]] = deque()
-        self._answers: list[Answer] = []
+        self._replies: list[ShellReply] = []
         self._chunks: list[ChunkToSend] = []
-        self._refused: list[RefusedMessage] = []
+        self._rejected: list[RejectedMessage] = []
         self._to_store: ChunkToStore | None = None
         self._restore: SnapshotMeta | None = None
 
@@ -58,15 +58,15 @@ class Outbox:
         self.used = True
         self.promises.append(message)
 
-    def answer(self, answer: Answer) -> None:
+    def reply(self, reply: ShellReply) -> None:
         """Reply to a request of the shell."""
         self.used = True
-        self._answers.append(answer)
+        self._replies.append(reply)
 
-    def answer_all(self, answers: Sequence[Answer]) -> None:
+    def reply_all(self, replies: Sequence[ShellReply]) -> None:
         """Reply to several requests of the shell."""
         self.used = True
-        self._answers.extend(answers)
+        self._replies.extend(replies)
 
     def send_chunk(self, chunk: ChunkToSend) -> None:
         """Have the shell send a chunk of a snapshot."""
@@ -83,10 +83,10 @@ class Outbox:
         self.used = self._rare = True
         self._restore = meta
 
-    def refuse(self, message: Message, reason: str) -> None:
+    def reject(self, message: Message, reason: str) -> None:
         """Report a message that no correct member would have sent."""
         self.used = self._rare = True
-        self._refused.append(RefusedMessage(message, reason))
+        self._rejected.append(RejectedMessage(message, reason))
 
     def release(self, stored: int) -> None:
         """Send the messages that waited for the records up to number `stored`."""
@@ -123,18 +123,18 @@ class Outbox:
     ) -> Effects:
         """Return the effects of the step. Call `settle` before."""
         messages: tuple[Message, ...] = ()
-        answers: tuple[Answer, ...] = ()
+        replies: tuple[ShellReply, ...] = ()
         if self._messages:
             messages = tuple(self._messages)
             self._messages.clear()
-        if self._answers:
-            answers = tuple(self._answers)
-            self._answers.clear()
+        if self._replies:
+            replies = tuple(self._replies)
+            self._replies.clear()
         self.used = False
         if self._rare:
-            return self._all(record, messages, committed, answers, leadership, configuration)
+            return self._all(record, messages, committed, replies, leadership, configuration)
         return Effects(
-            record, messages, (), committed, answers, None, None, leadership, configuration
+            record, messages, (), committed, replies, None, None, leadership, configuration
         )
 
     def _all(
@@ -142,7 +142,7 @@ class Outbox:
         record: Record | None,
         messages: tuple[Message, ...],
         committed: tuple[Entry, ...],
-        answers: tuple[Answer, ...],
+        replies: tuple[ShellReply, ...],
         leadership: Leadership | None,
         configuration: Configuration | None,
     ) -> Effects:
@@ -151,15 +151,15 @@ class Outbox:
             messages,
             tuple(self._chunks),
             committed,
-            answers,
+            replies,
             self._to_store,
             self._restore,
             leadership,
             configuration,
-            tuple(self._refused),
+            tuple(self._rejected),
         )
         self._chunks.clear()
-        self._refused.clear()
+        self._rejected.clear()
         self._to_store = self._restore = None
         self._rare = False
         return effects

@@ -140,14 +140,14 @@ class Progress:
         if not self.timed_end:
             self.timed_end, self.timed_at = self.offered, tick
 
-    def adapt_chunk_bytes(self, tick: int, patience: int, chunk_bytes_max: int) -> None:
+    def adapt_chunk_bytes(self, tick: int, timeout: int, chunk_bytes_max: int) -> None:
         """Adapt the size of chunks to the time until a reply: double it after at most one tick,
-        halve it after more than `patience` ticks.
+        halve it after more than `timeout` ticks.
         """
         if not 0 < self.timed_end <= self.offset:
             return
         took, self.timed_end = tick - self.timed_at, 0
-        if took > patience:
+        if took > timeout:
             self.shrink_chunks()
         elif took <= 1:
             self.chunk_bytes = min(2 * self.chunk_bytes, chunk_bytes_max)

@@ -13,7 +13,7 @@ from typing import Final
 from holon_actors.distributed.consensus.core._leader_state import LeaderState
 from holon_actors.distributed.consensus.core._replication import Replication
 from holon_actors.distributed.consensus.core._state import CoreState
-from holon_actors.distributed.consensus.core.effects import Placed, RequestRefused
+from holon_actors.distributed.consensus.core.effects import Placed, RequestRejected
 from holon_actors.distributed.consensus.core.entries import EntryKind
 from holon_actors.distributed.consensus.core.inputs import Propose
 from holon_actors.distributed.consensus.core.messages import ProposalReply, ProposalRequest
@@ -43,30 +43,30 @@ class Proposals:
         """Take proposals of this member."""
         state = self._state
         if state.leader_state is not None:
-            placed, refused = self._place(state.leader_state, event.proposals)
-            state.outbox.answer_all([Placed(*each) for each in placed])
+            placed, rejected = self._place(state.leader_state, event.proposals)
+            state.outbox.reply_all([Placed(*each) for each in placed])
         elif state.leader is not None:
-            refused = self._forward(state.leader, event.proposals)
+            rejected = self._forward(state.leader, event.proposals)
         else:
             for request, _ in event.proposals:
-                state.outbox.answer(RequestRefused(request, NO_LEADER))
+                state.outbox.reply(RequestRejected(request, NO_LEADER))
             return
-        for request, reason in refused:
-            state.outbox.answer(RequestRefused(request, reason))
+        for request, reason in rejected:
+            state.outbox.reply(RequestRejected(request, reason))
 
     def on_request(self, message: ProposalRequest) -> None:
         """Take proposals that a follower has forwarded."""
         state, leader_state = self._state, self._state.leader_state
         if leader_state is None or message.term < state.term:
-            self._refuse_all(message, NOT_LEADER)
+            self._reject_all(message, NOT_LEADER)
         elif not self._is_new(leader_state, message):
             pass
         elif message.sender not in leader_state.progress:
-            self._refuse_all(message, NOT_A_MEMBER)
+            self._reject_all(message, NOT_A_MEMBER)
         else:
-            placed, refused = self._place(leader_state, message.proposals)
+            placed, rejected = self._place(leader_state, message.proposals)
             state.outbox.send(
-                ProposalReply(state.node, message.sender, state.term, placed, tuple(refused))
+                ProposalReply(state.node, message.sender, state.term, placed, tuple(rejected))
             )
 
     def on_reply(self, message: ProposalReply) -> None:
@@ -74,11 +74,11 @@ class Proposals:
         outbox, forwarded = self._state.outbox, self._state.forwarded
         for request, index, term in message.placed:
             if forwarded.end_proposal(request):
-                outbox.answer(Placed(request, index, term))
+                outbox.reply(Placed(request, index, term))
         for request, reason in message.refused:
             if forwarded.end_proposal(request):
                 # The former leader may have appended an earlier copy of the message.
-                outbox.answer(RequestRefused(request, reason, unknown=reason == NOT_LEADER))
+                outbox.reply(RequestRejected(request, reason, unknown=reason == NOT_LEADER))
 
     # --- at the leader ---
 
@@ -89,32 +89,32 @@ class Proposals:
         ones with the reason.
         """
         first, term = self._state.log.last_index + 1, self._state.term
-        taken, refused = self._sort_out(leader_state, proposals)
+        taken, rejected = self._sort_out(leader_state, proposals)
         if taken:
             self._replication.append(leader_state, _COMMAND, [data for _, data in taken])
         placed = tuple([(taken[i][0], first + i, term) for i in range(len(taken))])
-        return placed, refused
+        return placed, rejected
 
     def _sort_out(
         self, leader_state: LeaderState, proposals: tuple[tuple[int, bytes], ...]
     ) -> tuple[Sequence[tuple[int, bytes]], list[tuple[int, str]]]:
         """Return the accepted proposals, most often all, and the rejected ones with the reason."""
         sizes = [len(data) for _, data in proposals]
-        if self._all_fit(leader_state, sizes):
+        if self._all_within_limits(leader_state, sizes):
             leader_state.uncommitted_bytes += sum(sizes)
             return proposals, []
         taken: list[tuple[int, bytes]] = []
-        refused: list[tuple[int, str]] = []
+        rejected: list[tuple[int, str]] = []
         for request, data in proposals:
-            reason = self._refusal(leader_state, len(data))
+            reason = self._rejection(leader_state, len(data))
             if reason is None:
                 leader_state.uncommitted_bytes += len(data)
                 taken.append((request, data))
             else:
-                refused.append((request, reason))
-        return taken, refused
+                rejected.append((request, reason))
+        return taken, rejected
 
-    def _all_fit(self, leader_state: LeaderState, sizes: list[int]) -> bool:
+    def _all_within_limits(self, leader_state: LeaderState, sizes: list[int]) -> bool:
         settings = self._state.settings
         return (
             leader_state.transfer is None
@@ -122,7 +122,7 @@ class Proposals:
             and leader_state.uncommitted_bytes + sum(sizes) <= settings.uncommitted_bytes_max
         )
 
-    def _refusal(self, leader_state: LeaderState, size: int) -> str | None:
+    def _rejection(self, leader_state: LeaderState, size: int) -> str | None:
         settings = self._state.settings
         if size > settings.proposal_bytes_max:
             return TOO_LARGE
@@ -144,10 +144,10 @@ class Proposals:
             del leader_state.seen[next(iter(leader_state.seen))]
         return True
 
-    def _refuse_all(self, message: ProposalRequest, reason: str) -> None:
+    def _reject_all(self, message: ProposalRequest, reason: str) -> None:
         state = self._state
-        refused = tuple((request, reason) for request, _ in message.proposals)
-        state.outbox.send(ProposalReply(state.node, message.sender, state.term, (), refused))
+        rejected = tuple((request, reason) for request, _ in message.proposals)
+        state.outbox.send(ProposalReply(state.node, message.sender, state.term, (), rejected))
 
     # --- at a follower ---
 
@@ -157,19 +157,19 @@ class Proposals:
         """Forward proposals to the leader. Returns the rejected ones with the reason."""
         state = self._state
         taken: list[tuple[int, bytes]] = []
-        refused: list[tuple[int, str]] = []
+        rejected: list[tuple[int, str]] = []
         for request, data in proposals:
-            reason = self._forward_refusal(len(data))
+            reason = self._forward_rejection(len(data))
             if reason is not None:
-                refused.append((request, reason))
+                rejected.append((request, reason))
                 continue
             state.forwarded.add_proposal(request, len(data), state.ticks)
             taken.append((request, data))
         if taken:
             state.outbox.send(ProposalRequest(state.node, leader, state.term, tuple(taken)))
-        return refused
+        return rejected
 
-    def _forward_refusal(self, size: int) -> str | None:
+    def _forward_rejection(self, size: int) -> str | None:
         settings, waiting = self._state.settings, self._state.forwarded.size
         if size > settings.proposal_bytes_max:
             return TOO_LARGE

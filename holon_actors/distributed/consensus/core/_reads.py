@@ -26,7 +26,7 @@ from holon_actors.distributed.consensus.core import quorum
 from holon_actors.distributed.consensus.core._leader_state import LeaderState, PendingRead, Round
 from holon_actors.distributed.consensus.core._replication import Replication
 from holon_actors.distributed.consensus.core._state import CoreState
-from holon_actors.distributed.consensus.core.effects import ReadAt, RequestRefused
+from holon_actors.distributed.consensus.core.effects import ReadAt, RequestRejected
 from holon_actors.distributed.consensus.core.inputs import Read
 from holon_actors.distributed.consensus.core.messages import ReadReply, ReadRequest
 from holon_actors.distributed.consensus.core.reasons import (
@@ -54,9 +54,9 @@ class ReadIndexes:
         if state.leader_state is not None:
             self._add(state.leader_state, PendingRead(event.request, None), event.lease)
         elif state.leader is None:
-            state.outbox.answer(RequestRefused(event.request, NO_LEADER))
+            state.outbox.reply(RequestRejected(event.request, NO_LEADER))
         elif state.forwarded.reads >= state.settings.reads_max:
-            state.outbox.answer(RequestRefused(event.request, BUSY))
+            state.outbox.reply(RequestRejected(event.request, BUSY))
         else:
             state.forwarded.add_read(event.request, state.ticks)
             state.outbox.send(ReadRequest(state.node, state.leader, state.term, event.request))
@@ -66,9 +66,9 @@ class ReadIndexes:
         state = self._state
         read = PendingRead(message.request, message.sender)
         if state.leader_state is None or message.term < state.term:
-            self._refuse(read, NOT_LEADER)
+            self._reject(read, NOT_LEADER)
         elif message.sender not in state.leader_state.progress:
-            self._refuse(read, NOT_A_MEMBER)
+            self._reject(read, NOT_A_MEMBER)
         else:
             self._add(state.leader_state, read, False)
 
@@ -78,30 +78,30 @@ class ReadIndexes:
         if not state.forwarded.end_read(message.request):
             return
         if message.index is None:
-            state.outbox.answer(RequestRefused(message.request, message.reason))
+            state.outbox.reply(RequestRejected(message.request, message.reason))
         else:
-            state.outbox.answer(ReadAt(message.request, message.index))
+            state.outbox.reply(ReadAt(message.request, message.index))
 
     def _add(self, leader_state: LeaderState, read: PendingRead, lease: bool) -> None:
         if self.is_ready(leader_state) and (
             self._is_alone() or (lease and self._holds_lease(leader_state))
         ):
-            self._answer(read, self._state.log.commit)
+            self._reply(read, self._state.log.commit)
         elif leader_state.reads >= self._state.settings.reads_max:
-            self._refuse(read, BUSY)
+            self._reject(read, BUSY)
         else:
             leader_state.waiting.append(read)
             leader_state.reads += 1
-            self._begin_waiting(leader_state)
+            self._start_waiting(leader_state)
 
-    def _begin_waiting(self, leader_state: LeaderState) -> None:
+    def _start_waiting(self, leader_state: LeaderState) -> None:
         """Start a round for the waiting reads, unless a round with reads is in progress."""
         if leader_state.waiting and not leader_state.is_asking and self.is_ready(leader_state):
-            self.begin_round(leader_state)
+            self.start_round(leader_state)
 
     # --- rounds ---
 
-    def begin_round(self, leader_state: LeaderState) -> None:
+    def start_round(self, leader_state: LeaderState) -> None:
         """Send heartbeats for the reads that have arrived before."""
         state = self._state
         leader_state.round += 1
@@ -130,7 +130,7 @@ class ReadIndexes:
 
     def on_commit(self, leader_state: LeaderState) -> None:
         """Start a round for reads that waited for the first commit of the term."""
-        self._begin_waiting(leader_state)
+        self._start_waiting(leader_state)
 
     def confirm(self, leader_state: LeaderState) -> None:
         """Reply to the reads of all rounds that have replies from a quorum."""
@@ -140,8 +140,8 @@ class ReadIndexes:
             leader_state.lease_from = done.tick
             leader_state.reads -= len(done.reads)
             for read in done.reads:
-                self._answer(read, done.index)
-        self._begin_waiting(leader_state)
+                self._reply(read, done.index)
+        self._start_waiting(leader_state)
 
     def _confirmed(self, leader_state: LeaderState) -> int:
         rounds = {name: progress.round for name, progress in leader_state.progress.items()}
@@ -170,17 +170,17 @@ class ReadIndexes:
 
     # --- replying ---
 
-    def _answer(self, read: PendingRead, index: int) -> None:
+    def _reply(self, read: PendingRead, index: int) -> None:
         state = self._state
         if read.origin is None:
-            state.outbox.answer(ReadAt(read.request, index))
+            state.outbox.reply(ReadAt(read.request, index))
         else:
             state.outbox.send(ReadReply(state.node, read.origin, state.term, read.request, index))
 
-    def _refuse(self, read: PendingRead, reason: str) -> None:
+    def _reject(self, read: PendingRead, reason: str) -> None:
         state = self._state
         if read.origin is None:
-            state.outbox.answer(RequestRefused(read.request, reason))
+            state.outbox.reply(RequestRejected(read.request, reason))
         else:
             state.outbox.send(
                 ReadReply(state.node, read.origin, state.term, read.request, None, reason)

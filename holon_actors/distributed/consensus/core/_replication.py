@@ -189,7 +189,7 @@ class Replication:
         if progress.state is SNAPSHOT:
             return
         if progress.next <= log.compacted_index:
-            self._snapshots.begin(name, progress)
+            self._snapshots.start(name, progress)
             return
         if progress.state is PROBE:
             self._send_probe(name, progress)

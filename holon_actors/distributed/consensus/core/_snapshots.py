@@ -164,7 +164,7 @@ class SnapshotSender:
     def __init__(self, state: CoreState) -> None:
         self._state = state
 
-    def begin(self, name: str, progress: Progress) -> None:
+    def start(self, name: str, progress: Progress) -> None:
         """Send the newest snapshot from its start."""
         progress.become_snapshot(self._state.log.snapshot)
         progress.snapshot_reply_at = self._state.ticks
@@ -177,12 +177,12 @@ class SnapshotSender:
         """Send the snapshot again from the last confirmed offset if chunks must be lost: the member
         is alive, and no chunk was sent for an election timeout.
         """
-        ticks, patience = self._state.ticks, self._state.settings.election_ticks
-        if ticks - progress.chunk_sent_at < patience:
+        ticks, timeout = self._state.ticks, self._state.settings.election_ticks
+        if ticks - progress.chunk_sent_at < timeout:
             return
-        given_up = ticks - progress.snapshot_reply_at >= 2 * patience
+        given_up = ticks - progress.snapshot_reply_at >= 2 * timeout
         if given_up and progress.meta != self._state.log.snapshot:
-            self.begin(name, progress)
+            self.start(name, progress)
         else:
             progress.rewind_snapshot(progress.offset)
             progress.shrink_chunks()

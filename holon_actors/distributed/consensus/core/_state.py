@@ -15,7 +15,7 @@ from holon_actors.distributed.consensus.core.effects import (
     Record,
     Recovered,
     RequestDone,
-    RequestRefused,
+    RequestRejected,
 )
 from holon_actors.distributed.consensus.core.messages import ReadReply
 from holon_actors.distributed.consensus.core.reasons import LOST_LEADERSHIP, NOT_HANDED_OVER
@@ -197,11 +197,11 @@ class Forwarded:
 
     def _lose_proposal(self, request: int, outbox: Outbox) -> None:
         self.end_proposal(request)
-        outbox.answer(RequestRefused(request, LOST_LEADERSHIP, unknown=True))
+        outbox.reply(RequestRejected(request, LOST_LEADERSHIP, unknown=True))
 
     def _lose_read(self, request: int, outbox: Outbox) -> None:
         self.end_read(request)
-        outbox.answer(RequestRefused(request, LOST_LEADERSHIP))
+        outbox.reply(RequestRejected(request, LOST_LEADERSHIP))
 
 
 class CoreState:
@@ -321,7 +321,7 @@ class CoreState:
         timer: otherwise a candidate that can never win could keep the others from campaigning.
         """
         if term > self.term:
-            self._begin_term(term)
+            self._start_term(term)
         if self.role is not FOLLOWER:
             self._become(FOLLOWER)
             self.restart_timer()
@@ -335,7 +335,7 @@ class CoreState:
 
     def become_candidate(self) -> None:
         """Start an election in a new term."""
-        self._begin_term(self.term + 1)
+        self._start_term(self.term + 1)
         self._become(CANDIDATE)
         self.vote_for(self.node)
         self.restart_timer()
@@ -355,7 +355,7 @@ class CoreState:
         if self.leader != leader:
             self.become_follower(self.term, leader)
 
-    def _begin_term(self, term: int) -> None:
+    def _start_term(self, term: int) -> None:
         assert term > self.term
         self.term, self.vote = term, None
         self.journal.changed = self.leadership_changed = True
@@ -389,8 +389,8 @@ class CoreState:
         for read in reads:
             self._lose_read(read.request, read.origin)
         if leader_state.change is not None:
-            self.outbox.answer(
-                RequestRefused(
+            self.outbox.reply(
+                RequestRejected(
                     leader_state.change.event.request,
                     LOST_LEADERSHIP,
                     unknown=leader_state.change.appended,
@@ -402,7 +402,7 @@ class CoreState:
 
     def _lose_read(self, request: int, origin: str | None) -> None:
         if origin is None:
-            self.outbox.answer(RequestRefused(request, LOST_LEADERSHIP))
+            self.outbox.reply(RequestRejected(request, LOST_LEADERSHIP))
         else:
             self.outbox.send(
                 ReadReply(self.node, origin, self.term, request, None, LOST_LEADERSHIP)
@@ -411,10 +411,10 @@ class CoreState:
     def _end_transfer(self, transfer: LeadershipTransfer, leader: str | None) -> None:
         self.transfer = None
         if leader == transfer.target:
-            self.outbox.answer(RequestDone(transfer.request))
+            self.outbox.reply(RequestDone(transfer.request))
         else:
-            self.outbox.answer(
-                RequestRefused(
+            self.outbox.reply(
+                RequestRejected(
                     transfer.request, NOT_HANDED_OVER, leader or "", unknown=leader is None
                 )
             )

@@ -9,7 +9,7 @@ from __future__ import annotations
 from holon_actors.distributed.consensus.core._leader_state import LeadershipTransfer, LeaderState
 from holon_actors.distributed.consensus.core._replication import Replication
 from holon_actors.distributed.consensus.core._state import CoreState
-from holon_actors.distributed.consensus.core.effects import RequestDone, RequestRefused
+from holon_actors.distributed.consensus.core.effects import RequestDone, RequestRejected
 from holon_actors.distributed.consensus.core.inputs import Transfer
 from holon_actors.distributed.consensus.core.messages import TimeoutNow
 from holon_actors.distributed.consensus.core.reasons import (
@@ -35,17 +35,17 @@ class Transfers:
         state, leader_state = self._state, self._state.leader_state
         if leader_state is None:
             reason = NO_LEADER if state.leader is None else NOT_LEADER
-            state.outbox.answer(RequestRefused(event.request, reason, state.leader or ""))
+            state.outbox.reply(RequestRejected(event.request, reason, state.leader or ""))
             return
         target = self.furthest(leader_state) if event.target is None else event.target
         if target == state.node:
-            state.outbox.answer(RequestDone(event.request))
+            state.outbox.reply(RequestDone(event.request))
         elif leader_state.transfer is not None:
-            state.outbox.answer(
-                RequestRefused(event.request, TRANSFERRING, leader_state.transfer.target)
+            state.outbox.reply(
+                RequestRejected(event.request, TRANSFERRING, leader_state.transfer.target)
             )
         elif target is None or target not in state.log.configuration.voters:
-            state.outbox.answer(RequestRefused(event.request, NOT_A_MEMBER, target or ""))
+            state.outbox.reply(RequestRejected(event.request, NOT_A_MEMBER, target or ""))
         else:
             ends_at = state.ticks + state.settings.election_ticks
             leader_state.transfer = LeadershipTransfer(event.request, target, ends_at)
@@ -94,8 +94,8 @@ class Transfers:
             or transfer.target not in self._state.log.configuration.voters
         ):
             leader_state.transfer = None
-            self._state.outbox.answer(
-                RequestRefused(
+            self._state.outbox.reply(
+                RequestRejected(
                     transfer.request,
                     NOT_HANDED_OVER,
                     transfer.target,

@@ -37,14 +37,14 @@ def check(configuration: Configuration) -> Configuration:
     return configuration
 
 
-def refusal(configuration: Configuration, change: ConfigurationChange) -> tuple[str, str] | None:
+def rejection(configuration: Configuration, change: ConfigurationChange) -> tuple[str, str] | None:
     """Return the reason and the member's name if a change is impossible, else None."""
     return (
         _named_twice(change)
         or _already_there(configuration, change)
         or _not_there(configuration, change)
         or _address_taken(configuration, change)
-        or _nobody_left(configuration, change)
+        or _no_voter_left(configuration, change)
     )
 
 
@@ -165,7 +165,7 @@ def _address_taken(
     return None
 
 
-def _nobody_left(
+def _no_voter_left(
     configuration: Configuration, change: ConfigurationChange
 ) -> tuple[str, str] | None:
     left = {*configuration.voters} - {*change.demote, *change.remove}

@@ -108,7 +108,7 @@ class RequestDone:
 
 
 @value
-class RequestRefused:
+class RequestRejected:
     """A request has failed and had no effect. With `unknown` it may still have one.
 
     `reason` is a constant of `core/reasons.py`, `detail` the name of the member concerned. Only
@@ -121,7 +121,7 @@ class RequestRefused:
     unknown: bool = False
 
 
-Answer: TypeAlias = Placed | ReadAt | RequestDone | RequestRefused
+ShellReply: TypeAlias = Placed | ReadAt | RequestDone | RequestRejected
 
 
 @value
@@ -134,7 +134,7 @@ class Leadership:
 
 
 @value
-class RefusedMessage:
+class RejectedMessage:
     """A message that no correct member would have sent. It has changed nothing."""
 
     message: Message
@@ -149,13 +149,13 @@ class Effects:
     messages: tuple[Message, ...] = ()
     chunks: tuple[ChunkToSend, ...] = ()
     committed: tuple[Entry, ...] = ()
-    answers: tuple[Answer, ...] = ()
+    replies: tuple[ShellReply, ...] = ()
     to_store: ChunkToStore | None = None
     restore: SnapshotMeta | None = None  # restore the state machine from this snapshot
     leadership: Leadership | None = None
     # The one now in force, after one was added or removed. It may equal the one before.
     configuration: Configuration | None = None
-    refused: tuple[RefusedMessage, ...] = ()
+    rejected: tuple[RejectedMessage, ...] = ()
 
 
 NOTHING: Final = Effects()  # the result of most steps; always this object

@@ -75,12 +75,12 @@ from holon_actors.distributed.consensus.core.settings import CoreSettings
 from holon_actors.distributed.consensus.core.status import CoreStatus, status_of
 from holon_actors.util.random_source import RandomSource
 
-_ANSWERED_WITH_TERM = (AppendRequest, Heartbeat, SnapshotChunk, VoteRequest)
+_REPLIED_WITH_TERM = (AppendRequest, Heartbeat, SnapshotChunk, VoteRequest)
 # These are matched by the numbers of their requests, not by term.
 _HANDLED_IN_ANY_TERM = (ProposalRequest, ProposalReply, ReadRequest, ReadReply)
 
 _FROM_LEADER: Final = (AppendRequest, Heartbeat, SnapshotChunk)
-_ANSWERS: Final = (ProposalReply, ReadReply)
+_REPLIES: Final = (ProposalReply, ReadReply)
 
 
 # Replies to messages of an earlier term.
@@ -92,13 +92,13 @@ _ANSWERS: Final = (ProposalReply, ReadReply)
 # take the reply for an acknowledgement of a message of that term.
 
 
-def answer_stale(state: CoreState, message: Message) -> bool:
+def reply_to_stale(state: CoreState, message: Message) -> bool:
     """Reply with this member's term if the sender needs to know it. Returns False if the message is
     to be handled in spite of its term.
     """
     if isinstance(message, _HANDLED_IN_ANY_TERM):
         return False
-    if isinstance(message, _ANSWERED_WITH_TERM):
+    if isinstance(message, _REPLIED_WITH_TERM):
         # Not before the term is durable: a candidate whose disk hangs must not depose the leader.
         state.outbox.promise(HeartbeatReply(state.node, message.sender, state.term, 0))
     return True
@@ -168,7 +168,7 @@ class Ticking:
             self._membership.on_tick(leader_state, leader_state.change)
         leader_state.heartbeat_elapsed += 1
         if leader_state.heartbeat_elapsed >= state.settings.heartbeat_ticks:
-            self._reads.begin_round(leader_state)
+            self._reads.start_round(leader_state)
 
     def _has_lost_quorum(self, leader_state: LeaderState) -> bool:
         """Once in an election timeout, return True if too few members have replied since the last
@@ -302,19 +302,19 @@ class Raft:
 
     def _on_message(self, message: Any, handler: Callable[[Any], None]) -> None:
         state, term = self._state, message.term
-        refusal = self._message_check.refusal(message)
-        if refusal is not None:
-            state.outbox.refuse(message, refusal)
+        rejection = self._message_check.rejection(message)
+        if rejection is not None:
+            state.outbox.reject(message, rejection)
         elif term == state.term:
             handler(message)
         elif term > state.term:
             self._on_later_term(message, handler)
-        elif not answer_stale(state, message):
+        elif not reply_to_stale(state, message):
             handler(message)
 
     def _on_later_term(self, message: Message, handler: Callable[[Any], None]) -> None:
         state = self._state
-        if isinstance(message, _ANSWERS):
+        if isinstance(message, _REPLIES):
             handler(message)  # before the forwarded requests are rejected with the old term
             state.become_follower(message.term, None)
             return

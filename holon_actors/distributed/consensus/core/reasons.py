@@ -1,4 +1,4 @@
-"""The reasons of `RequestRefused` and `RefusedMessage`. Each calls for another next step."""
+"""The reasons of `RequestRejected` and `RejectedMessage`. Each calls for another next step."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ ADVICE: Final = {
     NOT_HANDED_OVER: "the other member did not take over; retry",
 }
 
-# The reasons of `RefusedMessage`. The sender can correct none of them.
+# The reasons of `RejectedMessage`. The sender can correct none of them.
 MISADDRESSED: Final = "misaddressed"  # the message is for another member
 OWN_NAME: Final = "own-name"  # the sender has the name of this member
 MALFORMED: Final = "malformed"  # the fields contradict each other

@@ -14,7 +14,7 @@ from holon_actors.distributed.consensus.apply.entry_codec import Reading
 from holon_actors.distributed.consensus.apply.outcomes import CommandOutcome
 from holon_actors.distributed.consensus.core.entries import Entry
 from holon_actors.distributed.consensus.core.reasons import LOST_LEADERSHIP
-from holon_actors.distributed.consensus.member.calls import Answering, LogCall, MemberCall
+from holon_actors.distributed.consensus.member.calls import LogCall, MakeReply, MemberCall
 from holon_actors.distributed.consensus.member.pending_calls import PendingCalls
 from holon_actors.distributed.consensus.settings import RaftSettings
 from holon_actors.distributed.consensus.storage.gc_pause import collector_paused
@@ -34,10 +34,10 @@ class ApplyQueue:
     """
 
     __slots__ = (
-        "_answering",
         "_applier",
         "_calls",
         "_looked_at",
+        "_make_reply",
         "_pending",
         "_readings",
         "entries",
@@ -45,11 +45,11 @@ class ApplyQueue:
     )
 
     def __init__(
-        self, applier: Applier, calls: PendingCalls[MemberCall], answering: Answering
+        self, applier: Applier, calls: PendingCalls[MemberCall], make_reply: MakeReply
     ) -> None:
         self._applier = applier
         self._calls = calls
-        self._answering = answering
+        self._make_reply = make_reply
         self._pending: deque[Entry] = deque()
         self._readings: list[Reading] = []  # decoded contents of the first pending entries
         self._looked_at = 0  # the last index that was checked for decoding ahead
@@ -130,7 +130,7 @@ class ApplyQueue:
         """Return the number of entries from index `first` on that no caller waits for, or None if
         that holds for all.
         """
-        place = self._calls.first_place
+        place = self._calls.first_index
         return None if place is None else max(0, place - first)
 
     def _apply_next(self, limit: int, late: Callable[[], bool]) -> int:
@@ -148,8 +148,8 @@ class ApplyQueue:
         self.size += len(entry.data)
         for term, call in self._calls.committed(entry.index):
             if term == entry.term:
-                call.answer(outcomes, self._answering)
+                call.reply(outcomes, self._make_reply)
             else:
                 # The entry of another leader has this index, so the caller's entry was never
                 # committed.
-                call.refuse(LOST_LEADERSHIP, "", False, self._answering)
+                call.reject(LOST_LEADERSHIP, "", False, self._make_reply)

@@ -181,7 +181,7 @@ async def take_state(
             f"this host has already run the member {node} of {group}: close it and open a new host"
         )
     recovered = log.recovered
-    if recovered is None or _begins_otherwise(log, recovered, first):
+    if recovered is None or _has_other_founders(log, recovered, first):
         await store.begin()
         recovered = await _found(log, first, rng, recovered)
     else:
@@ -211,14 +211,14 @@ async def take_state(
     )
 
 
-def check_folder(store: LogStore, group: str, node: str) -> None:
+def check_directory(store: LogStore, group: str, node: str) -> None:
     """Check that a single member's directory belongs to its group. Raises `GroupMismatch`."""
     if store.groups and group not in store.groups:
         others = ", ".join(store.groups)
         raise GroupMismatch(group, node, f"its data directory belongs to another group: {others}")
 
 
-def _begins_otherwise(log: GroupLog, recovered: Recovered, first: Configuration) -> bool:
+def _has_other_founders(log: GroupLog, recovered: Recovered, first: Configuration) -> bool:
     """True for a founder with an empty log that is started with other `members` than before, most
     often because a mistake was corrected. A member that was started to join keeps its role.
     """

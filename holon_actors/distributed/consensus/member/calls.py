@@ -10,7 +10,7 @@ from holon_actors.distributed.consensus.apply.entry_codec import Command, EntryH
 from holon_actors.distributed.consensus.apply.outcomes import CommandOutcome, Refusal
 from holon_actors.distributed.consensus.wire.requests import Answers
 
-Answering: TypeAlias = Callable[[list[CommandOutcome]], Answers]
+MakeReply: TypeAlias = Callable[[list[CommandOutcome]], Answers]
 
 
 class MemberCall:
@@ -21,14 +21,14 @@ class MemberCall:
     def __init__(self, reply: DeferredReply | None) -> None:
         self._reply = reply  # None: no caller waits
 
-    def answer(self, outcomes: list[CommandOutcome], answering: Answering) -> None:
+    def reply(self, outcomes: list[CommandOutcome], make_reply: MakeReply) -> None:
         """Send the outcomes to the caller."""
         if self._reply is not None:
-            self._reply.send(answering(outcomes))
+            self._reply.send(make_reply(outcomes))
 
-    def refuse(self, reason: str, detail: str, unknown: bool, answering: Answering) -> None:
+    def reject(self, reason: str, detail: str, unknown: bool, make_reply: MakeReply) -> None:
         """Send a rejection to the caller. `unknown`: the call may still have had an effect."""
-        self.answer([Refusal(reason, detail, unknown)], answering)
+        self.reply([Refusal(reason, detail, unknown)], make_reply)
 
     def fail(self, error: Exception) -> None:
         """Fail the call, as the member is out of service."""
@@ -57,9 +57,9 @@ class ReadCall(MemberCall):
         super().__init__(None)
         self.reads = reads
 
-    def answer(self, outcomes: list[CommandOutcome], answering: Answering) -> None:
+    def reply(self, outcomes: list[CommandOutcome], make_reply: MakeReply) -> None:
         for reply, _ in self.reads:
-            reply.send(answering(outcomes))
+            reply.send(make_reply(outcomes))
 
     def fail(self, error: Exception) -> None:
         for reply, _ in self.reads:

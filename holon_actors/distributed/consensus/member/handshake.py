@@ -27,7 +27,7 @@ from holon_actors.distributed.consensus.core.effects import Effects
 from holon_actors.distributed.consensus.core.entries import EntryKind
 from holon_actors.distributed.consensus.core.quorum import reached
 from holon_actors.distributed.consensus.errors import GroupMismatch
-from holon_actors.distributed.consensus.member.identity import Refusals
+from holon_actors.distributed.consensus.member.identity import Rejections
 from holon_actors.distributed.consensus.member.log_writer import NotSynced
 from holon_actors.distributed.consensus.member.lost_log import log_lost
 from holon_actors.distributed.consensus.member.member_state import MemberState
@@ -53,18 +53,18 @@ class Handshake:
         "_other_logs",
         "_peers",
         "_protocols",
-        "_refusals",
+        "_rejections",
         "_replied",
         "_senders",
         "_wait",
     )
 
     def __init__(
-        self, member_state: MemberState, peers: Peers, refusals: Refusals, me: ActorRef[Any]
+        self, member_state: MemberState, peers: Peers, rejections: Rejections, me: ActorRef[Any]
     ) -> None:
         self._member_state = member_state
         self._peers = peers
-        self._refusals = refusals
+        self._rejections = rejections
         self._me = me
         self._wait = 0  # ticks until the handshake is repeated
         self._has_log = False
@@ -135,14 +135,14 @@ class Handshake:
         not running.
         """
         self._wait -= 1
-        began = not self._has_log and self._member_state.core.status().durable > 0
-        if self._wait > 0 and not began:
+        started_at = not self._has_log and self._member_state.core.status().durable > 0
+        if self._wait > 0 and not started_at:
             return
         member_state = self._member_state
         self._wait = member_state.settings.core.election_ticks
         # The first entries are about to be acknowledged, so the others must know the directory id
         # soon.
-        self._has_log |= began
+        self._has_log |= started_at
         for name in member_state.configuration.members:
             enough = self._replied.get(name)
             if name != member_state.node and (enough is None or (self._has_log and not enough)):
@@ -191,36 +191,36 @@ class Handshake:
         leads = self._member_state.core.status().term if self._member_state.leads else 0
         log, objection = self._member_state.log, self._objection(name, folder_id, has_log, origin)
         node, group_id = self._member_state.node, log.group_id
-        answer = Greeted(node, group_id, folder_id, has_log, origin, objection, leads, PROTOCOL)
+        reply = Greeted(node, group_id, folder_id, has_log, origin, objection, leads, PROTOCOL)
         is_new = (
             has_log and not self._knows(name) and name in self._member_state.configuration.members
         )
         if is_new and not objection:
             log.establish(name, folder_id)
-            log.sync_then(partial(self._answer, sender, answer))
+            log.sync_then(partial(self._reply, sender, reply))
         else:
-            sender.tell(answer, self._me)
+            sender.tell(reply, self._me)
 
-    def receive_reply(self, answer: Greeted, sender: ActorRef[Any] | None) -> None:
+    def receive_reply(self, reply: Greeted, sender: ActorRef[Any] | None) -> None:
         """Process the reply of a member to the handshake. Raises `LogLost`."""
-        member_state, name = self._member_state, answer.node
-        if sender is None or not self._is_of_group(answer, sender):
+        member_state, name = self._member_state, reply.node
+        if sender is None or not self._is_of_group(reply, sender):
             return
-        if answer.folder_id != member_state.log.folder_id:
+        if reply.folder_id != member_state.log.folder_id:
             return  # the handshake was sent by another node under this member's name
         if self._senders.get(name) != sender:
             self._remember(name, sender)
-        self._agree(answer)
-        self._replied[name] = answer.has_log is True and not answer.objection
-        if not answer.objection:
+        self._agree(reply)
+        self._replied[name] = reply.has_log is True and not reply.objection
+        if not reply.objection:
             self._accepted[name] = sender
             return
         self._accepted.pop(name, None)
-        if (answer.has_log, answer.origin) != (self._has_log, member_state.applier.origin):
+        if (reply.has_log, reply.origin) != (self._has_log, member_state.applier.origin):
             return  # the reply is to an old handshake, which is repeated
-        if answer.objection == LOST_LOG and self._is_sure(name, answer.leads):
+        if reply.objection == LOST_LOG and self._is_sure(name, reply.leads):
             raise log_lost(member_state, f"{name} recorded that it had a log in another directory")
-        self._refusals.add(name, f"the sender rejects this member: {answer.objection!s:.40}")
+        self._rejections.add(name, f"the sender rejects this member: {reply.objection!s:.40}")
 
     def _is_sure(self, name: str, term: Any) -> bool:
         """True if member `name`, which knows this member by another directory id and leads in
@@ -255,7 +255,7 @@ class Handshake:
         """
         member_state, own = self._member_state, self._member_state.applier.origin
         if own and origin and origin != own:
-            self._refusals.add(
+            self._rejections.add(
                 name, "the sender has a different log: the group was bootstrapped twice"
             )
             if name in member_state.configuration.members:
@@ -265,7 +265,7 @@ class Handshake:
             return OTHER_LOG
         self._other_logs.pop(name, None)
         if self._has_lost(name, folder_id, has_log):
-            self._refusals.add(
+            self._rejections.add(
                 name, "the sender has lost its log and restarted with an empty data directory"
             )
             return LOST_LOG
@@ -287,10 +287,10 @@ class Handshake:
             if name in self._replied:
                 self._replied[name] = False
 
-    def _answer(self, sender: ActorRef[Any], answer: Greeted, error: BaseException | None) -> None:
+    def _reply(self, sender: ActorRef[Any], reply: Greeted, error: BaseException | None) -> None:
         """Send a reply once the confirmed directory id is durable, or report a failed sync."""
         if error is None:
-            sender.tell(answer, self._me)
+            sender.tell(reply, self._me)
         else:
             self._me.tell(NotSynced(error))
 

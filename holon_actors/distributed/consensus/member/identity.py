@@ -42,7 +42,7 @@ _SENDERS_MAX = 100
 _SENDER_CHARS = 200
 
 
-class Refusals:
+class Rejections:
     """Writes at most one log record and one event per sender in ten seconds."""
 
     __slots__ = ("_clock", "_log", "_member_state", "_throttles")
@@ -94,14 +94,14 @@ def founders_id(group: str, founders: Mapping[str, str]) -> int:
 class GroupIdentity:
     """The group id of a member, whose actor is `me`."""
 
-    __slots__ = ("_me", "_member_state", "_peers", "_refusals", "group_id")
+    __slots__ = ("_me", "_member_state", "_peers", "_rejections", "group_id")
 
     def __init__(
-        self, member_state: MemberState, peers: Peers, refusals: Refusals, me: ActorRef[Any]
+        self, member_state: MemberState, peers: Peers, rejections: Rejections, me: ActorRef[Any]
     ) -> None:
         self._member_state = member_state
         self._peers = peers
-        self._refusals = refusals
+        self._rejections = rejections
         self._me = me
         self.group_id = member_state.log.group_id  # 0: that of the first member to send a message
 
@@ -117,7 +117,7 @@ class GroupIdentity:
     def reject(self, group_id: Any, sender: ActorRef[Any] | None) -> None:
         """Reject a message from another group, and send this member's group id back."""
         which = f"{group_id:016x}" if type(group_id) is int else f"{group_id!r:.40}"
-        self._refusals.add(str(sender), f"the sender belongs to another group: {which}")
+        self._rejections.add(str(sender), f"the sender belongs to another group: {which}")
         if sender is not None:
             self._tell(sender, asks=True)
 
@@ -140,7 +140,7 @@ class GroupIdentity:
             and self._peers.objection(other.node, sender) is None
         )
         if member_state.core.status().last_index or not is_member:
-            self._refusals.add(str(other.node), reason)
+            self._rejections.add(str(other.node), reason)
         else:
             raise GroupMismatch(member_state.group, member_state.node, reason)
 

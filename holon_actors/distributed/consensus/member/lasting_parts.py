@@ -36,7 +36,7 @@ class LastingParts:
         self._actor = actor
         self._tasks: dict[asyncio.Task[None], None] = {}
         self.calls: PendingCalls[MemberCall] = PendingCalls()
-        self.apply_queue = ApplyQueue(applier, self.calls, member_state.answers)
+        self.apply_queue = ApplyQueue(applier, self.calls, member_state.make_reply)
         self.peer_transport = PeerTransport(member_state, actor.system, actor, log, blobs)
         self.writer = LogWriter(member_state.log, blobs, actor._hand)
         self.snapshots = Snapshotting(applier, member_state.log.snapshots, self._pipe, actor.tell)

@@ -62,7 +62,7 @@ class LogWriter:
         self._log.append(record, self._blobs.of(entries) if entries else None)
         self.written = record.number
         if not self.syncing:
-            self._begin()
+            self._start()
 
     def synced(self, number: int) -> None:
         """Handle the end of a sync that covered the records up to `number`. Raises
@@ -70,13 +70,13 @@ class LogWriter:
         """
         self.syncing = False
         if number < self.written:
-            self._begin()
+            self._start()
 
     def close(self) -> None:
         """Send no more results, as the member has stopped."""
         self._tell = None
 
-    def _begin(self) -> None:
+    def _start(self) -> None:
         self.syncing = True
         self._log.sync_then(partial(self._ended, self.written))
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from holon_actors.distributed.consensus.core.effects import RefusedMessage
+from holon_actors.distributed.consensus.core.effects import RejectedMessage
 from holon_actors.distributed.consensus.core.messages import Heartbeat
 from holon_actors.distributed.consensus.core.reasons import FROM_THE_FUTURE
 from holon_actors.distributed.consensus.errors import LogLost
@@ -45,10 +45,10 @@ class LostLog:
         self._leader = ("", 0)
         self._since = self._last_at = 0.0
 
-    def look(self, refused: RefusedMessage) -> None:
+    def look(self, rejected: RejectedMessage) -> None:
         """Check a rejected message. Raises `LogLost` once the loss is certain."""
-        heartbeat, member_state, now = refused.message, self._member_state, self._clock()
-        if type(heartbeat) is not Heartbeat or refused.reason != FROM_THE_FUTURE:
+        heartbeat, member_state, now = rejected.message, self._member_state, self._clock()
+        if type(heartbeat) is not Heartbeat or rejected.reason != FROM_THE_FUTURE:
             return
         if heartbeat.sender not in (member_state.configuration.members or (heartbeat.sender,)):
             return  # an unknown node must not be able to stop a member

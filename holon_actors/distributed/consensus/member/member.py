@@ -100,12 +100,12 @@ class DiskWatch:
             else:
                 self._log.warning("its disk is storing records again")
         if core.disk_hangs and not member_state.leads:
-            self._refuse_waiting()
+            self._reject_waiting()
 
-    def _refuse_waiting(self) -> None:
-        answering = self._member_state.answers
+    def _reject_waiting(self) -> None:
+        make_reply = self._member_state.make_reply
         for call, changes in self._calls.take_waiting():
-            call.refuse(DISK_HANGS, "", changes, answering)
+            call.reject(DISK_HANGS, "", changes, make_reply)
         self._reads.release()
 
 
@@ -151,34 +151,34 @@ class CommitIdleTimer:
 # Passes the core's replies on to the waiting calls.
 
 
-def pass_answers_on(
-    answers: tuple[fx.Answer, ...], calls: PendingCalls[MemberCall], member_state: MemberState
+def pass_replies_on(
+    replies: tuple[fx.ShellReply, ...], calls: PendingCalls[MemberCall], member_state: MemberState
 ) -> None:
     """Reply to or reject the calls, or note the index for which they have to wait."""
-    for answer in answers:
-        kind = type(answer)
+    for reply in replies:
+        kind = type(reply)
         if kind is fx.Placed:
-            calls.placed(answer.request, answer.index, answer.term)  # type: ignore[union-attr]
-            if answer.index <= member_state.applier.index:  # type: ignore[union-attr]
-                refuse_passed(answer.index, calls, member_state)  # type: ignore[union-attr]
+            calls.placed(reply.request, reply.index, reply.term)  # type: ignore[union-attr]
+            if reply.index <= member_state.applier.index:  # type: ignore[union-attr]
+                reject_passed(reply.index, calls, member_state)  # type: ignore[union-attr]
         elif kind is fx.ReadAt:
-            calls.readable(answer.request, answer.index)  # type: ignore[union-attr]
+            calls.readable(reply.request, reply.index)  # type: ignore[union-attr]
         else:
-            call = calls.answered(answer.request)
+            call = calls.replied(reply.request)
             if call is None:
                 continue
-            if isinstance(answer, fx.RequestRefused):
-                call.refuse(answer.reason, answer.detail, answer.unknown, member_state.answers)
+            if isinstance(reply, fx.RequestRejected):
+                call.reject(reply.reason, reply.detail, reply.unknown, member_state.make_reply)
             else:
-                call.answer([None], member_state.answers)
+                call.reply([None], member_state.make_reply)
 
 
-def refuse_passed(index: int, calls: PendingCalls[MemberCall], member_state: MemberState) -> None:
+def reject_passed(index: int, calls: PendingCalls[MemberCall], member_state: MemberState) -> None:
     """Reject the calls whose index was applied before their position in the log was known. The
     outcome is unknown here; the client's session has it.
     """
     for call in calls.passed(index):
-        call.refuse("overtaken", "", True, member_state.answers)
+        call.reject("overtaken", "", True, member_state.make_reply)
 
 
 class _Mark(Enum):
@@ -362,14 +362,14 @@ class RaftMember(Actor):
             self._restore(effects.restore)
         if effects.leadership is not None:
             self._leadership_changed(effects.leadership)
-        if effects.answers:
+        if effects.replies:
             # After the change of leader, as replies contain the leader's name.
-            pass_answers_on(effects.answers, self._calls, self._member_state)
+            pass_replies_on(effects.replies, self._calls, self._member_state)
         if effects.committed:
             self._apply_queue.add(effects.committed)
             if self._member_state.leads:
                 self._commit_idle.committed()
-        if effects.chunks or effects.to_store is not None or effects.refused:
+        if effects.chunks or effects.to_store is not None or effects.rejected:
             self._take_rare_effects(effects)
         if self._snapshots.restoring is None:
             self._apply_if_due(event)
@@ -406,8 +406,8 @@ class RaftMember(Actor):
             self._snapshots.fetch(self._member_state.node, wanted)
         if effects.to_store is not None:
             self._snapshots.store(effects.to_store)
-        for refused in effects.refused:
-            self._peer_transport.refused(refused)
+        for rejected in effects.rejected:
+            self._peer_transport.on_rejected(rejected)
 
     def _on_event(self, event: Any, sender: ActorRef[Any] | None) -> None:
         self._step(event)
@@ -455,7 +455,7 @@ class RaftMember(Actor):
         self._member_state.clock.observe(
             self._applier.now, self.system.clock(), self._member_state.leads
         )
-        refuse_passed(self._applier.index, self._calls, self._member_state)
+        reject_passed(self._applier.index, self._calls, self._member_state)
         self._step(inputs.EntriesApplied(self._applier.index))
         if self._snapshot_calls:
             self._take_snapshot()
@@ -469,29 +469,29 @@ class RaftMember(Actor):
 
     def _on_taken(self, taken: Taken, sender: ActorRef[Any] | None) -> None:
         self._snapshots.busy = False
-        self._answer_snapshot_calls([taken.meta.index])
+        self._reply_to_snapshot_calls([taken.meta.index])
         self._step(inputs.SnapshotTaken(taken.meta))
 
     def _on_not_taken(self, failed: NotTaken, sender: ActorRef[Any] | None) -> None:
         self._snapshots.busy = False
         self.log.warning("no snapshot could be taken: %s", failed.reason)
         self._member_state.feed.push(SnapshotFailed(failed.reason))
-        self._answer_snapshot_calls([Refusal("snapshot-failed", failed.reason, unknown=False)])
+        self._reply_to_snapshot_calls([Refusal("snapshot-failed", failed.reason, unknown=False)])
 
     def _on_fetched(self, chunk: SnapshotChunk, sender: ActorRef[Any] | None) -> None:
         self._peer_transport.send((chunk,))
 
-    def _answer_snapshot_calls(self, outcomes: list[CommandOutcome]) -> None:
+    def _reply_to_snapshot_calls(self, outcomes: list[CommandOutcome]) -> None:
         calls, self._snapshot_calls = self._snapshot_calls, []
         for call in calls:
-            call.answer(outcomes, self._member_state.answers)
+            call.reply(outcomes, self._member_state.make_reply)
 
     def _on_take_snapshot(
         self, request: requests.TakeSnapshot, sender: ActorRef[Any] | None
     ) -> None:
         call, index = MemberCall(self.defer_reply()), self._applier.index
         if index == self._core.status().snapshot.index:
-            call.answer([index], self._member_state.answers)
+            call.reply([index], self._member_state.make_reply)
             return
         self._snapshot_calls.append(call)
         self._or_stop(self._take_snapshot)

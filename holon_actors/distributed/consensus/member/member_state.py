@@ -79,7 +79,7 @@ class MemberState:
             error.errno = self.failure.errno
         return error
 
-    def answers(self, outcomes: list[CommandOutcome]) -> Answers:
+    def make_reply(self, outcomes: list[CommandOutcome]) -> Answers:
         """Return the reply for a client: the outcomes, the leader's name and, from a follower,
         the addresses of the voters.
 

@@ -11,7 +11,7 @@ from holon_actors.actors import ActorRef
 from holon_actors.actors.remote.datagrams import DatagramRoute
 from holon_actors.distributed.consensus.client.request_sender import member_address
 from holon_actors.distributed.consensus.core.configuration import Configuration
-from holon_actors.distributed.consensus.core.effects import Effects, RefusedMessage
+from holon_actors.distributed.consensus.core.effects import Effects, RejectedMessage
 from holon_actors.distributed.consensus.core.messages import (
     AppendReply,
     AppendRequest,
@@ -26,7 +26,7 @@ from holon_actors.distributed.consensus.core.messages import (
 )
 from holon_actors.distributed.consensus.errors import LogLost
 from holon_actors.distributed.consensus.member.handshake import Handshake
-from holon_actors.distributed.consensus.member.identity import GroupIdentity, Refusals
+from holon_actors.distributed.consensus.member.identity import GroupIdentity, Rejections
 from holon_actors.distributed.consensus.member.lost_log import LostLog
 from holon_actors.distributed.consensus.member.member_state import MemberState
 from holon_actors.distributed.consensus.member.peers import Peers, elsewhere
@@ -55,7 +55,7 @@ if TYPE_CHECKING:
 # sending to it.
 _REPEATED = frozenset({AppendRequest, AppendReply, Heartbeat, HeartbeatReply, SnapshotReply})
 
-_ANSWERS = frozenset(
+_REPLIES = frozenset(
     {AppendReply, HeartbeatReply, ProposalReply, ReadReply, SnapshotReply, VoteReply}
 )
 
@@ -103,17 +103,17 @@ class RejoinCheck:
                 address = member_address(member_state.group, other, url)
                 self._system.ref(address).tell(handshake, self._me)
 
-    def take(self, answer: Greeted, sender: ActorRef[Any] | None) -> None:
+    def take(self, reply: Greeted, sender: ActorRef[Any] | None) -> None:
         """Process the reply of a member. Raises `LogLost` once the loss is certain."""
-        member_state, name = self._member_state, answer.node
+        member_state, name = self._member_state, reply.node
         if (
             member_state.configuration.members
-            or (answer.group_id, answer.folder_id) != (self._group_id, member_state.log.folder_id)
+            or (reply.group_id, reply.folder_id) != (self._group_id, member_state.log.folder_id)
             or not self._is_listed(name, sender)
         ):
             return
         now = self._system.clock()
-        if answer.objection != LOST_LOG:
+        if reply.objection != LOST_LOG:
             self._objected_at = math.inf
         elif self._objected_at is None:
             self._objected_at = now
@@ -146,7 +146,7 @@ class PeerTransport:
         "_me",
         "_member_state",
         "_peers",
-        "_refusals",
+        "_rejections",
         "_rejoin_check",
         "_routes",
         "_system",
@@ -169,9 +169,9 @@ class PeerTransport:
         self._routes: dict[str, DatagramRoute] = {}
         self._peers = Peers(system, member_state.group, member_state.node)
         self._peers.configure(member_state.configuration)
-        self._refusals = Refusals(member_state, log, system.clock)
-        self._identity = GroupIdentity(member_state, self._peers, self._refusals, me)
-        self._handshake = Handshake(member_state, self._peers, self._refusals, me)
+        self._rejections = Rejections(member_state, log, system.clock)
+        self._identity = GroupIdentity(member_state, self._peers, self._rejections, me)
+        self._handshake = Handshake(member_state, self._peers, self._rejections, me)
         self._lost_log = LostLog(member_state, system.clock)
         self._rejoin_check = RejoinCheck(member_state, system, me)
         # The last request of a member that has not accepted this one yet. It is read again after
@@ -258,7 +258,7 @@ class PeerTransport:
                 return None
             received = decode(fields, self._blobs)
         except MalformedMessage as error:
-            self._refusals.add(str(sender), str(error))
+            self._rejections.add(str(sender), str(error))
             return None
         objection = self._peers.objection(received.sender, sender)
         joins = type(received) is VoteRequest and not self._member_state.configuration.members
@@ -267,7 +267,7 @@ class PeerTransport:
             objection = "the sender requests a vote, but a joining member cannot vote yet"
             self._rejoin_check.ask(group_id, received.sender, sender)
         if objection is not None:
-            self._refusals.add(received.sender, objection)
+            self._rejections.add(received.sender, objection)
             if sender is not None and self._peers.has_moved(received.sender, sender):
                 self._handshake.ask_for_proof(sender)
             return None
@@ -275,7 +275,7 @@ class PeerTransport:
             identity.learn(group_id, received.to)
         if (
             self._handshake.is_accepted(received.sender, sender)
-            or type(received) in _ANSWERS
+            or type(received) in _REPLIES
             or self._member_state.node != received.to  # the core rejects this case and the next
             or self._member_state.node == received.sender
         ):
@@ -284,17 +284,17 @@ class PeerTransport:
         self._held = message, sender
         return None
 
-    def _on_reply(self, answer: Greeted, sender: ActorRef[Any] | None) -> None:
-        self._rejoin_check.take(answer, sender)
-        self._handshake.receive_reply(answer, sender)
-        if self._held is not None and self._handshake.is_accepted(answer.node, self._held[1]):
+    def _on_reply(self, reply: Greeted, sender: ActorRef[Any] | None) -> None:
+        self._rejoin_check.take(reply, sender)
+        self._handshake.receive_reply(reply, sender)
+        if self._held is not None and self._handshake.is_accepted(reply.node, self._held[1]):
             held, self._held = self._held, None
             self._me.tell(*held)
 
-    def refused(self, refused: RefusedMessage) -> None:
+    def on_rejected(self, rejected: RejectedMessage) -> None:
         """Count and check a message that the core has rejected. Raises `LogLost`."""
-        self._refusals.add(refused.message.sender, refused.reason)
-        self._lost_log.look(refused)
+        self._rejections.add(rejected.message.sender, rejected.reason)
+        self._lost_log.look(rejected)
 
     def member_at(self, node: str) -> str | None:
         """Return the member at a node, given as `name@endpoint`."""

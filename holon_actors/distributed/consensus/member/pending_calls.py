@@ -41,7 +41,7 @@ class PendingCalls(Generic[C]):
         """Add a call that the core has to reply to."""
         self._requests[request] = call
 
-    def answered(self, request: int) -> C | None:
+    def replied(self, request: int) -> C | None:
         """Remove and return the call of a request that has got its final reply from the core."""
         return self._requests.pop(request, None)
 
@@ -68,7 +68,7 @@ class PendingCalls(Generic[C]):
         return self._placed.pop(index, [])
 
     @property
-    def first_place(self) -> int | None:
+    def first_index(self) -> int | None:
         """The lowest log index with a waiting call, or None."""
         return min(self._placed, default=None)
 

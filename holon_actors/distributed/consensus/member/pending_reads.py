@@ -29,7 +29,6 @@ class PendingReads:
     """
 
     __slots__ = (
-        "_answering",
         "_applier",
         "_ask_soon",
         "_asking",
@@ -39,6 +38,7 @@ class PendingReads:
         "_kept",
         "_kept_max",
         "_lengths",
+        "_make_reply",
         "_topics",
         "_withdrawn",
     )
@@ -50,7 +50,7 @@ class PendingReads:
         ask_soon: Callable[[], None],
     ) -> None:
         self._applier = member_state.applier
-        self._answering = member_state.answers
+        self._make_reply = member_state.make_reply
         self._kept_max = member_state.settings.core.reads_max
         self._calls = calls
         self._ask_soon = ask_soon
@@ -67,14 +67,14 @@ class PendingReads:
 
     def serve(self) -> None:
         """Serve the reads whose results are ready."""
-        query, answering = self._applier.query, self._answering
+        query, make_reply = self._applier.query, self._make_reply
         for call in self._calls.due(self._applier.index):
             assert isinstance(call, ReadCall)
             for reply, commands in call.reads:
                 if isinstance(call, WaitingCall):
                     self._try(_Kept(reply, commands, call.ends_at, call.number))
                 else:
-                    reply.send(answering([query(value) for _, value in commands]))
+                    reply.send(make_reply([query(value) for _, value in commands]))
 
     def applied(self) -> None:
         """Schedule the kept reads that the applied entries concern."""
@@ -117,11 +117,11 @@ class PendingReads:
         for read in over:
             self._remove(read)
         self._ends_at = min((read.ends_at for read in self._kept), default=inf)
-        self._refuse(over, NOT_YET)
+        self._reject(over, NOT_YET)
 
     def release(self) -> None:
         """Reject all kept reads, as this member may be cut off from new entries. Clients retry."""
-        self._refuse(self._remove_all(), NO_LEADER)
+        self._reject(self._remove_all(), NO_LEADER)
 
     def fail(self, error: Exception) -> None:
         """Fail all kept reads, as the member is out of service."""
@@ -136,9 +136,9 @@ class PendingReads:
     def _try(self, read: _Kept) -> None:
         outcomes = [self._applier.query(value) for _, value in read.commands]
         if not any(_is_open(outcome) for outcome in outcomes):
-            read.reply.send(self._answering(outcomes))
+            read.reply.send(self._make_reply(outcomes))
         elif len(self._kept) >= self._kept_max:
-            self._refuse([read], BUSY)
+            self._reject([read], BUSY)
         else:
             self._keep(read)
 
@@ -171,10 +171,10 @@ class PendingReads:
             self._lengths -= Counter([len(topic)])
         return self._topics.pop(topic)
 
-    def _refuse(self, reads: Iterable[_Kept], reason: str) -> None:
+    def _reject(self, reads: Iterable[_Kept], reason: str) -> None:
         for read in reads:
             refusal = Refusal(reason, "", unknown=False)
-            read.reply.send(self._answering([refusal] * len(read.commands)))
+            read.reply.send(self._make_reply([refusal] * len(read.commands)))
 
 
 class _Kept:

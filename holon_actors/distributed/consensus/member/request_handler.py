@@ -30,8 +30,8 @@ from holon_actors.distributed.consensus.apply.outcomes import (
 from holon_actors.distributed.consensus.core import inputs
 from holon_actors.distributed.consensus.core.reasons import NOT_LEADER
 from holon_actors.distributed.consensus.member.calls import (
-    Answering,
     LogCall,
+    MakeReply,
     MemberCall,
     ReadCall,
     WaitingCall,
@@ -190,14 +190,14 @@ class RequestHandler:
         if self._member_state.applier.timed and not self._member_state.leads:
             # Only the leader knows the group's time well enough.
             reply.send(
-                self._member_state.answers(
+                self._member_state.make_reply(
                     [Refusal(NOT_LEADER, self._member_state.leader, unknown=False)]
                 )
             )
             return
         if self._member_state.log.group_id not in (0, request.group_id):
             # In this group the session's number may belong to another client.
-            reply.send(self._member_state.answers([Refusal(EXPIRED, "", unknown=False)]))
+            reply.send(self._member_state.make_reply([Refusal(EXPIRED, "", unknown=False)]))
             return
         try:
             data = command_entry(
@@ -205,7 +205,9 @@ class RequestHandler:
             )
             read = self._read_entry(data)
         except CodecError as error:
-            reply.send(self._member_state.answers([Refusal(UNREADABLE, str(error), unknown=False)]))
+            reply.send(
+                self._member_state.make_reply([Refusal(UNREADABLE, str(error), unknown=False)])
+            )
             return
         self._propose(data, LogCall(reply, read))
 
@@ -292,5 +294,5 @@ class _ClockCall(LogCall):
 
     over = False
 
-    def answer(self, outcomes: list[CommandOutcome], answering: Answering) -> None:
+    def reply(self, outcomes: list[CommandOutcome], make_reply: MakeReply) -> None:
         self.over = True

@@ -171,7 +171,7 @@ class Snapshotting:
         elif (pending := self._files.pending()) is None:
             self._notify(stored)
         else:
-            pending.add_done_callback(partial(self._has_room, stored, self._files.receiving))
+            pending.add_done_callback(partial(self._on_freed, stored, self._files.receiving))
 
     def close(self) -> None:
         """Send the member nothing more, as it has stopped."""
@@ -184,7 +184,7 @@ class Snapshotting:
             to, term, meta, offset = wanted.to, wanted.term, wanted.meta, wanted.offset
             self._notify(SnapshotChunk(node, to, term, meta, offset, data.result()))
 
-    def _has_room(self, stored: ChunkStored, receiving: object, work: asyncio.Future[None]) -> None:
+    def _on_freed(self, stored: ChunkStored, receiving: object, work: asyncio.Future[None]) -> None:
         if self._files.receiving is receiving and not self._has_failed(work):
             self._notify(stored)
 

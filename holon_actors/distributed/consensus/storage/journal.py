@@ -63,7 +63,7 @@ class Journal:
         self._unsynced: list[Segment] = []  # segments with records that may not be durable
         self._names = self._names_synced = 0  # segments created, and those whose names are durable
         self._later: deque[tuple[int, Callable[[], None]]] = deque()
-        self._syncs = SharedSync(self._begin_sync, lambda _: None)
+        self._syncs = SharedSync(self._start_sync, lambda _: None)
 
     @property
     def segment(self) -> int:
@@ -109,7 +109,7 @@ class Journal:
         self._unsynced.append(segment)
         self._names += 1
         opening = self._opening(number, segment.first)
-        self._put(segment, self._beginning(segment, opening))
+        self._put(segment, self._first_bytes(segment, opening))
         segment.opened = segment.end
         self.when_synced(lambda: self.drop(opening.head))
         return segment
@@ -169,7 +169,7 @@ class Journal:
         if self.broken is not None:
             raise StoreBroken(self.broken, self._broken_errno)
 
-    def _begin_sync(self, ended: Told) -> None:
+    def _start_sync(self, ended: Told) -> None:
         """Sync the unsynced files in order, then the names of the files."""
         steps: list[Callable[[Told], None]] = [each.file.sync_then for each in self._unsynced]
         if self._names > self._names_synced:
@@ -185,8 +185,8 @@ class Journal:
             return
         try:
             step(partial(self._go_on, steps, ended))
-        except (StorageError, StorageClosed) as refusal:
-            ended(refusal)
+        except (StorageError, StorageClosed) as rejection:
+            ended(rejection)
 
     def _sync_names(self, callback: Told) -> None:
         self._disk.sync_names().add_done_callback(lambda done: callback(done.exception()))
@@ -205,7 +205,7 @@ class Journal:
         else:
             ended(None)
 
-    def _beginning(self, segment: Segment, opening: Opening) -> bytes:
+    def _first_bytes(self, segment: Segment, opening: Opening) -> bytes:
         preamble = encode_preamble(segment.number)
         parts = [encode_opening(opening)]
         return preamble + encode_record(
@@ -216,8 +216,8 @@ class Journal:
         end = segment.end + len(data)
         fill = b""
         if end > segment.filled:
-            room = segment.opened + self._settings.segment_bytes - end
-            fill = bytes(max(0, min(room, self._settings.fill_bytes)))
+            free = segment.opened + self._settings.segment_bytes - end
+            fill = bytes(max(0, min(free, self._settings.fill_bytes)))
         try:
             segment.file.write(segment.end, data + fill)
         except StorageError as error:

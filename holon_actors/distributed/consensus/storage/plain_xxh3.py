@@ -27,7 +27,7 @@ _SECRET = bytes.fromhex(
 _STRIPE = 64
 _BLOCK = 1024
 _SHORT_MAX = 240  # bytes; above, the data is read in blocks of stripes
-_BEGIN: tuple[int, ...] = (
+_INITIAL: tuple[int, ...] = (
     _PRIME32_3,
     _PRIME64_1,
     _PRIME64_2,
@@ -54,7 +54,7 @@ class PlainXxh3:
     __slots__ = ("_lanes", "_rest", "_size")
 
     def __init__(self) -> None:
-        self._lanes = _BEGIN
+        self._lanes = _INITIAL
         self._size = 0
         # What is not in `_lanes` yet, at least one byte of it. After the first block the 64 bytes
         # before are kept in front, as the last stripe ends with the data.
@@ -91,7 +91,7 @@ class PlainXxh3:
     @property
     def _kept(self) -> int:
         """The number of bytes in front of `_rest` that are in `_lanes` already."""
-        return 0 if self._lanes is _BEGIN else _STRIPE
+        return 0 if self._lanes is _INITIAL else _STRIPE
 
 
 def _accumulated(lanes: tuple[int, ...], stripes: bytes, secret: bytes) -> tuple[int, ...]:

@@ -123,7 +123,7 @@ def read_header(data: bytes, offset: int, segment: int) -> RecordHeader | None:
     return None if fields is None else RecordHeader._make(fields)
 
 
-def read_place(data: bytes, offset: int) -> tuple[int, int, int]:
+def read_position(data: bytes, offset: int) -> tuple[int, int, int]:
     """Return size, number and `synced` of a record that is known to be undamaged."""
     return _HEADER.unpack_from(data, offset)[2:5]
 

@@ -15,7 +15,7 @@ from holon_actors.distributed.consensus.storage.record_format import (
     read_fields,
     read_header,
     read_payload,
-    read_place,
+    read_position,
     read_preamble,
     torn,
 )
@@ -84,7 +84,7 @@ def read_run(
         offset += size
     if not record:
         return None
-    _, _, synced = read_place(data, offset - len(record) - 4)
+    _, _, synced = read_position(data, offset - len(record) - 4)
     return RecordSequence(
         join_blobs(blobs), first, due - 1, record[HEADER - 4 :], offset, number - 1, synced
     )
@@ -117,7 +117,7 @@ class RecordReader:
         self._segment = segment
 
     def __iter__(self) -> Iterator[tuple[int, bytes]]:
-        if not self._begins():
+        if not self._has_valid_start():
             return
         data, segment = self._data, self._segment
         while (fields := read_fields(data, self.offset, segment)) is not None:
@@ -143,7 +143,7 @@ class RecordReader:
             self.offset, self.number, self.synced = run.offset, run.number + 1, run.synced
         return run
 
-    def _begins(self) -> bool:
+    def _has_valid_start(self) -> bool:
         preamble = read_preamble(self._data)
         if preamble is not None and preamble[1] == self._segment:
             return True
@@ -173,7 +173,7 @@ def offset_of(data: bytes, end: int, record: int) -> int:
     """
     offset = HEADER
     while offset < end:
-        size, number, _ = read_place(data, offset)
+        size, number, _ = read_position(data, offset)
         if number >= record:
             break
         offset += size

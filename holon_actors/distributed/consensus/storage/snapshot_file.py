@@ -188,8 +188,8 @@ class ReadAhead:
         self._ahead = self._size if at_once else _AHEAD_BYTES
         self._at = 0  # end of the last read
         self._fetched = 0
-        self._begun = 0
-        self._pieces: deque[asyncio.Future[bytes]] = deque()  # from `_fetched` to `_begun`
+        self._started = 0
+        self._pieces: deque[asyncio.Future[bytes]] = deque()  # from `_fetched` to `_started`
 
     def read(self, offset: int, size: int) -> bytes:
         """Return `size` bytes, even if they have not been fetched yet. See
@@ -206,7 +206,7 @@ class ReadAhead:
             self._pieces.popleft().result()
             self._fetched += PIECE
         due = min(self._at + self._ahead, self._size)
-        while len(self._pieces) < _FETCHES and self._begun < min(due + _AHEAD_BYTES, self._size):
-            self._pieces.append(self._reader.fetch(self._begun, PIECE))
-            self._begun += PIECE
+        while len(self._pieces) < _FETCHES and self._started < min(due + _AHEAD_BYTES, self._size):
+            self._pieces.append(self._reader.fetch(self._started, PIECE))
+            self._started += PIECE
         return self._pieces[0] if self._fetched < due else None

@@ -41,7 +41,7 @@ class Snapshots:
     def __init__(self, disk: Disk, group: int) -> None:
         self._disk = disk
         self._group = group
-        self._begun = 0
+        self._started = 0
         self._receiving: tuple[SnapshotMeta, PartialFile] | None = None
         self._whole: dict[str, SnapshotMeta] = {}  # the durable snapshots by name
         self._readers: dict[str, SnapshotReader] = {}
@@ -111,7 +111,7 @@ class Snapshots:
         ignored. Check `pending` before adding many more.
         """
         if offset == 0:
-            self._begin(meta)
+            self._start(meta)
         file = self._partial_of(meta)
         if file is None:
             return 0
@@ -204,13 +204,13 @@ class Snapshots:
             return None
         return self._receiving[1]
 
-    def _begin(self, meta: SnapshotMeta) -> None:
+    def _start(self, meta: SnapshotMeta) -> None:
         self.discard()
         self._receiving = (meta, self._partial(keep=False))
 
     def _partial(self, *, keep: bool) -> PartialFile:
-        self._begun += 1
-        return PartialFile(self._disk, f"partial-{self._group}-{self._begun}", keep=keep)
+        self._started += 1
+        return PartialFile(self._disk, f"partial-{self._group}-{self._started}", keep=keep)
 
     async def _keep(self, file: PartialFile, meta: SnapshotMeta) -> None:
         await file.finish(self.name(meta))

@@ -200,7 +200,7 @@ class LogStore:
         self._groups_made = 0
         self._journal = Journal(disk, settings, self._opening)
         self._found: Found | None = None  # what `read` has found, until `begin`
-        self._beginning = asyncio.Lock()
+        self._first_bytes = asyncio.Lock()
 
     @classmethod
     async def open(
@@ -244,7 +244,7 @@ class LogStore:
         """Repair or create the log, so that it takes records. Later calls do nothing. Raises
         `StorageError` and `StoreBroken`.
         """
-        async with self._beginning:  # the members of a host may start at the same time
+        async with self._first_bytes:  # the members of a host may start at the same time
             found = self._found
             if found is None:
                 return

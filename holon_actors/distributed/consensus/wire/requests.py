@@ -140,9 +140,9 @@ class LogLine:
     text: str
 
 
-def whole_refusal(answers: Answers) -> Refusal | None:
+def common_refusal(reply: Answers) -> Refusal | None:
     """Return the rejection if all outcomes are the same rejection, else None."""
-    outcomes = answers.outcomes
+    outcomes = reply.outcomes
     first = outcomes[0] if outcomes else None
     if type(first) is Refusal and all(outcome == first for outcome in outcomes):
         return first

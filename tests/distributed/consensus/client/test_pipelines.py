@@ -28,7 +28,7 @@ from holon_actors.distributed.consensus.apply.outcomes import (
     Refusal,
 )
 from holon_actors.distributed.consensus.client.base_client import BaseClient
-from holon_actors.distributed.consensus.client.request_sender import NoAnswer, StoppedMembers
+from holon_actors.distributed.consensus.client.request_sender import NoReply, StoppedMembers
 from holon_actors.distributed.consensus.core import reasons
 from holon_actors.distributed.consensus.wire.requests import (
     Answers,
@@ -59,7 +59,7 @@ class Script:
         await asyncio.sleep(self.delay / 2)  # the link comes up
         asked = request()
         if asked is None:
-            return NoAnswer("nobody waits", maybe=False), False
+            return NoReply("nobody waits", maybe=False), False
         if asked == OpenSession():
             self.sessions += 1
             return Answers([self.sessions], "", {}, 1), False
@@ -68,7 +68,7 @@ class Script:
         answer = self.answer(asked)
         if isinstance(answer, Exception):
             raise answer
-        return (answer if isinstance(answer, NoAnswer) else Answers(answer, "", {}, 1)), False
+        return (answer if isinstance(answer, NoReply) else Answers(answer, "", {}, 1)), False
 
     def tell(self, request: Any) -> None:
         self.asked.append(request)
@@ -121,7 +121,7 @@ async def test_what_was_only_refused_has_not_happened(script, calls) -> None:
 @pytest.mark.parametrize(
     "answer",
     [
-        lambda request: NoAnswer("the link was lost", maybe=True),
+        lambda request: NoReply("the link was lost", maybe=True),
         refuse(reasons.LOST_LEADERSHIP, unknown=True),
     ],
 )
@@ -180,7 +180,7 @@ async def test_a_forgotten_client_sends_what_was_refused_in_a_new_session(script
 @with_script
 async def test_what_may_have_happened_in_a_forgotten_session_is_not_sent_again(script, calls):
     await calls.propose("first", 5.0)
-    answers = [NoAnswer("lost", maybe=True), [Refusal(EXPIRED, "", False)]]
+    answers = [NoReply("lost", maybe=True), [Refusal(EXPIRED, "", False)]]
     script.answer = lambda request: answers.pop(0)
     with pytest.raises(SessionExpired):
         await calls.propose("x", 5.0)
@@ -196,7 +196,7 @@ async def test_a_new_session_of_one_batch_does_not_take_another_along(script, ca
     def answer(request: Submit) -> Any:
         if request.session == 1:
             first = request.body == script.asked[1].body
-            return NoAnswer("lost", maybe=True) if first else [Refusal(EXPIRED, "", False)]
+            return NoReply("lost", maybe=True) if first else [Refusal(EXPIRED, "", False)]
         return fine(request)
 
     script.answer = answer
@@ -238,7 +238,7 @@ async def test_a_command_that_no_member_takes_is_too_large(script, calls) -> Non
 
 @with_script
 async def test_reads_are_asked_again_until_somebody_answers(script, calls) -> None:
-    script.answer = lambda request: NoAnswer("lost", maybe=True)
+    script.answer = lambda request: NoReply("lost", maybe=True)
     call = asyncio.create_task(calls.read("x", 5.0, lease=True))
     await asyncio.sleep(1)
     script.answer = fine
@@ -280,7 +280,7 @@ async def test_answers_that_do_not_fit_are_not_taken(script, calls) -> None:
 def test_no_later_refusal_makes_what_may_have_happened_undone(answer) -> None:
     @with_script
     async def run(script: Script, calls: BaseClient) -> None:
-        script.answer = lambda request: NoAnswer("the link was lost", maybe=True)
+        script.answer = lambda request: NoReply("the link was lost", maybe=True)
         call = asyncio.create_task(calls.propose("x", 2.0))
         await asyncio.sleep(0.5)
         script.answer = answer

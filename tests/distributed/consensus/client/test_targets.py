@@ -19,7 +19,7 @@ def test_the_leader_is_asked_until_it_misses() -> None:
     targets = Targets(ABC)
     targets.learn("b", {})
     assert targets.pick() == "b"
-    targets.answered()
+    targets.replied()
     assert targets.pick() == "b"
     targets.missed("b")
     assert targets.pick() != ""
@@ -50,7 +50,7 @@ def test_the_member_at_home_is_asked_first_while_no_leader_is_known() -> None:
         targets.missed(targets.pick())
         names.add(targets.pick())
     assert names == set(ABC)
-    targets.answered()
+    targets.replied()
     assert targets.pick() == "b"
 
 

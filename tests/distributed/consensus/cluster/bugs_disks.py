@@ -34,9 +34,9 @@ def _stands_without_a_disk(replace: Replace) -> None:
     "test_a_transfer_to_a_member_whose_disk_hangs_fails_and_the_leader_leads_on",
 )
 def _tells_a_term_before_it_is_durable(replace: Replace) -> None:
-    right = raft.answer_stale
+    right = raft.reply_to_stale
 
-    def answer_stale(state: CoreState, message: Any) -> bool:
+    def reply_to_stale(state: CoreState, message: Any) -> bool:
         with_promises = Outbox.promise
         Outbox.promise = Outbox.send  # type: ignore[method-assign]
         try:
@@ -44,7 +44,7 @@ def _tells_a_term_before_it_is_durable(replace: Replace) -> None:
         finally:
             Outbox.promise = with_promises  # type: ignore[method-assign]
 
-    replace(raft, "answer_stale", answer_stale)
+    replace(raft, "reply_to_stale", reply_to_stale)
 
 
 @mutant(34, "a member leads whose state machine is being restored", 500, "disks")

@@ -23,14 +23,14 @@ def _votes_before_it_is_durable(replace: Replace) -> None:
 
 @mutant(12, "a candidate counts its own vote before it is durable", 500)
 def _counts_its_own_vote_at_once(replace: Replace) -> None:
-    right = Election._begin_election
+    right = Election._start_election
 
     def stand(self: Election, transfer: bool) -> None:
         right(self, transfer)
         self._own_vote_in = None
         self._take_vote(self._state.node, True)
 
-    replace(Election, "_begin_election", stand)
+    replace(Election, "_start_election", stand)
 
 
 @mutant(13, "stepping down within a term erases the vote", 200)
@@ -85,7 +85,7 @@ def _votes_twice(replace: Replace) -> None:
 
 @mutant(6, "terms are counted up without asking first", 2_000)
 def _stands_without_asking(replace: Replace) -> None:
-    replace(Election, "_campaign", lambda self: self._begin_election(transfer=False))
+    replace(Election, "_campaign", lambda self: self._start_election(transfer=False))
 
 
 @mutant(5, "a member that does not know it is a voter does not vote", 5_000, "members")
@@ -111,12 +111,12 @@ def _never_loses_its_quorum(replace: Replace) -> None:
     "test_a_request_of_a_term_that_is_over_is_told_the_term_and_nothing_else",
 )
 def _leaves_old_candidates_alone(replace: Replace) -> None:
-    right = raft.answer_stale
+    right = raft.reply_to_stale
 
-    def answer_stale(state: CoreState, message: Any) -> bool:
+    def reply_to_stale(state: CoreState, message: Any) -> bool:
         return isinstance(message, VoteRequest) or right(state, message)
 
-    replace(raft, "answer_stale", answer_stale)
+    replace(raft, "reply_to_stale", reply_to_stale)
 
 
 @mutant(

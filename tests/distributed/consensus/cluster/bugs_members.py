@@ -20,15 +20,15 @@ __all__: list[str] = []
 
 @mutant(2, "members are changed before an entry of the term is committed", 500, "members")
 def _changes_before_it_is_ready(replace: Replace) -> None:
-    right = Membership._refusal
+    right = Membership._rejection
 
     def refusal(self: Membership, leader_state: Any, event: Any) -> Any:
         found = right(self, leader_state, event)
         if found is not None and found[0] == NOT_READY:
-            return changes.refusal(self._state.log.configuration, event)
+            return changes.rejection(self._state.log.configuration, event)
         return found
 
-    replace(Membership, "_refusal", refusal)
+    replace(Membership, "_rejection", refusal)
 
 
 @mutant(29, "changes of members are not one at a time", 2_000, "members")
@@ -130,7 +130,7 @@ def _hands_over_to_anybody(replace: Replace) -> None:
     test="core/test_proposals.py::test_nothing_is_proposed_while_leadership_is_handed_over",
 )
 def _proposes_while_it_hands_over(replace: Replace) -> None:
-    for name in ("_all_fit", "_refusal"):
+    for name in ("_all_within_limits", "_rejection"):
         _without_transfer(replace, name)
 
 

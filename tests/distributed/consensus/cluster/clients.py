@@ -13,11 +13,11 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.distributed.consensus.core.effects import (
-    Answer,
     Placed,
     ReadAt,
     RequestDone,
-    RequestRefused,
+    RequestRejected,
+    ShellReply,
 )
 from holon_actors.distributed.consensus.core.entries import Entry
 from holon_actors.distributed.consensus.core.inputs import Propose, Read
@@ -34,11 +34,11 @@ __all__ = ["Clients"]
 _KINDS = ("put", "put", "cas", "get", "get")
 # What may be answered to each kind of request.
 _FITTING: dict[str, tuple[type, ...]] = {
-    "propose": (Placed, RequestRefused),
-    "noise": (Placed, RequestRefused),
-    "read": (ReadAt, RequestRefused),
-    "change": (RequestDone, RequestRefused),
-    "transfer": (RequestDone, RequestRefused),
+    "propose": (Placed, RequestRejected),
+    "noise": (Placed, RequestRejected),
+    "read": (ReadAt, RequestRejected),
+    "change": (RequestDone, RequestRejected),
+    "transfer": (RequestDone, RequestRejected),
 }
 
 
@@ -51,7 +51,7 @@ class Clients:
         self._take: dict[type, Callable[..., None]] = {
             Placed: self._on_placed,
             ReadAt: self._on_read_at,
-            RequestRefused: self._on_refused,
+            RequestRejected: self._on_refused,
         }
         self._history = simulator.history
         self._agenda = simulator.agenda
@@ -187,7 +187,7 @@ class Clients:
         """Return a number for a request of another kind, which only has to get an answer."""
         return self._new_request(member, kind, None)
 
-    def answered(self, node: Node, answers: Iterable[Answer]) -> None:
+    def answered(self, node: Node, answers: Iterable[ShellReply]) -> None:
         """Check that a core answers a request only once, and with a valid kind of answer."""
         for answer in answers:
             known = node.requests.pop(answer.request, None)
@@ -210,7 +210,7 @@ class Clients:
         node.reading.append((answer.index, what))
         self.serve(node)
 
-    def _on_refused(self, node: Node, what: Any, answer: RequestRefused) -> None:
+    def _on_refused(self, node: Node, what: Any, answer: RequestRejected) -> None:
         if type(what) is tuple:
             self._refused_attempt(*what)  # a read
         elif not answer.unknown:

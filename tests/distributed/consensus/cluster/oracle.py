@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from holon_actors.distributed.consensus.core.configuration import Configuration
-from holon_actors.distributed.consensus.core.effects import Record, RefusedMessage
+from holon_actors.distributed.consensus.core.effects import Record, RejectedMessage
 from holon_actors.distributed.consensus.core.entries import Entry, EntryKind
 from holon_actors.distributed.consensus.core.messages import AppendReply, Message, VoteReply
 from tests.distributed.consensus.cluster.history import History
@@ -205,7 +205,7 @@ class Oracle:
         if durable.term < reply.term or (durable.term == reply.term and durable.vote != reply.to):
             raise SafetyViolation("durable before said", f"{node.name}: {reply}")
 
-    def refuses(self, node: Node, refused: RefusedMessage) -> None:
+    def refuses(self, node: Node, refused: RejectedMessage) -> None:
         """Raise an error, as correct members never send a message that has to be refused. The only
         exception are the last messages to a removed member, if the next one of that name gets them.
         """

@@ -80,9 +80,9 @@ def send_at_once(replace: Replace, kind: type) -> None:
 
 def take_old(replace: Replace, kind: type) -> None:
     """Plant: messages of a kind count in any term."""
-    right = raft.answer_stale
+    right = raft.reply_to_stale
 
-    def answer_stale(state: CoreState, message: Any) -> bool:
+    def reply_to_stale(state: CoreState, message: Any) -> bool:
         return not isinstance(message, kind) and right(state, message)
 
-    replace(raft, "answer_stale", answer_stale)
+    replace(raft, "reply_to_stale", reply_to_stale)

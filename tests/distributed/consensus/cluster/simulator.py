@@ -274,10 +274,10 @@ class Simulator:
             self.snapshots.send(node, effects.chunks)
         if effects.to_store is not None:
             self.snapshots.store(node, effects.to_store)
-        if effects.answers:
-            self.clients.answered(node, effects.answers)
-        if effects.refused:
-            self.oracle.refuses(node, effects.refused[0])
+        if effects.replies:
+            self.clients.answered(node, effects.replies)
+        if effects.rejected:
+            self.oracle.refuses(node, effects.rejected[0])
         if effects.committed:
             self._commit(node, effects.committed)
 

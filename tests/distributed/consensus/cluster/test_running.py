@@ -45,7 +45,7 @@ def test_without_faults_there_are_none() -> None:
 
 
 def test_a_message_that_a_member_refuses_is_a_violation() -> None:
-    with mock.patch.object(MessageCheck, "refusal", return_value=MALFORMED):
+    with mock.patch.object(MessageCheck, "rejection", return_value=MALFORMED):
         failure = sweep(range(5))[1][0]
     assert failure.rule == "members understand each other"
 

@@ -16,14 +16,14 @@ from typing import Any
 
 from holon_actors.distributed.consensus.core.configuration import Configuration
 from holon_actors.distributed.consensus.core.effects import (
-    Answer,
     ChunkToSend,
     ChunkToStore,
     Effects,
     Leadership,
     Record,
     Recovered,
-    RefusedMessage,
+    RejectedMessage,
+    ShellReply,
 )
 from holon_actors.distributed.consensus.core.entries import Entry, EntryKind, SnapshotMeta
 from holon_actors.distributed.consensus.core.inputs import (
@@ -98,8 +98,8 @@ class Member:
     pending: deque[Record] = field(default_factory=deque)  # not durable
     applied: list[Entry] = field(default_factory=list)  # commands and all else, since the start
     state: dict[int, bytes] = field(default_factory=dict)  # the state machine: index to data
-    answers: list[Answer] = field(default_factory=list)
-    refused: list[RefusedMessage] = field(default_factory=list)
+    replies: list[ShellReply] = field(default_factory=list)
+    rejected: list[RejectedMessage] = field(default_factory=list)
     records: list[Record] = field(default_factory=list)
     seen: list[Effects] = field(default_factory=list)
     files: dict[SnapshotMeta, dict[int, bytes]] = field(default_factory=dict)
@@ -116,8 +116,8 @@ class Member:
     def take(self, effects: Effects) -> None:
         """Keep what a step has told, which is all that has changed in it."""
         self.seen.append(effects)
-        self.answers.extend(effects.answers)
-        self.refused.extend(effects.refused)
+        self.replies.extend(effects.replies)
+        self.rejected.extend(effects.rejected)
         if effects.leadership is not None:
             assert effects.leadership != self.leadership
             self.leadership = effects.leadership
@@ -356,9 +356,9 @@ class Cluster:
             self.settle()
         return request
 
-    def answer(self, name: str, request: int) -> Answer | None:
+    def answer(self, name: str, request: int) -> ShellReply | None:
         """The answer to a request; there is never a second one."""
-        found = [each for each in self.members[name].answers if each.request == request]
+        found = [each for each in self.members[name].replies if each.request == request]
         assert len(found) <= 1, found
         return found[0] if found else None
 

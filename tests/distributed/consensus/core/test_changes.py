@@ -80,7 +80,7 @@ def test_nothing_asked_for_changes_nothing() -> None:
 def test_what_cannot_be_done_is_refused_with_the_name_it_is_about(
     change: ConfigurationChange, refusal: tuple[str, str] | None
 ) -> None:
-    assert changes.refusal(ABC, change) == refusal
+    assert changes.rejection(ABC, change) == refusal
 
 
 NAMES = tuple("abcdefgh")
@@ -112,7 +112,7 @@ def configurations(draw: st.DrawFn) -> Configuration:
 def test_a_change_that_is_not_refused_ends_as_was_asked_by_valid_steps(
     before: Configuration, change: ConfigurationChange
 ) -> None:
-    if changes.refusal(before, change) is not None:
+    if changes.rejection(before, change) is not None:
         return
     prepared = changes.check(changes.prepare(before, change))
     assert (prepared.voters, prepared.outgoing) == (before.voters, ())

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from holon_actors.distributed.consensus.core._outbox import Outbox
 from holon_actors.distributed.consensus.core._state import Forwarded
-from holon_actors.distributed.consensus.core.effects import Answer, RequestRefused
+from holon_actors.distributed.consensus.core.effects import RequestRejected, ShellReply
 from holon_actors.distributed.consensus.core.reasons import LOST_LEADERSHIP
 
 
-def answers(outbox: Outbox) -> list[Answer]:
-    return list(outbox.effects(None, ()).answers)
+def replies(outbox: Outbox) -> list[ShellReply]:
+    return list(outbox.effects(None, ()).replies)
 
 
 def test_an_answer_ends_the_wait_once() -> None:
@@ -32,9 +32,9 @@ def test_what_waits_too_long_is_given_up_and_what_does_not_is_not() -> None:
         forwarded.add_proposal(tick, 10, tick)
         forwarded.add_read(10 + tick, tick)
     forwarded.expire(5, outbox)
-    assert answers(outbox) == [
-        RequestRefused(4, LOST_LEADERSHIP, unknown=True),
-        RequestRefused(14, LOST_LEADERSHIP),
+    assert replies(outbox) == [
+        RequestRejected(4, LOST_LEADERSHIP, unknown=True),
+        RequestRejected(14, LOST_LEADERSHIP),
     ]
     assert (forwarded.size, forwarded.reads) == (10, 1)
 
@@ -45,8 +45,8 @@ def test_another_leader_knows_of_nothing_that_was_passed_on() -> None:
     forwarded.add_read(2, 0)
     forwarded.lose(outbox)
     forwarded.lose(outbox)
-    assert answers(outbox) == [
-        RequestRefused(1, LOST_LEADERSHIP, unknown=True),
-        RequestRefused(2, LOST_LEADERSHIP),
+    assert replies(outbox) == [
+        RequestRejected(1, LOST_LEADERSHIP, unknown=True),
+        RequestRejected(2, LOST_LEADERSHIP),
     ]
     assert (forwarded.size, forwarded.count) == (0, 0)

@@ -7,7 +7,7 @@ from itertools import combinations
 import pytest
 
 from holon_actors.distributed.consensus.core import changes, reasons
-from holon_actors.distributed.consensus.core.effects import Recovered, RequestDone, RequestRefused
+from holon_actors.distributed.consensus.core.effects import Recovered, RequestDone, RequestRejected
 from holon_actors.distributed.consensus.core.entries import EntryKind, SnapshotMeta
 from holon_actors.distributed.consensus.core.inputs import ConfigurationChange, Transfer
 from holon_actors.distributed.consensus.core.messages import AppendReply, AppendRequest, TimeoutNow
@@ -189,7 +189,7 @@ def test_a_late_acknowledgement_of_a_removed_member_does_not_count_when_it_is_ad
     cluster.tick("a", times=3)
     assert cluster.answer("a", request) == RequestDone(request)
     assert cluster["c"].state == cluster["a"].state
-    assert not cluster["c"].refused
+    assert not cluster["c"].rejected
 
 
 def test_a_dead_member_can_be_replaced_by_one_of_its_name_at_once() -> None:
@@ -200,12 +200,12 @@ def test_a_dead_member_can_be_replaced_by_one_of_its_name_at_once() -> None:
     cluster.ask("a", ConfigurationChange, remove=("c",))
     cluster.join("c")
     cluster.tick("a", times=10)
-    assert not cluster["c"].refused
+    assert not cluster["c"].rejected
     request = cluster.ask("a", ConfigurationChange, add=(("c", "at-c"),))
     cluster.tick("a", times=3)
     assert cluster.answer("a", request) == RequestDone(request)
     assert cluster["c"].state == cluster["a"].state
-    assert not cluster["c"].refused
+    assert not cluster["c"].rejected
 
 
 def test_a_member_that_was_added_again_gets_no_vote_for_what_it_had_before() -> None:
@@ -254,7 +254,7 @@ def test_a_change_waits_for_the_entry_of_the_leader_s_own_term() -> None:
     cluster = Cluster("a", "b", "c")
     cluster.elect("a", lambda message: not isinstance(message, AppendRequest))
     request = cluster.ask("a", ConfigurationChange, settle=False, remove=("c",))
-    assert cluster.answer("a", request) == RequestRefused(request, reasons.NOT_READY)
+    assert cluster.answer("a", request) == RequestRejected(request, reasons.NOT_READY)
     cluster.settle()
     request = cluster.ask("a", ConfigurationChange, remove=("c",))
     assert cluster.answer("a", request) == RequestDone(request)
@@ -265,7 +265,7 @@ def test_a_change_is_refused_while_another_is_under_way() -> None:
     cluster = led()
     first = cluster.ask("a", ConfigurationChange, settle=False, remove=("c",))
     second = cluster.ask("a", ConfigurationChange, settle=False, remove=("b",))
-    assert cluster.answer("a", second) == RequestRefused(second, reasons.CHANGE_PENDING)
+    assert cluster.answer("a", second) == RequestRejected(second, reasons.CHANGE_PENDING)
     cluster.settle()
     assert cluster.answer("a", first) == RequestDone(first)
     assert counting(cluster) == voters("a", "b")
@@ -279,7 +279,7 @@ def test_a_change_is_refused_while_what_an_earlier_leader_began_is_not_over() ->
     cluster.elect("b", lambda _: not cluster["b"].core.status().ready)
     cluster.settle(lambda _: not cluster["b"].core.status().ready)
     request = cluster.ask("b", ConfigurationChange, learn=(("e", "at-e"),), settle=False)
-    assert cluster.answer("b", request) == RequestRefused(request, reasons.CHANGE_PENDING)
+    assert cluster.answer("b", request) == RequestRejected(request, reasons.CHANGE_PENDING)
 
 
 def test_a_change_is_refused_while_leadership_is_handed_over() -> None:
@@ -287,17 +287,17 @@ def test_a_change_is_refused_while_leadership_is_handed_over() -> None:
     cluster.cut.add(("a", "b"))
     cluster.ask("a", Transfer, target="b", settle=False)
     request = cluster.ask("a", ConfigurationChange, remove=("c",))
-    assert cluster.answer("a", request) == RequestRefused(request, reasons.TRANSFERRING, "b")
+    assert cluster.answer("a", request) == RequestRejected(request, reasons.TRANSFERRING, "b")
 
 
 def test_only_the_leader_changes_members() -> None:
     cluster = Cluster("a", "b", "c")
     request = cluster.ask("b", ConfigurationChange, remove=("c",))
-    assert cluster.answer("b", request) == RequestRefused(request, reasons.NO_LEADER)
+    assert cluster.answer("b", request) == RequestRejected(request, reasons.NO_LEADER)
     cluster.elect("a")
     cluster.settle()
     request = cluster.ask("b", ConfigurationChange, remove=("c",))
-    assert cluster.answer("b", request) == RequestRefused(request, reasons.NOT_LEADER, "a")
+    assert cluster.answer("b", request) == RequestRejected(request, reasons.NOT_LEADER, "a")
 
 
 @pytest.mark.parametrize(
@@ -314,7 +314,7 @@ def test_what_cannot_be_done_changes_nothing(
     cluster = led()
     last = cluster["a"].core.status().last_index
     request = cluster.ask("a", ConfigurationChange, **fields)
-    assert cluster.answer("a", request) == RequestRefused(request, reason, detail)
+    assert cluster.answer("a", request) == RequestRejected(request, reason, detail)
     assert cluster["a"].core.status().last_index == last
 
 
@@ -346,8 +346,8 @@ def test_a_change_is_accepted_exactly_if_a_live_quorum_remains(names: str) -> No
                 continue
             cluster.tick(times=20)
             missing = ", ".join(sorted(filter(after.votes, dead)))
-            refused = RequestRefused(request, reasons.NOT_RESPONDING, missing)
-            assert cluster.answer("a", request) == refused
+            rejected = RequestRejected(request, reasons.NOT_RESPONDING, missing)
+            assert cluster.answer("a", request) == rejected
             assert (counting(cluster), cluster.leaders) == (before, ["a"])
 
 
@@ -358,7 +358,7 @@ def test_the_quorum_is_checked_after_a_new_voter_has_caught_up() -> None:
     cluster.crash("c")
     cluster.join("d")
     cluster.tick(times=25)
-    assert cluster.answer("a", request) == RequestRefused(request, reasons.NOT_RESPONDING, "c")
+    assert cluster.answer("a", request) == RequestRejected(request, reasons.NOT_RESPONDING, "c")
 
 
 @pytest.mark.parametrize("stores", [0, 1])
@@ -371,8 +371,8 @@ def test_a_change_waits_for_a_member_that_is_behind_unless_its_disk_hangs(stores
     for _ in range(8):
         cluster.store("c", stores)
         cluster.tick(times=15)
-    refused = RequestRefused(request, reasons.NOT_RESPONDING, "c")
-    assert cluster.answer("a", request) == (RequestDone(request) if stores else refused)
+    rejected = RequestRejected(request, reasons.NOT_RESPONDING, "c")
+    assert cluster.answer("a", request) == (RequestDone(request) if stores else rejected)
 
 
 # --- catching up ---
@@ -384,7 +384,7 @@ def test_a_new_member_that_never_comes_stays_a_learner() -> None:
     cluster.tick(times=29)
     assert cluster.answer("a", request) is None
     cluster.tick()
-    assert cluster.answer("a", request) == RequestRefused(request, reasons.NOT_CAUGHT_UP, "d")
+    assert cluster.answer("a", request) == RequestRejected(request, reasons.NOT_CAUGHT_UP, "d")
     assert counting(cluster) == voters("a", "b", "c", learners="d")
     cluster.join("d")
     cluster.tick()
@@ -408,7 +408,7 @@ def test_a_new_member_that_is_too_slow_stays_a_learner() -> None:
     while cluster.answer("a", request) is None:
         tick_slowly(cluster)
         cluster.propose("a", b"x", settle=False)
-    assert cluster.answer("a", request) == RequestRefused(request, reasons.NOT_CAUGHT_UP, "d")
+    assert cluster.answer("a", request) == RequestRejected(request, reasons.NOT_CAUGHT_UP, "d")
 
 
 def test_a_new_member_that_needs_several_rounds_is_promoted_after_a_short_one() -> None:
@@ -524,7 +524,7 @@ def test_a_change_whose_leader_is_lost_may_or_may_not_happen() -> None:
     cluster.isolate("a")
     request = cluster.ask("a", ConfigurationChange, remove=("c",), force=True)
     cluster.tick("a", times=20)
-    assert cluster.answer("a", request) == RequestRefused(
+    assert cluster.answer("a", request) == RequestRejected(
         request, reasons.LOST_LEADERSHIP, unknown=True
     )
 
@@ -535,7 +535,7 @@ def test_a_promotion_that_had_not_begun_has_not_happened() -> None:
     request = cluster.ask("a", ConfigurationChange, promote=("d",))
     cluster.isolate("a")
     cluster.tick("a", times=20)
-    assert cluster.answer("a", request) == RequestRefused(request, reasons.LOST_LEADERSHIP)
+    assert cluster.answer("a", request) == RequestRejected(request, reasons.LOST_LEADERSHIP)
 
 
 def test_the_log_of_a_group_that_was_joined_is_enough_to_know_all_members() -> None:

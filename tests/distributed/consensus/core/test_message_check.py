@@ -87,7 +87,7 @@ def test_what_no_correct_member_would_send_is_refused_and_changes_nothing(
     core = follower()
     before = core.status()
     effects = core.step(message)
-    assert [(each.message, each.reason) for each in effects.refused] == [(message, reason)]
+    assert [(each.message, each.reason) for each in effects.rejected] == [(message, reason)]
     assert (effects.messages, effects.record) == ((), None)
     assert core.status() == before
 
@@ -118,15 +118,15 @@ ALLOWED: list[Message] = [
 @pytest.mark.parametrize("message", ALLOWED, ids=lambda value: str(value)[:60])
 def test_what_may_come_in_any_order_of_events_is_not_refused(message: Message) -> None:
     core = follower()
-    assert not core.step(message).refused
+    assert not core.step(message).rejected
     core.check_invariants()
 
 
 def test_a_candidate_takes_nobody_for_a_leader_of_term_0() -> None:
     cluster = Cluster("a", "b", "c")
     for message in (Heartbeat("b", "a", 0, 0, 1), VoteRequest("b", "a", 0, 0, 0)):
-        (refused,) = cluster.do("a", message).refused
-        assert refused.reason == reasons.IMPOSSIBLE_TERM
+        (rejected,) = cluster.do("a", message).rejected
+        assert rejected.reason == reasons.IMPOSSIBLE_TERM
 
 
 @pytest.mark.parametrize(
@@ -146,8 +146,8 @@ def test_a_leader_is_not_told_of_what_it_never_sent(message: Message, reason: st
     cluster = Cluster("a", "b", "c")
     cluster.elect("a")
     cluster.settle()
-    refused = cluster.do("a", message).refused
-    assert [each.reason for each in refused] == ([reason] if reason else [])
+    rejected = cluster.do("a", message).rejected
+    assert [each.reason for each in rejected] == ([reason] if reason else [])
 
 
 def test_a_member_whose_disk_was_emptied_is_found_out_and_does_no_harm() -> None:
@@ -158,7 +158,7 @@ def test_a_member_whose_disk_was_emptied_is_found_out_and_does_no_harm() -> None
     cluster.crash("c")
     cluster.start("c", Recovered(0, None, 0, SnapshotMeta(0, 0, ABC), 0, 0))
     cluster.tick("a", times=30)
-    assert {each.reason for each in cluster["c"].refused} == {reasons.FROM_THE_FUTURE}
+    assert {each.reason for each in cluster["c"].rejected} == {reasons.FROM_THE_FUTURE}
     assert cluster["c"].core.status().last_index == 0
     (request,) = cluster.propose("a", b"y")
     assert cluster.answer("a", request) is not None

@@ -8,8 +8,8 @@ from holon_actors.distributed.consensus.core.effects import (
     ChunkToStore,
     Effects,
     ReadAt,
-    RefusedMessage,
-    RequestRefused,
+    RejectedMessage,
+    RequestRejected,
 )
 from holon_actors.distributed.consensus.core.entries import SnapshotMeta
 from holon_actors.distributed.consensus.core.messages import TimeoutNow
@@ -30,19 +30,19 @@ def effects(outbox: Outbox, number: int = 0, stored: int = 0) -> Effects:
 def test_all_that_was_put_in_comes_out_once() -> None:
     outbox = Outbox()
     outbox.send(note(1))
-    outbox.answer(ReadAt(1, 2))
+    outbox.reply(ReadAt(1, 2))
     outbox.send_chunk(ChunkToSend("b", 1, META, 0, 4))
     outbox.store_chunk(ChunkToStore(META, 0, b"data"))
     outbox.restore(META)
-    outbox.refuse(note(2), "reason")
+    outbox.reject(note(2), "reason")
     assert outbox.used
     assert effects(outbox) == Effects(
         messages=(note(1),),
-        answers=(ReadAt(1, 2),),
+        replies=(ReadAt(1, 2),),
         chunks=(ChunkToSend("b", 1, META, 0, 4),),
         to_store=ChunkToStore(META, 0, b"data"),
         restore=META,
-        refused=(RefusedMessage(note(2), "reason"),),
+        rejected=(RejectedMessage(note(2), "reason"),),
     )
     assert not outbox.used
     assert effects(outbox) == Effects()
@@ -52,12 +52,12 @@ def test_each_thing_alone_makes_it_used() -> None:
     for put in (
         lambda outbox: outbox.send(note(1)),
         lambda outbox: outbox.promise(note(1)),
-        lambda outbox: outbox.answer(RequestRefused(1, "reason")),
-        lambda outbox: outbox.answer_all([RequestRefused(1, "reason")]),
+        lambda outbox: outbox.reply(RequestRejected(1, "reason")),
+        lambda outbox: outbox.reply_all([RequestRejected(1, "reason")]),
         lambda outbox: outbox.send_chunk(ChunkToSend("b", 1, META, 0, 4)),
         lambda outbox: outbox.store_chunk(ChunkToStore(META, 0, b"data")),
         lambda outbox: outbox.restore(META),
-        lambda outbox: outbox.refuse(note(2), "reason"),
+        lambda outbox: outbox.reject(note(2), "reason"),
     ):
         outbox = Outbox()
         assert not outbox.used

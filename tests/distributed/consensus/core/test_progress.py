@@ -201,7 +201,7 @@ def test_chunks_grow_with_answers_that_come_at_once_and_shrink_with_late_ones() 
     for offset, took in enumerate((1, 1, 1, 2, 3), 1):
         progress.sent_chunk(1, tick=10 * offset)
         progress.acknowledge_snapshot(offset)
-        progress.adapt_chunk_bytes(10 * offset + took, patience=2, chunk_bytes_max=4 * sizes[0])
+        progress.adapt_chunk_bytes(10 * offset + took, timeout=2, chunk_bytes_max=4 * sizes[0])
         sizes.append(progress.chunk_bytes)
     first = sizes[0]
     assert sizes == [first, 2 * first, 4 * first, 4 * first, 4 * first, 2 * first]
@@ -214,8 +214,8 @@ def test_only_the_answer_to_the_chunk_that_is_timed_tells_how_fast_it_goes() -> 
     progress.sent_chunk(2, tick=1)
     progress.sent_chunk(2, tick=9)
     progress.acknowledge_snapshot(1)
-    progress.adapt_chunk_bytes(9, patience=2, chunk_bytes_max=1 << 20)
+    progress.adapt_chunk_bytes(9, timeout=2, chunk_bytes_max=1 << 20)
     assert progress.chunk_bytes == first
     progress.acknowledge_snapshot(4)
-    progress.adapt_chunk_bytes(9, patience=2, chunk_bytes_max=1 << 20)
+    progress.adapt_chunk_bytes(9, timeout=2, chunk_bytes_max=1 << 20)
     assert progress.chunk_bytes == first // 2

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from holon_actors.distributed.consensus.core import reasons
 from holon_actors.distributed.consensus.core._proposals import _SEEN_MAX
-from holon_actors.distributed.consensus.core.effects import Placed, RequestRefused
+from holon_actors.distributed.consensus.core.effects import Placed, RequestRejected
 from holon_actors.distributed.consensus.core.inputs import ConfigurationChange, Propose, Transfer
 from holon_actors.distributed.consensus.core.messages import (
     Heartbeat,
@@ -25,7 +25,7 @@ def led(settings: CoreSettings | None = None, names: str = "abc") -> Cluster:
 
 def why(cluster: Cluster, name: str, request: int) -> str | None:
     answer = cluster.answer(name, request)
-    return answer.reason if isinstance(answer, RequestRefused) else None
+    return answer.reason if isinstance(answer, RequestRejected) else None
 
 
 def test_each_proposal_has_its_place_in_the_order_given() -> None:
@@ -46,7 +46,7 @@ def test_an_empty_command_is_a_command() -> None:
 def test_without_a_leader_nothing_is_proposed() -> None:
     cluster = Cluster("a", "b", "c")
     (request,) = cluster.propose("a", b"x")
-    assert cluster.answer("a", request) == RequestRefused(request, reasons.NO_LEADER)
+    assert cluster.answer("a", request) == RequestRejected(request, reasons.NO_LEADER)
 
 
 def test_a_proposal_over_the_limit_is_refused_and_the_others_are_not() -> None:
@@ -125,7 +125,7 @@ def test_a_follower_hears_why_the_leader_refuses() -> None:
     cluster.cut.add(("a", "c"))
     cluster.ask("a", Transfer, target="c", settle=False)
     (request,) = cluster.propose("b", b"x")
-    assert cluster.answer("b", request) == RequestRefused(request, reasons.TRANSFERRING)
+    assert cluster.answer("b", request) == RequestRejected(request, reasons.TRANSFERRING)
 
 
 def test_a_proposal_that_arrives_twice_is_placed_once() -> None:
@@ -185,7 +185,7 @@ def test_it_is_unknown_what_came_of_a_proposal_whose_answer_is_lost() -> None:
     cluster.tick("b", times=10)
     assert cluster.answer("b", request) is None
     cluster.tick("b")
-    assert cluster.answer("b", request) == RequestRefused(
+    assert cluster.answer("b", request) == RequestRejected(
         request, reasons.LOST_LEADERSHIP, unknown=True
     )
     assert cluster["c"].applied[-1].data == b"x"
@@ -195,7 +195,7 @@ def test_it_is_unknown_what_came_of_a_proposal_whose_leader_is_lost() -> None:
     cluster = led()
     (request,) = cluster.propose("b", b"x", settle=False)
     cluster.do("b", Heartbeat("c", "b", 2, 0, 1))
-    assert cluster.answer("b", request) == RequestRefused(
+    assert cluster.answer("b", request) == RequestRejected(
         request, reasons.LOST_LEADERSHIP, unknown=True
     )
     cluster.settle()
@@ -207,7 +207,7 @@ def test_a_leader_that_leads_again_in_a_later_term_is_another_one() -> None:
     cluster = led()
     (request,) = cluster.propose("b", b"x", settle=False)
     cluster.do("b", Heartbeat("a", "b", 2, 0, 1))
-    assert cluster.answer("b", request) == RequestRefused(
+    assert cluster.answer("b", request) == RequestRejected(
         request, reasons.LOST_LEADERSHIP, unknown=True
     )
 
@@ -232,18 +232,22 @@ def test_it_is_unknown_whether_a_leader_that_is_none_any_more_has_placed_an_earl
     cluster["a"].core._state.become_follower(1, None)
     cluster.wire.append(message)
     cluster.settle()
-    assert cluster.answer("b", request) == RequestRefused(request, reasons.NOT_LEADER, unknown=True)
+    assert cluster.answer("b", request) == RequestRejected(
+        request, reasons.NOT_LEADER, unknown=True
+    )
 
 
 def test_an_answer_that_comes_too_late_or_twice_is_dropped() -> None:
     cluster = led()
     reply = ProposalReply("a", "b", 1, ((7, 2, 1),), ((8, reasons.BUSY),))
-    assert not cluster.do("b", reply).answers
+    assert not cluster.do("b", reply).replies
 
 
 def test_a_refusal_that_tells_of_a_later_term_is_a_refusal() -> None:
     cluster = led()
     (request,) = cluster.propose("b", b"x", settle=False)
     cluster.do("b", ProposalReply("a", "b", 2, (), ((request, reasons.NOT_LEADER),)))
-    assert cluster.answer("b", request) == RequestRefused(request, reasons.NOT_LEADER, unknown=True)
+    assert cluster.answer("b", request) == RequestRejected(
+        request, reasons.NOT_LEADER, unknown=True
+    )
     assert cluster["b"].core.status().term == 2

@@ -218,7 +218,7 @@ class Chaos:
         for name in self.cluster.leaders:
             term = self.cluster[name].core.status().term
             assert self.leaders.setdefault(term, name) == name
-        assert not any(each.refused for each in self.cluster.members.values())
+        assert not any(each.rejected for each in self.cluster.members.values())
 
     def up(self) -> list[str]:
         return [name for name in self.names if name not in self.cluster.down] or self.start()

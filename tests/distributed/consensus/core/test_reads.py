@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from holon_actors.distributed.consensus.core import reasons
-from holon_actors.distributed.consensus.core.effects import ReadAt, RequestRefused
+from holon_actors.distributed.consensus.core.effects import ReadAt, RequestRejected
 from holon_actors.distributed.consensus.core.inputs import ConfigurationChange, Read, Tick, Transfer
 from holon_actors.distributed.consensus.core.messages import (
     AppendReply,
@@ -151,7 +151,7 @@ def test_a_leader_that_is_cut_off_answers_no_read() -> None:
     cluster.propose(leader, b"x")
     assert cluster.answer("a", read) is None
     cluster.tick("a", times=20)
-    assert cluster.answer("a", read) == RequestRefused(read, reasons.LOST_LEADERSHIP)
+    assert cluster.answer("a", read) == RequestRejected(read, reasons.LOST_LEADERSHIP)
 
 
 def test_a_read_waits_until_an_entry_of_the_leader_s_term_is_committed() -> None:
@@ -219,7 +219,7 @@ def test_a_joint_configuration_confirms_with_both_majorities() -> None:
 def test_more_reads_than_may_wait_are_refused() -> None:
     cluster = led(CoreSettings(reads_max=2))
     reads = [cluster.read("a", settle=False) for _ in range(3)]
-    assert cluster.answer("a", reads[2]) == RequestRefused(reads[2], reasons.BUSY)
+    assert cluster.answer("a", reads[2]) == RequestRejected(reads[2], reasons.BUSY)
     cluster.settle()
     assert cluster["a"].core.status().reads == 0
     again = cluster.read("a")
@@ -242,7 +242,7 @@ def test_rounds_that_nobody_answers_do_not_pile_up() -> None:
 def test_a_member_without_a_leader_says_so() -> None:
     cluster = Cluster("a", "b", "c")
     read = cluster.read("a")
-    assert cluster.answer("a", read) == RequestRefused(read, reasons.NO_LEADER)
+    assert cluster.answer("a", read) == RequestRejected(read, reasons.NO_LEADER)
 
 
 # --- those of followers ---
@@ -259,7 +259,7 @@ def test_a_follower_s_reads_are_bounded_too() -> None:
     cluster = led(CoreSettings(reads_max=1))
     cluster.read("b", settle=False)
     read = cluster.read("b", settle=False)
-    assert cluster.answer("b", read) == RequestRefused(read, reasons.BUSY)
+    assert cluster.answer("b", read) == RequestRejected(read, reasons.BUSY)
 
 
 def test_a_follower_is_told_that_its_leader_has_too_much_to_do() -> None:
@@ -268,7 +268,7 @@ def test_a_follower_is_told_that_its_leader_has_too_much_to_do() -> None:
     read = cluster.read("b", settle=False)
     cluster.deliver(lambda m: isinstance(m, ReadRequest))
     cluster.settle()
-    assert cluster.answer("b", read) == RequestRefused(read, reasons.BUSY)
+    assert cluster.answer("b", read) == RequestRejected(read, reasons.BUSY)
 
 
 def test_a_follower_whose_read_is_lost_is_told_in_time() -> None:
@@ -276,7 +276,7 @@ def test_a_follower_whose_read_is_lost_is_told_in_time() -> None:
     cluster.cut.add(("b", "a"))
     read = cluster.read("b")
     cluster.tick("a", "b", times=11)
-    assert cluster.answer("b", read) == RequestRefused(read, reasons.LOST_LEADERSHIP)
+    assert cluster.answer("b", read) == RequestRejected(read, reasons.LOST_LEADERSHIP)
 
 
 def test_a_follower_that_asks_who_does_not_lead_is_told() -> None:
@@ -284,7 +284,7 @@ def test_a_follower_that_asks_who_does_not_lead_is_told() -> None:
     cluster.do("c", ReadRequest("b", "c", 1, 77))
     assert [*cluster.wire] == [ReadReply("c", "b", 1, 77, None, reasons.NOT_LEADER)]
     cluster.settle()
-    assert not cluster["b"].answers
+    assert not cluster["b"].replies
 
 
 def test_a_read_of_a_term_that_is_over_is_refused() -> None:
@@ -303,7 +303,7 @@ def test_an_answer_in_a_later_term_is_an_answer() -> None:
     cluster = led()
     read = cluster.read("b", settle=False)
     cluster.do("b", ReadReply("a", "b", 2, read, None, reasons.NOT_LEADER))
-    assert cluster.answer("b", read) == RequestRefused(read, reasons.NOT_LEADER)
+    assert cluster.answer("b", read) == RequestRejected(read, reasons.NOT_LEADER)
     assert cluster["b"].core.status().term == 2
 
 
@@ -314,7 +314,7 @@ def test_a_leader_that_steps_down_tells_the_followers_whose_reads_wait() -> None
     cluster.wire.clear()
     cluster.do("a", Heartbeat("c", "a", 2, 0, 1))
     cluster.deliver(lambda m: m.to == "b")
-    assert cluster.answer("b", read) == RequestRefused(read, reasons.LOST_LEADERSHIP)
+    assert cluster.answer("b", read) == RequestRejected(read, reasons.LOST_LEADERSHIP)
 
 
 # --- leases ---
@@ -344,11 +344,11 @@ def test_a_lease_is_from_when_the_round_was_sent_and_not_from_its_answer() -> No
     """etcd-io/raft 99; openraft's leader-lease.md."""
     cluster = led(LEASE)
     cluster.tick("a", settle=False)
-    answers = [m for m in cluster.wire if isinstance(m, Heartbeat)]
+    replies = [m for m in cluster.wire if isinstance(m, Heartbeat)]
     cluster.wire.clear()
     cluster.tick("a", times=6, settle=False)
     cluster.wire.clear()
-    for message in answers:
+    for message in replies:
         cluster.do(message.to, message)
     cluster.settle()
     assert lease_read(cluster)  # 6 ticks and what is left of one: under 8 ticks less a tenth

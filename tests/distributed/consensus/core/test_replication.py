@@ -168,7 +168,7 @@ def test_an_answer_of_someone_who_is_no_member_is_nothing() -> None:
     cluster.do("a", ack(1, sender="x"))
     cluster.do("a", HeartbeatReply("x", "a", 1, 0))
     cluster.do("a", Unreachable("x"))
-    assert not cluster["a"].refused
+    assert not cluster["a"].rejected
     assert not cluster.wire
 
 

@@ -9,7 +9,7 @@ from holon_actors.distributed.consensus.core.effects import (
     NOTHING,
     Placed,
     ReadAt,
-    RequestRefused,
+    RequestRejected,
 )
 from holon_actors.distributed.consensus.core.inputs import Tick, Transfer
 from holon_actors.distributed.consensus.core.messages import (
@@ -181,7 +181,7 @@ def test_a_transfer_to_a_member_whose_disk_hangs_fails_and_the_leader_leads_on()
     cluster.slow.add("b")
     request = cluster.ask("a", Transfer, target="b")  # nobody knows yet: the group was idle
     cluster.tick(times=30)
-    assert cluster.answer("a", request) == RequestRefused(
+    assert cluster.answer("a", request) == RequestRejected(
         request, reasons.NOT_HANDED_OVER, "b", unknown=True
     )
     assert cluster.leaders == ["a"]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from holon_actors.distributed.consensus.core import reasons
 from holon_actors.distributed.consensus.core._leader_state import LeadershipTransfer
 from holon_actors.distributed.consensus.core.configuration import Configuration
-from holon_actors.distributed.consensus.core.effects import Placed, RequestDone, RequestRefused
+from holon_actors.distributed.consensus.core.effects import Placed, RequestDone, RequestRejected
 from holon_actors.distributed.consensus.core.inputs import ConfigurationChange, Transfer
 from holon_actors.distributed.consensus.core.messages import (
     AppendReply,
@@ -70,7 +70,7 @@ def test_without_a_target_it_is_whoever_is_furthest() -> None:
 def test_nobody_else_is_there_to_take_over() -> None:
     cluster = led("ab", learners="b")
     request = cluster.ask("a", Transfer)
-    assert cluster.answer("a", request) == RequestRefused(request, reasons.NOT_A_MEMBER)
+    assert cluster.answer("a", request) == RequestRejected(request, reasons.NOT_A_MEMBER)
 
 
 def test_who_leads_already_need_not_take_over() -> None:
@@ -84,24 +84,26 @@ def test_learners_and_strangers_cannot_take_over() -> None:
     cluster = led("abcd", learners="d")
     for target in "dx":
         request = cluster.ask("a", Transfer, target=target)
-        assert cluster.answer("a", request) == RequestRefused(request, reasons.NOT_A_MEMBER, target)
+        assert cluster.answer("a", request) == RequestRejected(
+            request, reasons.NOT_A_MEMBER, target
+        )
 
 
 def test_only_a_leader_can_hand_over() -> None:
     cluster = Cluster("a", "b", "c")
     request = cluster.ask("b", Transfer, target="c")
-    assert cluster.answer("b", request) == RequestRefused(request, reasons.NO_LEADER)
+    assert cluster.answer("b", request) == RequestRejected(request, reasons.NO_LEADER)
     cluster.elect("a")
     cluster.settle()
     request = cluster.ask("b", Transfer, target="c")
-    assert cluster.answer("b", request) == RequestRefused(request, reasons.NOT_LEADER, "a")
+    assert cluster.answer("b", request) == RequestRejected(request, reasons.NOT_LEADER, "a")
 
 
 def test_it_is_handed_over_to_one_at_a_time() -> None:
     cluster = led()
     first = cluster.ask("a", Transfer, settle=False, target="b")
     second = cluster.ask("a", Transfer, settle=False, target="c")
-    assert cluster.answer("a", second) == RequestRefused(second, reasons.TRANSFERRING, "b")
+    assert cluster.answer("a", second) == RequestRejected(second, reasons.TRANSFERRING, "b")
     cluster.settle()
     assert cluster.answer("a", first) == RequestDone(first)
 
@@ -113,7 +115,7 @@ def test_a_leader_goes_on_when_nobody_takes_over_in_time() -> None:
     cluster.tick("a", "c", times=9)
     assert cluster.answer("a", request) is None
     cluster.tick("a", "c")
-    assert cluster.answer("a", request) == RequestRefused(
+    assert cluster.answer("a", request) == RequestRejected(
         request, reasons.NOT_HANDED_OVER, "b", unknown=True
     )
     (placed,) = cluster.propose("a", b"x")
@@ -126,7 +128,7 @@ def test_one_that_was_never_told_cannot_take_over_later() -> None:
     cluster.propose("a", b"x")
     request = cluster.ask("a", Transfer, target="b")
     cluster.tick("a", "c", times=10)
-    assert cluster.answer("a", request) == RequestRefused(request, reasons.NOT_HANDED_OVER, "b")
+    assert cluster.answer("a", request) == RequestRejected(request, reasons.NOT_HANDED_OVER, "b")
 
 
 def test_a_target_that_was_not_told_after_all_is_told_again() -> None:
@@ -171,7 +173,7 @@ def test_a_target_that_is_no_voter_any_more_does_not_take_over() -> None:
     cluster = led("abcd")
     cluster.ask("a", ConfigurationChange, settle=False, remove=("b",), force=True)
     request = cluster.ask("a", Transfer, settle=False, target="b")
-    assert cluster.answer("a", request) == RequestRefused(request, reasons.NOT_A_MEMBER, "b")
+    assert cluster.answer("a", request) == RequestRejected(request, reasons.NOT_A_MEMBER, "b")
 
 
 def test_a_target_that_is_removed_meanwhile_does_not_take_over() -> None:
@@ -184,7 +186,7 @@ def test_a_target_that_is_removed_meanwhile_does_not_take_over() -> None:
     assert leader_state is not None
     leader_state.transfer = LeadershipTransfer(99, "b", 1_000)
     cluster.tick("a")
-    assert cluster.answer("a", 99) == RequestRefused(99, reasons.NOT_HANDED_OVER, "b")
+    assert cluster.answer("a", 99) == RequestRejected(99, reasons.NOT_HANDED_OVER, "b")
 
 
 def test_the_answer_tells_of_another_who_leads_instead() -> None:
@@ -192,7 +194,7 @@ def test_the_answer_tells_of_another_who_leads_instead() -> None:
     request = cluster.ask("a", Transfer, settle=False, target="b")
     cluster.wire.clear()
     cluster.do("a", Heartbeat("c", "a", 2, 0, 1))
-    assert cluster.answer("a", request) == RequestRefused(request, reasons.NOT_HANDED_OVER, "c")
+    assert cluster.answer("a", request) == RequestRejected(request, reasons.NOT_HANDED_OVER, "c")
 
 
 def test_it_is_unknown_what_came_of_it_when_nobody_is_heard_of() -> None:
@@ -205,7 +207,7 @@ def test_it_is_unknown_what_came_of_it_when_nobody_is_heard_of() -> None:
     cluster.tick("a", times=19)
     assert cluster.answer("a", request) is None
     cluster.tick("a")
-    assert cluster.answer("a", request) == RequestRefused(
+    assert cluster.answer("a", request) == RequestRejected(
         request, reasons.NOT_HANDED_OVER, unknown=True
     )
 

@@ -11,7 +11,7 @@ import pytest
 from holon_actors.actors import ActorSystem
 from holon_actors.distributed.consensus import LogLost, MemberFailed, MemberStopped, RaftGroup
 from holon_actors.distributed.consensus.core.configuration import Configuration
-from holon_actors.distributed.consensus.core.effects import RefusedMessage
+from holon_actors.distributed.consensus.core.effects import RejectedMessage
 from holon_actors.distributed.consensus.core.messages import AppendReply, Heartbeat
 from holon_actors.distributed.consensus.core.reasons import FROM_THE_FUTURE, SECOND_LEADER
 from holon_actors.distributed.consensus.member.lost_log import LostLog
@@ -99,7 +99,7 @@ def looks(*told: tuple[float, str, int], members: tuple[str, ...] = ("a", "b", "
     lost_log = LostLog(member_state, lambda: next(clock))
     try:
         for _, leader, term in told:
-            lost_log.look(RefusedMessage(Heartbeat(leader, "c", term, 9, 1), FROM_THE_FUTURE))
+            lost_log.look(RejectedMessage(Heartbeat(leader, "c", term, 9, 1), FROM_THE_FUTURE))
     except LogLost:
         return True
     return False
@@ -122,5 +122,5 @@ def test_a_stranger_stops_no_member_but_one_that_knows_of_nobody() -> None:
 
 def test_a_message_that_is_refused_for_another_reason_stops_nobody() -> None:
     lost_log = LostLog(SimpleNamespace(), lambda: 0.0)  # type: ignore[arg-type]
-    lost_log.look(RefusedMessage(Heartbeat("a", "c", 1, 9, 1), SECOND_LEADER))
-    lost_log.look(RefusedMessage(AppendReply("a", "c", 1, 9), FROM_THE_FUTURE))
+    lost_log.look(RejectedMessage(Heartbeat("a", "c", 1, 9, 1), SECOND_LEADER))
+    lost_log.look(RejectedMessage(AppendReply("a", "c", 1, 9), FROM_THE_FUTURE))

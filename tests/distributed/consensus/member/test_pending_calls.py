@@ -27,7 +27,7 @@ def test_two_calls_of_different_terms_may_have_had_one_place() -> None:
 
 def test_an_answer_for_a_request_that_nobody_has_made_is_nobodys() -> None:
     waiting: PendingCalls[str] = PendingCalls()
-    assert waiting.answered(1) is None
+    assert waiting.replied(1) is None
     assert waiting.placed(1, 1, 1) is None
     waiting.readable(1, 1)
     assert list(waiting.due(10)) == []

@@ -13,7 +13,7 @@ from holon_actors.distributed.consensus.apply.outcomes import NOT_YET
 from holon_actors.distributed.consensus.client.request_sender import member_address
 from holon_actors.distributed.consensus.core.reasons import BUSY
 from holon_actors.distributed.consensus.member.pending_reads import PendingReads
-from holon_actors.distributed.consensus.wire.requests import WaitingRead, whole_refusal
+from holon_actors.distributed.consensus.wire.requests import WaitingRead, common_refusal
 from holon_actors.testing import Simulation, eventually
 from tests.distributed.consensus.kit import SMALL, Registers, SimGroup, with_core
 from tests.support.soak import runs
@@ -110,7 +110,7 @@ async def test_a_read_whose_time_is_over_is_not_kept(sim, group, client) -> None
         await client.read("k", timeout=2.0)
     await eventually(lambda: waits_at(group) == 0, within=1.0)
     ref = sim.node("client").ref(member_address("raft", "a", group.members["a"]))
-    refusal = whole_refusal(await ref.ask(waiting_read("k", 1.0), timeout=5.0))
+    refusal = common_refusal(await ref.ask(waiting_read("k", 1.0), timeout=5.0))
     assert refusal.reason == NOT_YET
 
 
@@ -142,7 +142,7 @@ def test_no_more_reads_are_kept_than_may_be() -> None:
         ref = group.groups[group.leader]._ref
         reads = [asyncio.create_task(ref.ask(waiting_read("k"), 100.0)) for _ in range(2)]
         await eventually(lambda: waits_at(group) == 2)
-        refusal = whole_refusal(await ref.ask(waiting_read("k"), 5.0))
+        refusal = common_refusal(await ref.ask(waiting_read("k"), 5.0))
         assert refusal.reason == BUSY
         await client.propose(["put", "k", 7], timeout=20.0)
         assert [(await read).outcomes for read in reads] == [[7], [7]]

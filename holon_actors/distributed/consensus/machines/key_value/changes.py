@@ -33,7 +33,7 @@ LIMIT_MAX = 10_000  # the most items or events in a result, which is built in on
 # Any client may propose a command, and type annotations do not bind the clients.
 
 
-def _refuse(command: Any, reason: str) -> InvalidCommand:
+def _reject(command: Any, reason: str) -> InvalidCommand:
     return InvalidCommand(type(command).__name__, reason)
 
 
@@ -48,16 +48,16 @@ def _shown(value: Any) -> str:
 def checked_key(command: Any, key: Any, field: str = "key") -> str:
     """Return the name of a key or lock. Raises `InvalidCommand`, as all functions here do."""
     if not checked_text(command, key, field):
-        raise _refuse(command, f"{field} is empty")
+        raise _reject(command, f"{field} is empty")
     return str(key)
 
 
 def checked_text(command: Any, text: Any, field: str) -> str:
     """Return a string that may be empty: a prefix, or the key after which to continue."""
     if type(text) is not str:
-        raise _refuse(command, f"{field} is text, not {type(text).__name__}")
+        raise _reject(command, f"{field} is text, not {type(text).__name__}")
     if len(text) > NAME_MAX:
-        raise _refuse(command, f"{field} has {len(text)} characters, at most {NAME_MAX} will do")
+        raise _reject(command, f"{field} has {len(text)} characters, at most {NAME_MAX} will do")
     return text
 
 
@@ -67,39 +67,39 @@ def checked_count(
     """Return an integer: a lease, a revision or a limit."""
     if type(number) is not int or not least <= number <= most:
         span = f"from {least} on" if most == NUMBER_BELOW - 1 else f"from {least} to {most}"
-        raise _refuse(command, f"{field} is a whole number {span}, not {_shown(number)}")
+        raise _reject(command, f"{field} is a whole number {span}, not {_shown(number)}")
     return number
 
 
 def checked_flag(command: Any, flag: Any, field: str) -> bool:
     """Return a bool."""
     if type(flag) is not bool:
-        raise _refuse(command, f"{field} is True or False, not {type(flag).__name__}")
+        raise _reject(command, f"{field} is True or False, not {type(flag).__name__}")
     return flag
 
 
 def checked_ttl(command: Any, ttl: Any) -> float:
     """Return the ttl of a lease in seconds."""
     if type(ttl) not in (int, float) or not 0 < ttl <= TTL_MAX_S:
-        raise _refuse(command, f"ttl is seconds, above 0 and at most ten years, not {_shown(ttl)}")
+        raise _reject(command, f"ttl is seconds, above 0 and at most ten years, not {_shown(ttl)}")
     return float(ttl)
 
 
 def checked_list(command: Any, parts: Any, field: str, classes: tuple[type, ...]) -> list[Any]:
     """Return a list of instances of some classes."""
     if not isinstance(parts, (list, tuple)):
-        raise _refuse(command, f"{field} is a list, not {type(parts).__name__}")
+        raise _reject(command, f"{field} is a list, not {type(parts).__name__}")
     for part in parts:
         if not isinstance(part, classes):
             names = " or ".join(each.__name__ for each in classes)
-            raise _refuse(command, f"{field} holds {names}, not {type(part).__name__}")
+            raise _reject(command, f"{field} holds {names}, not {type(part).__name__}")
     return list(parts)
 
 
 def packed(command: Any, value: Any) -> bytes:
     """Return the encoded value."""
     if value is None:
-        raise _refuse(command, "None is not a value: delete the key")
+        raise _reject(command, "None is not a value: delete the key")
     return dumps(value)
 
 

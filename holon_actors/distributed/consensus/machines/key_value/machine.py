@@ -38,7 +38,7 @@ from holon_actors.distributed.consensus.machines.key_value.commands import (
 )
 from holon_actors.distributed.consensus.machines.key_value.items import KeyChange
 from holon_actors.distributed.consensus.machines.key_value.queries import GetEvents, GetTicket
-from holon_actors.distributed.consensus.machines.key_value.reading import answer
+from holon_actors.distributed.consensus.machines.key_value.reading import evaluate
 from holon_actors.distributed.consensus.machines.key_value.state import (
     KEY_TOPIC,
     KeyValueState,
@@ -82,7 +82,7 @@ class KeyValue(StateMachine):
 
     def query(self, request: Any) -> Any:
         """Run a query from `queries.py`. Raises `InvalidCommand`."""
-        return answer(self._state, request)
+        return evaluate(self._state, request)
 
     def wait_topic(self, request: Any) -> str | None:
         """Return the topic of a watch, or of a lease that waits for a lock."""

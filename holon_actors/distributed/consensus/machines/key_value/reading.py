@@ -44,7 +44,7 @@ _PAGE_BYTES = 1 << 20
 _OTHERS_MAX = 100
 
 
-def answer(state: KeyValueState, request: Any) -> Any:
+def evaluate(state: KeyValueState, request: Any) -> Any:
     """Return the result of a query. Raises `InvalidCommand`, and `NotYet` if the query
     has to wait.
     """
