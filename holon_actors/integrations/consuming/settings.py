@@ -188,8 +188,10 @@ class ConsumerSettings:
         return result
 
 
-def warn_of_own_letters(letters: str | None, source: str) -> None:
-    """Warn if dead letters go to the end of their own source. That only suits errors that pass."""
+def warn_of_loops(source: str, output: str | None, letters: str | None) -> None:
+    """Warn if results or dead letters go to the end of their own source."""
+    if output == source:
+        _logger.warning("output=%r is the source itself: each result is processed again", output)
     if letters == source:
         _logger.warning(
             "dlq=%r is the source itself: a poison message is redelivered forever", letters

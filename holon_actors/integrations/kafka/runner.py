@@ -11,7 +11,7 @@ from holon_actors.integrations.consuming.consumer import Consumer
 from holon_actors.integrations.consuming.settings import (
     ConsumerSettings,
     FormatName,
-    warn_of_own_letters,
+    warn_of_loops,
 )
 from holon_actors.integrations.kafka.clients import checked_settings, record_max
 from holon_actors.integrations.kafka.source import KafkaSource
@@ -96,7 +96,7 @@ class KafkaRunner(Consumer):
             raise ConfigError(f"guarantee={guarantee!r}: must be at-least-once or exactly-once")
         if guarantee == "exactly-once" and output is None:
             raise ConfigError('guarantee="exactly-once" applies to results, so it requires output=')
-        warn_of_own_letters(dlq, topic)
+        warn_of_loops(topic, output, dlq)
         settings = ConsumerSettings.of(
             flow,
             owner="KafkaRunner",

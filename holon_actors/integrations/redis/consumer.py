@@ -11,7 +11,7 @@ from holon_actors.integrations.consuming.consumer import Consumer
 from holon_actors.integrations.consuming.settings import (
     ConsumerSettings,
     FormatName,
-    warn_of_own_letters,
+    warn_of_loops,
 )
 from holon_actors.integrations.redis.connection import connect
 from holon_actors.integrations.redis.source import Membership, RedisSource, StreamSettings
@@ -93,7 +93,7 @@ class RedisStreamConsumer(Consumer):
         check_seconds("min_idle", min_idle)
         _check_maxlen("output", output, output_maxlen)
         _check_maxlen("dlq", dlq, dlq_maxlen)
-        warn_of_own_letters(dlq, stream)
+        warn_of_loops(stream, output, dlq)
         settings = ConsumerSettings.of(
             flow,
             owner="RedisStreamConsumer",

@@ -21,3 +21,8 @@ async def test_a_retry_topic_that_the_broker_refuses_is_named(topics: Topics) ->
 def test_a_topic_that_takes_its_own_letters_is_warned_of(caplog: pytest.LogCaptureFixture) -> None:
     KafkaRunner(bootstrap="127.0.0.1:1", topic="in", group="g", flow=str, dlq="in")
     assert "dlq='in' is the source itself" in caplog.text
+
+
+def test_a_topic_that_takes_its_own_results_is_warned_of(caplog: pytest.LogCaptureFixture) -> None:
+    KafkaRunner(bootstrap="127.0.0.1:1", topic="in", group="g", flow=str, output="in")
+    assert "output='in' is the source itself" in caplog.text

@@ -162,6 +162,11 @@ def test_a_stream_that_takes_its_own_letters_is_warned_of(caplog: pytest.LogCapt
     assert "dlq='in' is the source itself" in caplog.text
 
 
+def test_a_stream_that_takes_its_own_results_is_warned_of(caplog: pytest.LogCaptureFixture) -> None:
+    RedisStreamConsumer(url="redis://127.0.0.1:1", stream="in", group="g", flow=str, output="in")
+    assert "output='in' is the source itself" in caplog.text
+
+
 async def test_a_letter_is_shown_without_its_secrets_and_replayed_with_them(
     client: Redis, redis_url: str
 ) -> None:
