@@ -7,6 +7,7 @@ of a submitted job has neither the input nor the classes of the flow.
 from __future__ import annotations
 
 import json
+from asyncio import CancelledError, current_task
 from dataclasses import dataclass
 from inspect import isasyncgen, isgenerator
 from typing import Any, ClassVar
@@ -56,7 +57,7 @@ class KeepGoingBody(Body):
             try:
                 value = call(coerce_input(self.flow, item))
                 return {"value": list(value) if isgenerator(value) else value}
-            except (Exception, SystemExit) as error:  # noqa: BLE001  any failure is what it is for
+            except (Exception, SystemExit, CancelledError) as error:  # noqa: BLE001  any failure
                 return failure(self.flow, item, error)
 
         return run
@@ -70,7 +71,10 @@ class KeepGoingBody(Body):
                 if isasyncgen(value):
                     return {"value": [each async for each in value]}
                 return {"value": list(value) if isgenerator(value) else value}
-            except (Exception, SystemExit) as error:  # noqa: BLE001  any failure is what it is for
+            except (Exception, SystemExit, CancelledError) as error:
+                task = current_task()
+                if isinstance(error, CancelledError) and task and task.cancelling():
+                    raise
                 return failure(self.flow, item, error)
 
         return run

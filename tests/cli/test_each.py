@@ -37,6 +37,12 @@ def run(holon, write):
             await asyncio.sleep(0 if 1 / x < 0 else 3600)
             return x
 
+        @flow
+        async def give_up(x: int) -> int:
+            if not x:
+                raise asyncio.CancelledError
+            return x
+
         @flow(isolation="process", max_concurrency=1)
         def crash(x: int) -> int:
             return x or os._exit(9)
@@ -148,3 +154,9 @@ def test_options_that_do_not_fit_are_refused(holon, flows_file, options, words):
     ended = holon("run", f"{flows_file}:shout", *options)
     assert ended.code == 2
     assert words in ended.err
+
+
+def test_an_item_that_raises_cancelled_error_fails_alone(run):
+    done = run("give_up", "-", "--keep-going", stdin="[1, 0, 2]")
+    assert json.loads(done.out) == [1, 2]
+    assert "CancelledError" in done.err

@@ -286,3 +286,23 @@ def test_an_item_that_exits_fails_alone_in_a_job_that_keeps_going():
             assert outcomes == [{"value": 0}, failed, {"value": 2}]
 
     run_cluster(scenario, [parse, fetch])
+
+
+def test_an_item_that_raises_cancelled_error_fails_alone():
+    @flow
+    def parse(number: int) -> int:
+        if number == 1:
+            raise asyncio.CancelledError("gone")
+        return number
+
+    @flow
+    async def fetch(number: int) -> int:
+        return parse(number)
+
+    async def scenario(sim, coordinator):
+        failed = {"input": "1", "type": "CancelledError", "message": "gone"}
+        for each in (parse, fetch):
+            outcomes = await coordinator.execute(keep_going(each), [0, 1, 2], each=True)
+            assert outcomes == [{"value": 0}, failed, {"value": 2}]
+
+    run_cluster(scenario, [parse, fetch])
