@@ -242,6 +242,8 @@ class Journal:
             seq, now = self.replay.next_number(), self._connection.now()
             record = call.record = record_of(call, seq, now, at_most_once=at_most_once)
             self.replay.add(record)
+        elif call.kind == "step":
+            record.rerun_at = self._connection.now()
         record.status = status
         record.at_most_once = at_most_once
         record.attempts += 1

@@ -524,7 +524,7 @@ class StepRun:
             self._run.journal.discard(record)
             self.call.record = None
             return
-        record.attempts = before.attempts
+        record.attempts, record.rerun_at = before.attempts, before.rerun_at
         record.may_have_run = before.may_have_run
         record.status = "cancelled" if record.status == "cancelled" else before.status
         self._run.journal.save(record)

@@ -248,6 +248,7 @@ class JobRecord(Layout):
     event_row: list[Any] | None = None  # its time and the end of its key, unless it is unread again
     is_idempotent_loop: bool = False  # the records of its finished iterations were `may_repeat`
     dropped_names: list[str] | None = None  # of the first steps in those iterations
+    rerun_at: float | None = None  # the start of its last attempt, unless that is the first
     data: bytes = field(default=b"", init=False)  # the result, wherever it is stored
 
     @classmethod

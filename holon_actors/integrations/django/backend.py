@@ -112,11 +112,12 @@ async def _read_job(job_id: str) -> tuple[DurableJobDetails, Any]:
 
 
 async def _last_start(job_id: str) -> float | None:
-    """Return when the last retry of a job has started."""
+    """Return when the last attempt of a job has started."""
     connection = jobs._engine._jobs.connection
     async with connection.time_limit(job_id):
         records = await read_records(connection, job_id)
-    return max((each.started_at for each in records if each.kind == "step"), default=None)
+    starts = (each.rerun_at or each.started_at for each in records if each.kind == "step")
+    return max(starts, default=None)
 
 
 def _backends() -> list[Backend]:

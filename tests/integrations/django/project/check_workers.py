@@ -179,6 +179,7 @@ def test_a_task_runs_again_after_its_supervised_process_is_killed():
     with running_worker("--queue", "mail", "--processes", "1", "--lease", "2s"):
         result = finished(tasks.crash_once.enqueue())
     assert (result.return_value, result.attempts) == (2, 2)
+    assert result.started_at < result.last_attempted_at <= result.finished_at
 
 
 def test_an_unknown_queue_is_a_usage_error():
