@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterable, Awaitable, Callable, Mapping
+from contextlib import suppress
 from contextvars import ContextVar
 from copy import deepcopy
 from datetime import timedelta
+from math import isfinite
 from typing import Any
 
 from pydantic import ConfigDict, TypeAdapter
@@ -40,10 +42,24 @@ class _Codec:
             # In a list, as the adapter of a dataclass takes no config.
             config = ConfigDict(ser_json_inf_nan="constants")
             self._adapters[tp] = TypeAdapter(list[tp], config=config)
-        return self._adapters[tp].dump_python([value], mode="json")[0]
+        written = self._adapters[tp].dump_python([value], mode="json")
+        with suppress(TypeError):  # a set of models has only a JSON form
+            written = _with_floats(written, self._adapters[tp].dump_python([value], warnings=False))
+        return written[0]
 
     def load(self, tp: Any, payload: Any) -> Any:
         return durable_exec.JSON_CODEC.load(tp, payload)
+
+
+def _with_floats(written: Any, exact: Any) -> Any:
+    """Put back the infinities and NaNs that a model has written as None, by its own config."""
+    if isinstance(written, dict) and isinstance(exact, dict) and len(written) == len(exact):
+        return dict(zip(written, map(_with_floats, written.values(), exact.values()), strict=True))
+    if isinstance(written, list) and isinstance(exact, list | tuple) and len(written) == len(exact):
+        return list(map(_with_floats, written, exact))
+    return (
+        exact if written is None and isinstance(exact, float) and not isfinite(exact) else written
+    )
 
 
 class HolonDurability(durable_exec.BaseDurabilityCapability[Any]):

@@ -8,6 +8,7 @@ from collections import Counter
 from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
+from typing import Annotated, Any, TypedDict
 
 import agents
 import durable_langgraph
@@ -15,9 +16,10 @@ import durable_openai
 import pytest
 from agents.testing import ModelStep, ScriptedModel, assistant_message, function_call
 from langchain_core.messages import AIMessage, HumanMessage, RemoveMessage
-from langgraph.graph import START, MessagesState, StateGraph
+from langgraph.graph import START, MessagesState, StateGraph, add_messages
 from langgraph.prebuilt import ToolNode, tools_condition
 from langgraph.types import Command, interrupt
+from pydantic import BaseModel
 from pydantic_ai import (
     Agent,
     BinaryContent,
@@ -298,8 +300,12 @@ def test_the_usage_of_a_tool_s_failed_attempts_counts(failures, requests):
         assert engine.execute(job) == requests
 
 
-def graph_of(*nodes):
-    builder = StateGraph(MessagesState).add_sequence([(f"n{at}", n) for at, n in enumerate(nodes)])
+class RecentMessages(TypedDict):
+    messages: Annotated[list, lambda old, new: add_messages(old, new)[-5:]]
+
+
+def graph_of(*nodes, state=MessagesState):
+    builder = StateGraph(state).add_sequence([(f"n{at}", n) for at, n in enumerate(nodes)])
     return builder.add_edge(START, "n0")
 
 
@@ -324,18 +330,43 @@ def leave(state):
     return Command(graph=Command.PARENT, update={"messages": ["left"]})
 
 
+def invoking(*nodes):
+    graph = graph_of(*nodes).compile()
+
+    async def invoke(state):
+        return await graph.ainvoke(state)
+
+    return invoke
+
+
+def test_an_interrupt_in_a_subgraph_that_a_function_invokes_is_an_error():
+    builder = graph_of(invoking(greet, ask))
+    durable_langgraph.record_nodes(builder)
+
+    @flow(durable=True)
+    async def job():
+        await durable_langgraph.run_graph(builder, {"messages": ["hi"]})
+
+    with testing.TestEngine([job]) as engine, pytest.raises(RuntimeError, match="subgraph of n0"):
+        engine.execute(job)
+
+
+@pytest.mark.parametrize("state", [MessagesState, RecentMessages])
 @pytest.mark.parametrize(
     ("nodes", "expected"),
     [
         ([greet, remove_first], ["hello"]),
         ([greet, replace_first], ["hidden", "hello"]),
         ([greet, lambda state: state], ["hi", "hello"]),
-        ([graph_of(greet, ask).compile()], ["hi", "hello", "yes"]),
-        ([graph_of(leave).compile(), greet], ["hi", "left", "hello"]),
+        ([(greet, ask)], ["hi", "hello", "yes"]),
+        ([(leave,), greet], ["hi", "left", "hello"]),
+        ([invoking(greet), ask], ["hi", "hello", "yes"]),
+        ([invoking(leave), greet], ["hi", "left", "hello"]),
     ],
 )
-def test_a_replay_of_a_graph_has_the_same_messages_and_repeats_no_node(nodes, expected):
-    builder, seen = graph_of(*nodes), []
+def test_a_replay_of_a_graph_has_the_same_messages_and_repeats_no_node(nodes, expected, state):
+    nodes = [graph_of(*each).compile() if isinstance(each, tuple) else each for each in nodes]
+    builder, seen = graph_of(*nodes, state=state), []
     durable_langgraph.record_nodes(builder)
     calls.clear()
 
@@ -355,10 +386,15 @@ def test_a_replay_of_a_graph_has_the_same_messages_and_repeats_no_node(nodes, ex
     assert calls == {"greet": 1}
 
 
+class Measured(BaseModel):
+    value: Any
+
+
+@pytest.mark.parametrize("holder", [dict, Measured])
 @pytest.mark.parametrize("value", [math.inf, [-math.inf, {"mean": math.nan}, None]])
-def test_infinity_and_nan_in_the_result_of_a_tool_are_kept(value):
+def test_infinity_and_nan_in_the_result_of_a_tool_are_kept(value, holder):
     def measure():
-        return ToolReturn(value, metadata=value)
+        return ToolReturn(holder(value=value), metadata=value)
 
     agent = Agent("test", name="meter", tools=[measure], capabilities=[HolonDurability()])
 
@@ -370,4 +406,4 @@ def test_infinity_and_nan_in_the_result_of_a_tool_are_kept(value):
         return repr([part.content, part.metadata])
 
     with testing.TestEngine([job]) as engine:
-        assert engine.execute(job) == repr([value, value])
+        assert engine.execute(job) == repr([{"value": value}, value])
