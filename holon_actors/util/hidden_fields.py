@@ -9,6 +9,7 @@ from __future__ import annotations
 import dataclasses
 import json
 import sys
+from collections import deque
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache
@@ -46,6 +47,7 @@ class HiddenFields:
         self.not_in_repr = [name for name, each in declared.items() if not each.repr]
         self.excluded = [n for n, each in declared.items() if getattr(each, "exclude", 0) is True]
         self.serialized: list[str] = []
+        self.hinted: dict[str, tuple[type, ...]] = {}  # the records that a model's fields declare
         self._is_whole = False  # one serializer writes all fields
         with suppress(Exception):  # pydantic cannot describe the class, so it has no serializers
             if "pydantic" in sys.modules and not cls.__module__.startswith("holon_actors."):
@@ -58,12 +60,16 @@ class HiddenFields:
         parts = list(schemas_in(self._adapter.core_schema))
         definitions = {each["ref"]: each for each in parts if "ref" in each}
         own = next(each for each in parts if each["type"] in _RECORDS and each["cls"] is cls)
+        if own.get("root_model") and (classes := _records_in(own["schema"], definitions)):
+            self.hinted = {"root": classes}
         if own.get("root_model") or "serialization" in own:
             self._is_whole = _hides(own, {}) or _hides(own["schema"], definitions)
             self.serialized = [*_declared(cls)] if self._is_whole else []
             return
         found = next(each["fields"] for each in schemas_in(own["schema"]) if "fields" in each)
         fields = found if isinstance(found, dict) else {each["name"]: each for each in found}
+        if own["type"] == "model":
+            self.hinted = {n: c for n in fields if (c := _records_in(fields[n], definitions))}
         self.excluded = [n for n, each in fields.items() if each.get("serialization_exclude")]
         kept = (name for name in fields if name not in self.excluded)
         self.serialized = [name for name in kept if _hides(fields[name], definitions)]
@@ -72,10 +78,7 @@ class HiddenFields:
         """Return what a value hides. Raises what its serializers raise."""
         if not self.serialized:
             return Hidden(self.excluded, self.not_in_repr, {})
-        names = None if self._is_whole else set(self.serialized)
-        written = self._adapter.dump_python(
-            value, mode="json", include=names, by_alias=False, warnings=False
-        )
+        written = self._written(value, None if self._is_whole else set(self.serialized))
         written = written if isinstance(written, dict) else {"root": written}
         extra = getattr(value, "__pydantic_extra__", None) if self._is_whole else None
         absent = [name for name in (*self.serialized, *(extra or ())) if name not in written]
@@ -86,8 +89,54 @@ class HiddenFields:
         with suppress(Exception):  # of the user's serializer
             found = self.of(value)
             if len(json.dumps(found.serialized, ensure_ascii=False)) <= _STORED_MAX:
-                return found
+                quiet = [name for name in found.serialized if self._may_reveal(value, name)]
+                return found._replace(not_in_repr=[*self.not_in_repr, *quiet])
         return Hidden(self.excluded, self.not_in_repr, dict.fromkeys(self.serialized, MASK))
+
+    def _may_reveal(self, value: Any, name: str) -> bool:
+        """Return whether a serializer had a field with `repr=False` to write under this name."""
+        if not self._is_whole or (self.not_in_repr and name in _declared(type(value))):
+            value = getattr(value, name)
+        found = (hidden_fields(cls) for cls in _classes_in(value, set(), is_deep=True))
+        return any(each and each.not_in_repr for each in found)
+
+    def narrowed(self, model: Any) -> dict[str, Any]:
+        """Return the fields that hold subclasses of their hints, without what those add."""
+        found = {}
+        for name, hinted in self.hinted.items():
+            classes = _classes_in(getattr(model, name, None), set(), is_deep=False)
+            if any(cls not in hinted and issubclass(cls, hinted) for cls in classes):
+                found[name], only = MASK, None if model.__pydantic_root_model__ else {name}
+                with suppress(Exception):  # of the user's serializer
+                    written = self._written(model, only)
+                    found[name] = written[name] if only else written
+        return found
+
+    def _written(self, value: Any, names: set[str] | None) -> Any:
+        return self._adapter.dump_python(
+            value, mode="json", include=names, by_alias=False, warnings=False
+        )
+
+
+def _classes_in(value: Any, seen: set[int], *, is_deep: bool) -> Iterator[type]:
+    """Yield the classes of the records in a value. With `is_deep`, also of those within records."""
+    if isinstance(value, str | int | float | None) or id(value) in seen:
+        return
+    seen.add(id(value))
+    cls: type = type(value)
+    items: Any = value.values() if isinstance(value, Mapping) else ()
+    if isinstance(value, list | tuple | set | frozenset | deque):
+        items = value
+    elif dataclasses.is_dataclass(cls) or hasattr(cls, "__pydantic_root_model__"):
+        yield cls
+        items = [getattr(value, name, None) for name in _declared(cls) if is_deep]
+    for item in items:
+        yield from _classes_in(item, seen, is_deep=is_deep)
+
+
+def _records_in(schema: Any, definitions: dict[str, Any]) -> tuple[type, ...]:
+    parts = _outside_of_records(schema, dict(definitions))
+    return tuple(each["cls"] for each in parts if each["type"] in _RECORDS)
 
 
 def _declared(cls: Any) -> dict[str, Any]:
@@ -118,7 +167,8 @@ def _outside_of_records(schema: Any, definitions: dict[str, Any]) -> Iterator[An
 def hidden_fields(cls: type) -> HiddenFields | None:
     """Return what a dataclass or a model hides, or None if that is nothing."""
     found = HiddenFields(cls)
-    return found if found.excluded or found.not_in_repr or found.serialized else None
+    is_needed = found.excluded or found.not_in_repr or found.serialized or found.hinted
+    return found if is_needed else None
 
 
 def shown_fields(value: Any, audience: Audience = "caller") -> dict[str, Any]:

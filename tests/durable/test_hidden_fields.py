@@ -164,3 +164,43 @@ def test_a_field_with_a_negative_checksum_is_hidden_and_loaded() -> None:
     data = pack("key", -checksum, "k3y")
     assert plain_state(data) == {"key": "*" * 10}
     assert kind.load(Name(kind.name, "1"), data, kind.version).state == Login(key="k3y")
+
+
+class Wrapping(BaseModel):
+    name: str
+    login: Annotated[list[QuietModel], PlainSerializer(lambda all_: [*map(dict, all_)])]
+
+
+class Renaming(QuietModel):
+    @model_serializer
+    def _write(self) -> dict[str, str]:
+        return {"name": self.name, "token": self.key}
+
+
+@pytest.mark.parametrize(
+    "value", [Wrapping(name="ada", login=QUIET[1:]), Renaming(name="ada", key="k3y")]
+)
+def test_a_serializer_shows_operators_no_field_that_repr_leaves_out(value) -> None:
+    assert [text for text in for_operators(value) if "k3y" in text or "ada" not in text] == []
+    assert all("k3y" in text for text in for_callers(value))
+
+
+class User(BaseModel):
+    name: str
+
+
+class Admin(User):
+    key: str
+
+
+class Team(BaseModel):
+    members: dict[str, list[User]]
+
+
+@pytest.mark.parametrize("cls", [Team, pydantic.RootModel[dict[str, dict[str, list[User]]]]])
+def test_a_caller_gets_nothing_that_a_subclass_adds_within_a_model(cls) -> None:
+    value = cls.model_validate({"members": {"all": [Admin(name="ada", key="k3y")]}})
+    stored = OutputCodec.dump(value, "emit")
+    assert values.load_plain(stored, audience="caller") == {"members": {"all": [{"name": "ada"}]}}
+    assert b"k3y" not in ResultEncoder(Any).json(values.load_for_caller(stored))
+    assert "k3y" in repr(plain_value(stored))

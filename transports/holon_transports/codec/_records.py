@@ -43,6 +43,7 @@ _HIDDEN = "h"  # private attributes, and fields that count for neither `__init__
 # form needs another key.
 _DERIVED = "d1"
 _NOT_SHOWN = "s1"  # the items of a `Hidden`
+_NARROWED = "n1"  # what callers get of the fields of a model that hold subclasses
 
 _CONTAINERS = (list, dict, set)
 _DATA_DEPTH_MAX = 8
@@ -75,7 +76,9 @@ class Record:
         items = [getattr(value, name) for name in self.fields]
         types, notes = tuple(map(type, items)), self._notes(value)
         if self._not_shown is not None:
-            notes[_NOT_SHOWN] = list(self._not_shown.to_store(value))
+            hidden = self._not_shown.to_store(value)
+            notes[_NOT_SHOWN] = list(hidden) if any(hidden) else None
+            notes[_NARROWED] = self._not_shown.narrowed(value)
         if types not in self._fitting:
             values = dict(zip(self.fields, items, strict=True))
             if misfits := self.misfits(values):
@@ -483,6 +486,8 @@ def without_class(
     hidden = Hidden(notes.get(_EXCLUDED, ()) if for_display or audience else ())
     if audience and _NOT_SHOWN in notes:
         hidden = Hidden(*notes[_NOT_SHOWN])
+    if audience == "caller":
+        values = values | notes.get(_NARROWED, {})
     shown = hidden.shown(values | notes.get(_EXTRA, {}), audience or "caller")
     return (
         shown["root"]
