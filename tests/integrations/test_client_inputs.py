@@ -456,3 +456,15 @@ async def test_the_error_for_a_setting_outside_the_schema_says_how_to_offer_it(w
     async with client_of(way, setting) as client:
         with pytest.raises((HttpCallError, GrpcCallError), match=r"'force'.*remove the \*"):
             await client.call("setting", Args([1], force=True))
+
+
+@pytest.mark.parametrize("value", ["a", "5", "", '["a"]', 5, ["a"], ["a", "b"], None])
+async def test_a_query_tells_a_single_value_from_a_list_of_one(value):
+    hint = int | list[int] if value == 5 else str | list[str] | None
+
+    def find(tag=None):
+        return tag
+
+    find.__annotations__["tag"] = hint
+    async with client_of(HTTP, flow(find, http="GET /find")) as client:
+        assert await client.call("GET /find", {"tag": value}) == value

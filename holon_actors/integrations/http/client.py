@@ -17,7 +17,7 @@ from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.inputs import NO_INPUT, Args
 from holon_actors.flows.route import METHODS
 from holon_actors.integrations.closing import ClosedByBlock
-from holon_actors.integrations.http.content import JSON_STRING
+from holon_actors.integrations.http.content import JSON_STRING, SINGLE_FIELDS
 from holon_actors.integrations.http.errors import (
     HttpCallError,
     HttpCallTimeout,
@@ -75,6 +75,7 @@ class _Request:
         self.method, self.path = (method, rest) if method in METHODS else ("POST", path)
         self.target = quote(self.path)  # errors and spans show `path`, which has no arguments
         self.query: list[tuple[str, str]] = []
+        self.single_fields: list[str] = []
         self.body: bytes | None = None
         self.content_type = "application/json"
         self.timeout_s = timeout_s
@@ -91,6 +92,8 @@ class _Request:
             return
         if self.method in _WITHOUT_BODY:
             self.query = _query_of(self.path, sent or {}, operation)
+            names = (n for n, each in (sent or {}).items() if not isinstance(each, list | None))
+            self.single_fields = [quote(str(name)) for name in names]
         elif sent is None and operation is not None:
             self.body = served_json(operation.body_for_none()).encode()
         elif operation is not None and (file := operation.file_in(sent)) is not None:
@@ -429,6 +432,8 @@ class HttpClient(ClosedByBlock):
             headers["Idempotency-Key"] = f'"{request.key}"'
         if request.accept is not None:
             headers["Accept"] = request.accept
+        if request.single_fields:
+            headers[SINGLE_FIELDS] = ",".join(request.single_fields)
         trace = current_trace.get()
         if trace is not None:
             headers |= trace.headers()

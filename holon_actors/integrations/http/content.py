@@ -14,6 +14,8 @@ __all__ = ["JSON", "MSGPACK", "Format", "format_of", "text_value", "wanted_forma
 _FILE = Format(JSON.content_type, BYTES.read, JSON.write)
 # From `HttpClient`. For an upload, the string is the content, and its JSON is not.
 JSON_STRING = "application/json; value=string"
+# A header that lists the query fields which are not lists: `?x=a` is also how ["a"] is written.
+SINGLE_FIELDS = "holon-single-fields-1"
 _FORMATS = {
     "": JSON,  # callers that say nothing send JSON
     "application/json": JSON,

@@ -288,6 +288,17 @@ def _schema_of_list(schema: Mapping[str, Any]) -> Mapping[str, Any] | None:
     return next((kind for kind in kinds if kind.get("type") == "array"), None)
 
 
+def without_lists(schemas: Schemas) -> dict[str, Any]:
+    """Return the schemas that take both a list and a single value, with only the latter."""
+    found = {}
+    for name, schema in schemas.items():
+        kinds = resolved(schema, schema.get("$defs", {})).get("anyOf", ())
+        rest = [kind for kind in kinds if kind.get("type") != "array"]
+        if len(rest) < len(kinds) and any(kind.get("type") != "null" for kind in rest):
+            found[name] = {**schema, "anyOf": rest}
+    return found
+
+
 def _schema_at(array: Mapping[str, Any] | None, index: int, sent: Any) -> Mapping[str, Any] | None:
     """Return the schema of an item, or None if it has none. A field may be a whole tuple."""
     if array is None:
