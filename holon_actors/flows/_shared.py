@@ -102,7 +102,11 @@ class SharedRun:
         execution = current_execution.get()
         if execution is None:
             return await self._wait(on_leave)
-        return await execution.host.shared_runs.wait(execution, self._wait(on_leave))
+        try:
+            return await execution.host.shared_runs.wait(execution, self._wait(on_leave))
+        finally:
+            if not self._task.done() and execution.host.loop is self._task.get_loop():
+                self._task.add_done_callback(execution.host.input_users.hold(execution))
 
     async def _wait(self, on_leave: Callable[[], object]) -> Any:
         self._waiting += 1

@@ -132,6 +132,8 @@ class Hops:
         lease = None if execution is None else execution.lease
         if lease is not None:
             lease.hops += 1
+        if execution is not None:
+            done.add_done_callback(self._workload.input_users.hold(execution))
         for permit in permits:
             permit.retain()
 
@@ -203,6 +205,8 @@ class Hops:
         held_permits.set((*outer, *permits))
         try:
             await self.awaited(partial(self._acquire, limits), permits)
+            if (on_permit := self._workload.shared_runs.on_permit.pop(id(value), None)) is not None:
+                on_permit()
             return await call(value)
         finally:
             self._release(permits)

@@ -10,12 +10,13 @@ from __future__ import annotations
 import asyncio
 import random
 import sys
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from contextvars import Context
 from functools import cached_property
 from typing import Any, TypeVar
+from weakref import WeakKeyDictionary
 
 from holon_actors.flows.clock import unix_time
 from holon_actors.flows.function_calls import PLAIN_CALLS, FunctionCalls, running_function
@@ -40,6 +41,38 @@ from holon_actors.util.user_errors import add_note
 T = TypeVar("T")
 
 
+class InputUsers:
+    """Knows what still uses the input of an execution that is done, such as a thread or a batch."""
+
+    def __init__(self) -> None:
+        self._holds: Counter[Execution[Any]] = Counter()
+        self._callbacks = WeakKeyDictionary[Execution[Any], list[Callable[[], object]]]()
+
+    def hold(self, execution: Execution[Any]) -> Callable[..., None]:
+        """Count one more user, until the returned function is called."""
+        self._holds[execution] += 1
+
+        def release(*_: object) -> None:
+            self._holds[execution] -= 1
+            if not self._holds[execution]:
+                del self._holds[execution]
+                self.notify(execution)
+
+        return release
+
+    def when_unused(self, execution: Execution[Any], callback: Callable[[], object]) -> None:
+        """Call `callback` once the last user has finished, which may be now."""
+        self._callbacks.setdefault(execution, []).append(callback)
+        self.notify(execution)
+
+    def notify(self, execution: Execution[Any]) -> None:
+        """Note that a user has finished."""
+        is_running = execution.withdrawn and execution.started and execution.lease is not None
+        if not is_running and execution not in self._holds:
+            for callback in self._callbacks.pop(execution, ()):
+                callback()
+
+
 # Runs that several executions share, such as a batch, and waits within a flow that need no slot.
 #
 # The callers of a shared run hold no slot while they wait for it, and the run holds one. A batch
@@ -49,10 +82,12 @@ T = TypeVar("T")
 class SharedRuns:
     """What `batch`, `debounce`, `memoize` and the stages with a limit need of an engine."""
 
-    __slots__ = ("_workload",)
+    __slots__ = ("_workload", "on_permit")
 
     def __init__(self, workload: Workload) -> None:
         self._workload = workload
+        # What to call when a batch has the permit of its flow, by the id of its list of inputs.
+        self.on_permit: dict[int, Callable[[], object]] = {}
 
     async def wait(self, execution: Execution[Any], waiting: Awaitable[T]) -> T:
         """Return the result of `waiting`. Until then the execution holds no slot, and counts
@@ -114,6 +149,9 @@ class SharedRuns:
             run.lease = None
             run._drop()
             workload.finish(lease, 0)
+            if lease.hops:
+                for caller in (each for each in callers if each and each.host is workload):
+                    workload.input_users.when_unused(run, workload.input_users.hold(caller))
 
 
 # The resources that an engine opens for all flows, and whether calls need anything around them.
@@ -186,6 +224,7 @@ class Workload:
         self.common_resources = resources
         self.resources = resources.instances
         self.shared_runs = SharedRuns(self)
+        self.input_users = InputUsers()
         self.on_lease_end: Callable[[], None] | None = None
         self.counters = Counters()
         self.calls = calls
@@ -333,6 +372,7 @@ class Workload:
             lease.state = "running"  # the remaining jobs can run, or the lease is about to end
         execution.lease = execution.stop = None
         _release_context(execution)
+        self.input_users.notify(execution)
         if (ended := self._awaited_attempts.pop(execution, None)) is not None:
             ended.set_result(None)
 
@@ -388,6 +428,8 @@ class Workload:
         if execution.waiters:
             for parent in execution.waiters:
                 self.wait_ends(parent, execution)
+                if execution.withdrawn:
+                    self.input_users.when_unused(execution, self.input_users.hold(parent))
 
     def fail_all(self, error: BaseException) -> None:
         """End all remaining executions with `error`, as none can run any more."""

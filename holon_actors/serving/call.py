@@ -61,6 +61,13 @@ class Call:
         execution = self.execution
         return execution is not None and execution.withdrawn and not execution.attempts
 
+    def _when_input_is_unused(self, callback: Callable[[], object]) -> None:
+        """For a call that is over. Its flow may continue after a timeout or a cancellation."""
+        if self.execution is None:
+            callback()
+        else:
+            self.execution.host.input_users.when_unused(self.execution, callback)
+
 
 @wire_named("holon_actors.serving.call.Code")
 class Code(enum.StrEnum):

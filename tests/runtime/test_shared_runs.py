@@ -343,3 +343,29 @@ async def test_a_sync_memoize_does_not_share_the_cancellation_of_its_first_calle
         await asyncio.to_thread(joined.wait)
         first.cancel()
         assert await second == 1
+
+
+async def test_a_full_batch_that_waits_leaves_out_cancelled_callers() -> None:
+    ran: list[list[int]] = []
+    go_on = asyncio.Event()
+
+    @flow(max_concurrency=1)
+    async def send(items: list[int]) -> list[int]:
+        ran.append(items)
+        await go_on.wait()
+        return items
+
+    async def settled() -> None:
+        for _ in range(100):
+            await asyncio.sleep(0)
+
+    batched = flows.batch(send, 2, "1h")
+
+    async with Engine() as engine:
+        callers = [engine.submit(batched, item) for item in range(4)]
+        await settled()
+        callers.pop(2).cancel()
+        await settled()
+        go_on.set()
+        assert await asyncio.gather(*callers) == [0, 1, 3]
+    assert ran == [[0, 1], [3]]

@@ -280,7 +280,7 @@ def throttle(f: Callable[..., Any], seconds: Duration) -> Any:
 class _Batch:
     """The inputs of one batch."""
 
-    __slots__ = ("inputs", "is_due", "ready", "run", "running_max")
+    __slots__ = ("inputs", "is_due", "ready", "run", "running_max", "tickets")
 
     def __init__(self, ready: Event) -> None:
         self.inputs: dict[object, tuple[Any, Context]] = {}  # each with its caller's variables
@@ -288,6 +288,10 @@ class _Batch:
         self.running_max = inf  # unless it is full, it starts only while fewer batches run
         self.ready = ready
         self.run: SharedRun | None = None
+
+    def take_inputs(self, into: list[Any]) -> None:
+        self.tickets = [*self.inputs]
+        into[:] = (item for item, _ in self.inputs.values())
 
 
 class _Batches:
@@ -365,23 +369,28 @@ class BatchBody(PacedBody):
         states: PerLoop[_Batches] = self._states
         limit = self.flow.settings.limit
 
-        async def call_for(batches: _Batches, inputs: list[Any]) -> Any:
+        async def call_for(batches: _Batches, batch: _Batch) -> dict[object, Any]:
+            inputs: list[Any] = []
+            batch.take_inputs(inputs)
             batches.executions.add(execution := current_execution.get())
+            on_permit = execution.host.shared_runs.on_permit if execution and limit else {}
+            on_permit[id(inputs)] = partial(batch.take_inputs, inputs)  # callers leave meanwhile
             try:
-                return await call(inputs)
+                outputs = await call(inputs)
             finally:
+                on_permit.pop(id(inputs), None)
                 batches.executions.discard(execution)
+            results = _list_of(self.flow.label, outputs, len(batch.tickets))
+            return dict(zip(batch.tickets, results, strict=True))
 
-        async def answer(batches: _Batches, batch: _Batch) -> dict[object, Any]:
+        async def answer(batches: _Batches, batch: _Batch) -> Any:
             timer = asyncio.get_running_loop().call_later(self.delay_s, batches.on_due, batch)
             try:
                 await batch.ready.wait()
             finally:
                 timer.cancel()
-            tickets = list(batch.inputs)
-            inputs, callers = zip(*batch.inputs.values(), strict=True)
-            outputs = await start_for(callers, partial(call_for, batches, list(inputs)))
-            return dict(zip(tickets, _list_of(self.flow.label, outputs, len(inputs)), strict=True))
+            callers = [variables for _, variables in batch.inputs.values()]
+            return await start_for(callers, partial(call_for, batches, batch))
 
         def open_batch(batches: _Batches) -> _Batch:
             batch = batches.open = _Batch(asyncio.Event())
@@ -403,7 +412,7 @@ class BatchBody(PacedBody):
             elif limit is not None and current_execution.get() in batches.executions:
                 batches.lift_limit(batch)
             assert batch.run is not None
-            # If a caller is cancelled while the batch is open, its input is left out.
+            # If a caller is cancelled before the flow starts, its input is left out.
             return (await batch.run.wait(partial(batch.inputs.pop, ticket)))[ticket]
 
         return run
@@ -429,9 +438,8 @@ def batch(f: Callable[..., Any], size: int, delay: Duration) -> Any:
 
     `f` runs when `size` inputs have arrived, or `delay` seconds after the first input of the batch.
     Each caller gets the result for its own input; if `f` fails, every caller gets the error. The
-    input of a caller that is cancelled while its batch still takes inputs is left out. Batches may
-    overlap. While `f` is at its `max_concurrency` with earlier batches, a batch keeps taking
-    inputs.
+    input of a caller that is cancelled before `f` starts is left out. Batches may overlap. While
+    `f` is at its `max_concurrency` with earlier batches, a batch keeps taking inputs.
 
     A call has the item type of `f`, so that `list[A] -> list[B]` gives `A -> B`, and an invalid
     input fails alone. `f` sees only the context values on which all its callers agree, and has the

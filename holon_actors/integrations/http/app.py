@@ -12,6 +12,7 @@ from contextlib import ExitStack
 from functools import lru_cache, partial
 from math import inf
 from typing import Any
+from urllib.parse import unquote
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows.inputs import NO_INPUT, NamedInput
@@ -22,6 +23,7 @@ from holon_actors.integrations.http.conditions import READS, unmet_condition
 from holon_actors.integrations.http.content import (
     JSON,
     JSON_STRING,
+    SINGLE_FIELDS,
     Format,
     format_of,
     wanted_format,
@@ -252,6 +254,8 @@ class FlowApp:
         files: ExitStack | None,
     ) -> Response:
         """Run the call. What goes on after the response has begun takes the files with it."""
+        if files is not None:
+            files.callback(call._when_input_is_unused, files.pop_all().close)
         if endpoint.served.streams:
             failed = partial(_problem, endpoint, request, call)
             owned = None if files is None else files.pop_all()
@@ -259,11 +263,7 @@ class FlowApp:
         if self._server.jobs is not None and is_durable(endpoint.served.flow):
             return await self._respond_with_job(endpoint, request, call, writing)
         if call.idempotency_key is None:
-            # A flow may go on after a timeout or a disconnect. Its files then end with their use.
-            kept = None if files is None else files.pop_all()
             answer, results = await self._server.answer(call), endpoint.results
-            if files is not None and kept is not None and answer.code is not Code.TIMED_OUT:
-                files.push(kept)
         else:
             call.convert = partial(_to_store, endpoint)
             running = self._server.detach(call)
@@ -315,13 +315,14 @@ class FlowApp:
             self._server.count_error(endpoint.served.name, Code.FAILED)
             return _unsendable(endpoint, request, value, error)
         headers = {"Content-Type": writing.content_type}
+        vary = f"Accept, {SINGLE_FIELDS}" if endpoint.binding.single_schemas else "Accept"
         if endpoint.served.flow.meta.pure:
             headers["ETag"] = f'"{hashlib.blake2b(body, digest_size=12).hexdigest()}"'
-            headers["Vary"] = "Accept"
+            headers["Vary"] = vary
         response = Response(status=status, headers=headers, body=body)
         if settings is not None:
             if request.method in READS:  # the flow's headers may let a cache keep it
-                headers["Vary"] = "Accept"
+                headers["Vary"] = vary
             return unmet_condition(request, with_settings_of(settings, response)) or response
         asked = request.headers
         if request.method in READS and ("if-none-match" in asked or "if-match" in asked):
@@ -337,7 +338,11 @@ async def _input(
     files: ExitStack | None,
 ) -> Any:
     binding = endpoint.binding
-    query = read_query(request.query, binding.schemas) if request.query else _NOTHING
+    schemas = binding.schemas
+    if binding.single_schemas:
+        single = {*map(unquote, request.headers.get(SINGLE_FIELDS, "").split(","))}
+        schemas = schemas | {n: each for n, each in binding.single_schemas.items() if n in single}
+    query = read_query(request.query, schemas) if request.query else _NOTHING
     if not binding.is_declared and request.method != "POST":
         return binding.input_of_query(query)
     request.limits = endpoint.limits

@@ -9,6 +9,7 @@ import json
 import math
 import os
 import tempfile
+import threading
 import tracemalloc
 from collections.abc import Iterator
 from typing import Any
@@ -18,7 +19,7 @@ import httpx
 import pytest
 from pydantic import BaseModel
 
-from holon_actors import Args, flow
+from holon_actors import Args, Engine, flow, flows
 from holon_actors.integrations.grpc import GrpcClient, GrpcServer
 from holon_actors.integrations.http import (
     FileResponse,
@@ -319,3 +320,39 @@ async def test_the_document_is_strict_json_and_offers_no_key_for_a_stream() -> N
     async with serving([lines]) as send:
         text = json.dumps((await send("GET /openapi.json")).body, allow_nan=False)
     assert "Idempotency-Key" not in text
+
+
+@pytest.mark.parametrize("form_of_flow", ["plain", "stage", "shared", "stream"])
+async def test_an_upload_is_closed_when_a_thread_that_outlives_its_call_returns(form_of_flow):
+    uploads, sizes, go_on = [], [], threading.Event()
+
+    def measure(file: UploadFile) -> None:
+        uploads.append(file)
+        go_on.wait(30)
+        sizes.append(len(file.read()))
+
+    def items(file: UploadFile) -> Iterator[None]:
+        yield measure(file)
+
+    async def pass_on(file: UploadFile) -> UploadFile:
+        return file
+
+    stage = flow(measure, isolation="thread")
+    served = {
+        "plain": stage,
+        "stage": flow(pass_on) | stage,
+        "shared": flow(pass_on) | flows.debounce(stage, 0.001),
+        "stream": items,
+    }
+    async with (
+        Engine() as engine,
+        HttpServer(flows={"f": served[form_of_flow]}, engine=engine) as server,
+    ):
+        _, writer = await asyncio.open_connection("127.0.0.1", server.port)
+        writer.write(b"POST /f HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\n\r\nabc")
+        await until(lambda: uploads)
+        writer.close()
+        await until(lambda: engine.stats().cancelled)
+        go_on.set()
+        await until(lambda: uploads[0].file.closed)
+    assert sizes == [3]
