@@ -3,7 +3,8 @@
     python -m benchmarks.fleet --only slow,keys --engines 1,4,32,100
 
 The counts are those of the engines, from the first submit until the last job has run. The line
-"idle" is for each engine and second.
+"idle" is for each engine and second. The column "busy" is the statements without those that the
+same fleet makes in that time when it is idle.
 """
 
 import argparse
@@ -13,6 +14,7 @@ import random
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
+from functools import cache, partial
 from typing import Any, NamedTuple
 
 from holon_actors import flow, flows
@@ -288,6 +290,11 @@ def measure(workload: str, engines: int, seed: int = 0) -> Cost:
     return Simulation(seed, steps_max=10**9, time_max=120.0).run(scenario)
 
 
+def busy_statements(cost: Cost, idle: Cost) -> float:
+    """Return the statements for each job beyond those of the idle fleet, which grow linearly."""
+    return cost.statements - idle.statements * idle.per_second / cost.per_second
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description="Count what a job costs the simulated store.")
     parser.add_argument("--only", default=",".join(WORKLOADS), help="workloads, with commas")
@@ -297,11 +304,14 @@ def main() -> None:
     if unknown := set(options.only.split(",")) - set(WORKLOADS):
         parser.error(f"no workload {min(unknown)!r}: expected one of {', '.join(WORKLOADS)}")
     logging.disable(logging.WARNING)
-    print(f"{'workload':<17}{'engines':>8}", *(f"{name:>11}" for name in Cost._fields))
+    names = (*Cost._fields, "busy")
+    print(f"{'workload':<17}{'engines':>8}", *(f"{name:>11}" for name in names))
+    measured = cache(partial(measure, seed=options.seed))
     for workload in options.only.split(","):
         for engines in map(int, options.engines.split(",")):
-            cost = measure(workload, engines, options.seed)
-            print(f"{workload:<17}{engines:>8}", *(f"{each:>11.2f}" for each in cost), flush=True)
+            cost = measured(workload, engines)
+            row = (*cost, busy_statements(cost, measured("idle", engines)))
+            print(f"{workload:<17}{engines:>8}", *(f"{each:>11.2f}" for each in row), flush=True)
 
 
 if __name__ == "__main__":

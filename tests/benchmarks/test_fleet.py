@@ -9,38 +9,37 @@ from benchmarks import fleet
 measure = cache(fleet.measure)
 
 
-def assert_is_flat(workload, engines, *, statements=2.0, failed=0.5):
+def assert_is_flat(workload, engines):
     one, many = measure(workload, 1), measure(workload, engines)
-    assert many.statements <= statements * one.statements
+    assert many.statements <= 2 * one.statements
     assert many.rows <= 15 * one.rows
-    assert many.failed < failed
+    assert many.failed < 0.5
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("workload", ["slow", "trickle", "timers", "schedules"])
 def test_a_job_costs_little_more_with_four_engines(workload):
     assert_is_flat(workload, 4)
 
 
 @pytest.mark.system
-@pytest.mark.parametrize("workload", ["slow", "trickle", "stored-schedules"])
+@pytest.mark.parametrize(
+    "workload",
+    ["slow", "trickle", "staged", "schedules", "stored-schedules", "entities", "limit", "rate"],
+)
 def test_a_job_costs_at_most_twice_the_statements_with_32_engines(workload):
     assert_is_flat(workload, 32)
 
 
 @pytest.mark.system
-@pytest.mark.parametrize("workload", ["schedules", "entities"])
-def test_32_engines_do_not_all_ask_for_the_same_work(workload):
-    assert_is_flat(workload, 32, statements=2.5)
+@pytest.mark.parametrize("workload", ["limit", "rate"])
+def test_32_engines_keep_a_global_limit_in_use(workload):
+    assert measure(workload, 32).per_second >= 0.95 * measure(workload, 1).per_second
 
 
 @pytest.mark.system
-@pytest.mark.parametrize("workload", ["limit", "rate"])
-def test_few_of_32_engines_wait_for_a_global_limit_and_they_keep_it_in_use(workload):
-    one, many = measure(workload, 1), measure(workload, 32)
-    assert many.statements <= 3.5 * one.statements
-    assert many.failed < 0.6
-    assert many.per_second >= 0.85 * one.per_second
+def test_32_engines_delete_what_has_expired_with_hardly_more_than_their_idle_polls():
+    busy = fleet.busy_statements(measure("retention", 32), measure("idle", 32))
+    assert busy <= 2 * measure("retention", 1).statements
 
 
 @pytest.mark.system
@@ -50,7 +49,7 @@ def test_a_job_costs_at_most_three_times_the_statements_with_100_engines():
 
 @pytest.mark.system
 def test_an_idle_engine_makes_about_as_many_statements_in_a_large_fleet():
-    assert measure("idle", 32).statements <= 2 * measure("idle", 1).statements
+    assert measure("idle", 32).statements <= 1.1 * measure("idle", 1).statements
 
 
 @pytest.mark.slow

@@ -1,11 +1,13 @@
 """Engines of a large fleet share the polls, and still start and take over jobs in time."""
 
 import asyncio
+import math
 
 import pytest
 
 from holon_actors import flow, flows
-from holon_actors.durable.claiming.plan import Rotation, next_spread
+from holon_actors.durable.claiming.plan import IDLE_POLL_S, Rotation, next_spread
+from holon_actors.durable.claiming.sharing import Demand, priority_left_to_others
 from tests.durable.kit import simulated
 
 ENGINES = 8
@@ -155,3 +157,56 @@ async def test_new_jobs_do_not_wait_for_the_last_version_while_it_shuts_down(wor
         assert await (await world.client.submit("step", 1, key=key)) == 1
     await stopping
     assert (await slow, world.runs["step"]) == (2, 2)
+
+
+LIMITS = [{"global_concurrency": 4}, {"global_rate": "20/s"}]  # as quick, for jobs of 0.2 s
+
+
+def owners_of_jobs(world, nodes):
+    return [node for node in nodes if world.engines[node]._runner.runs]
+
+
+def test_a_round_of_duties_costs_no_second_idle_poll():
+    rotation = Rotation(0)
+    rotation.engines = range(32)
+    assert max(rotation.wait_s(step / 100) for step in range(100)) < IDLE_POLL_S
+
+
+@pytest.mark.parametrize(
+    ("engine", "waiters", "priority"),
+    [("a", 1, 5), ("a", 2, 0), ("a", 3, -math.inf), ("b", 1, -math.inf), ("c", 1, 0)],
+)
+def test_jobs_are_left_to_enough_engines_that_wait_for_their_limit(engine, waiters, priority):
+    demands = [Demand(*each, 1, None, 9.0) for each in (("b", 0), ("c", 5), ("c", 0))]
+    assert priority_left_to_others(engine, waiters, demands) == priority
+
+
+@pytest.mark.parametrize("limit", LIMITS)
+@simulated
+async def test_another_engine_waits_for_a_global_limit_when_the_only_one_dies(world, limit):
+    nodes = await start_fleet(world, world.step("step", seconds=0.2, **limit), size=5, lease="4s")
+    await world.client.submit_many("step", range(100))
+    await asyncio.sleep(1.5)
+    (owner,) = owners_of_jobs(world, nodes)
+    world.sim.crash(owner)
+    async with asyncio.timeout(6):
+        await world.until_ran("step", world.runs["step"] + 5)
+
+
+@pytest.mark.parametrize("limit", LIMITS)
+@simulated
+async def test_an_urgent_job_is_not_left_behind_the_backlog_of_a_global_limit(world, limit):
+    await start_fleet(world, world.step("step", seconds=0.2, **limit), size=5, max_concurrency=8)
+    await world.client.submit_many("step", range(60))
+    await asyncio.sleep(0.7)
+    async with asyncio.timeout(0.8):
+        assert await (await world.client.submit("step", -1, priority=1)) == -1
+
+
+@pytest.mark.parametrize("limit", [{"global_concurrency": 10}, {"global_rate": "5/s"}])
+@simulated
+async def test_engines_join_until_they_fill_a_global_limit(world, limit):
+    await start_fleet(world, world.step("step", seconds=2, **limit), size=6, max_concurrency=2)
+    await world.client.submit_many("step", range(20))
+    async with asyncio.timeout(6):  # one engine would take 18 s
+        await world.until_ran("step", 20)

@@ -8,8 +8,8 @@ scenario = mutant(random_jobs, leaf="rated")
 
 
 def test_a_rate_that_engines_do_not_share_is_found(monkeypatch):
-    def with_a_bucket_of_its_own(rate, connection, engine, limit, spawn):
-        create(rate, connection, engine, limit, spawn)
+    def with_a_bucket_of_its_own(rate, connection, engine, *others):
+        create(rate, connection, engine, *others)
         rate._key += engine.encode()
 
     create = GlobalRate.__init__

@@ -3,7 +3,8 @@
 from holon_actors.durable.claiming.claimer import Capacity, Claimer, OwnedJob
 from holon_actors.durable.claiming.leases import Leases, is_gone
 from holon_actors.durable.claiming.limits import PATIENCE_S, Limits, Reservations
-from holon_actors.durable.claiming.next_jobs import IDLE_POLL_S, NextJobs, Poller
+from holon_actors.durable.claiming.next_jobs import NextJobs, Poller
+from holon_actors.durable.claiming.plan import IDLE_POLL_S
 from holon_actors.durable.claiming.queues import FlowRanges, HeldJobs
 from holon_actors.durable.claiming.slots import (
     CRASHES_TO_ISOLATE,

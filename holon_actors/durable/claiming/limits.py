@@ -17,7 +17,6 @@ from holon_actors.durable.claiming.shared_limits import (
     SharedLimit,
     Spawn,
 )
-from holon_actors.durable.claiming.sharing import may_leave_to_others
 from holon_actors.durable.claiming.slots import CrashedSlots, CrashedSteps, Release, Slots
 from holon_actors.durable.connection import BackgroundTasks, StoreConnection
 from holon_actors.durable.replay import Limit, Permit
@@ -108,7 +107,7 @@ class Limits:
 
     def _new_slots(self, limit: Limit) -> Slots | SharedLimit:
         if limit.rate is not None:
-            return GlobalRate(self._connection, self._engine, limit, self._spawn)
+            return GlobalRate(self._connection, self._engine, limit, self._spawn, self._own_slots)
         if limit.is_global:
             return GlobalSlots(self._connection, self._engine, limit, self._spawn, self._held_slots)
         return Slots(limit.size)
@@ -119,20 +118,15 @@ class Limits:
         """Return how many more steps could wait for a limit, and expect a slot within a
         `share` of `PATIENCE_S`. It is negative if too many wait.
         """
+        return int(self.recent_turns(limit) * share) - self._usage_of(limit).waiting
+
+    def recent_turns(self, limit: Limit) -> int:
+        """Return how many slots of a limit this engine has got within `PATIENCE_S`."""
         usage = self._usage_of(limit)
         since = self._connection.local_time() - PATIENCE_S
         while usage.grants and usage.grants[0] < since:
             usage.grants.popleft()
-        return int(len(usage.grants) * share) - usage.waiting
-
-    def is_served_by_others(self, limit: Limit, priority: int, hosts: Sequence[str]) -> bool:
-        """Return whether another engine with a flow waits for a global limit of its jobs."""
-        slots = self._usage_of(limit).slots
-        if not isinstance(slots, SharedLimit):
-            return False
-        read_at, demands = slots.last_read
-        age_s = self._connection.now() - read_at
-        return may_leave_to_others(self._engine, priority, hosts, demands, age_s)
+        return len(usage.grants)
 
     def give_back(self, permit: Permit) -> None:
         """Free a slot that no step has used, so that its limit does not seem quicker than it is."""

@@ -13,6 +13,7 @@ from holon_actors.durable.claiming.claimer import Claimer
 from holon_actors.durable.claiming.leases import Leases
 from holon_actors.durable.claiming.limits import Limits, Reservation, Reservations
 from holon_actors.durable.claiming.plan import (
+    IDLE_POLL_S,
     ClaimRate,
     Source,
     next_spread,
@@ -25,12 +26,15 @@ from holon_actors.durable.claiming.queues import (
     HeldJobs,
     KeyedJobs,
     Lanes,
+    LimitedJobs,
     ReadyJob,
     ReadyJobs,
 )
+from holon_actors.durable.claiming.sharing import DEMAND_S
 from holon_actors.durable.claiming.slots import Release
 from holon_actors.durable.claiming.waking import StoppingJobs, Takeover, Timers
 from holon_actors.durable.connection import POLL_S, Idle, PeriodicTask, StoreConnection
+from holon_actors.durable.replay import Permit
 from holon_actors.durable.rows import Turn, keys, staged_rows
 from holon_actors.storage.store import Range, Row
 from holon_actors.util.loop_clock import is_simulated
@@ -38,8 +42,6 @@ from holon_actors.util.loop_clock import is_simulated
 _CLAIMS = 256  # in one poll
 _ROWS_MAX = 2_048  # of one queue in a poll
 _LANE_ROWS_MIN = 16  # so that a full engine sees the keys whose turn it is
-
-IDLE_POLL_S = 0.9  # below the second in which a suspension takes effect
 
 _ASLEEP_S = 5.0
 _TIMED = (keys.TIMERS, keys.TIMED_NOTICES)
@@ -88,10 +90,12 @@ class NextJobs:
         self, claimer: Claimer, limits: Limits, reservations: Reservations, held_jobs: HeldJobs
     ) -> None:
         self._claimer = claimer
-        self._engine_limit = limits.of_engine
+        self._limits = limits
         self._reservations = reservations
         self._held_jobs = held_jobs
         self._queues = FlowRanges(keys.QUEUE)
+        self.limited = LimitedJobs(claimer, limits)
+        self.has_blocked_flow = False  # the last poll has left its jobs, see `Capacity.is_blocked`
         self._lanes = Lanes()
         self._keyed_jobs = KeyedJobs(claimer)
         self._ready_jobs = ReadyJobs(claimer, limits, held_jobs.order)
@@ -103,7 +107,7 @@ class NextJobs:
         """Return what the next poll reads."""
         if self._claimer.capacity.is_draining:
             return QueueRead({}, 0, None, [], [], [])
-        reserved = self._reservations.count(self._engine_limit)
+        reserved = self._reservations.count(self._limits.of_engine)
         limit = min(max(self._claimer.capacity.free_slots, 1) + 2 * reserved, _CLAIMS)
         suspended = self._claimer.capacity.suspended
         names = self._claimer.flow_names()
@@ -112,7 +116,7 @@ class NextJobs:
         flows = self._queues.in_use | continuing
         quick_turn, share = None, (0, 1)
         now, free = self._claimer.connection.local_time(), self._claimer.capacity.free_slots
-        if self._rate.are_quick(now, free=free, slots=self._engine_limit.size):
+        if self._rate.are_quick(now, free=free, slots=self._limits.of_engine.size):
             quick_turn = self._keyed_jobs.quick_turn
         if (spread := round(self._spread)) > 1:
             leases = self._claimer.leases
@@ -134,6 +138,7 @@ class NextJobs:
     ) -> bool:
         """Claim jobs among the rows of a read. Returns whether to poll again at once."""
         self._keyed_jobs.next_timer = next_timer
+        self.has_blocked_flow = False
         capacity = self._claimer.capacity
         offers = _Offers({}, {}, {}, {})
         has_more = is_cut_off = False
@@ -148,8 +153,8 @@ class NextJobs:
         try:
             chosen, is_left = await self._choose(offers, granted, read.quick_turn)
         finally:
-            for release in (release for slots in granted.values() for release in slots):
-                release()
+            for permit in (Permit(each.limit, slot) for each in granted for slot in granted[each]):
+                self._limits.give_back(permit)
         capacity.has_backlog = is_cut_off or is_left
         lost = await self._ready_jobs.claim_all(chosen) + self._keyed_jobs.lost
         engines = len(self._claimer.leases.holders) or 1
@@ -175,7 +180,11 @@ class NextJobs:
         sources = [*offers.ready, *offers.turns]
         free = capacity.free_slots - len(chosen)
         plan = plan_claims(
-            sources, capacity.load, free=free, slots=self._engine_limit.size, quick_turn=quick_turn
+            sources,
+            capacity.load,
+            free=free,
+            slots=self._limits.of_engine.size,
+            quick_turn=quick_turn,
         )
         slots = {each: granted.get(self._reservation_for(each), []) for each in sources}
         numbers = Counter({each: plan.claims[each] + len(slots[each]) for each in sources})
@@ -198,11 +207,11 @@ class NextJobs:
         return chosen, is_left or bool(offers.turns)
 
     def _reservation_for(self, source: Source) -> Reservation:
-        return Reservation(self._engine_limit, source.priority, source.queue)
+        return Reservation(self._limits.of_engine, source.priority, source.queue)
 
     def _with_slot(self, job: ReadyJob, slots: list[Release]) -> Chosen:
         if slots:
-            return Chosen(job, (self._engine_limit, slots.pop()))
+            return Chosen(job, (self._limits.of_engine, slots.pop()))
         return Chosen(job, needs_free_slot=True)
 
     # --- reading ---
@@ -215,11 +224,13 @@ class NextJobs:
         """
         flows = len(read.flows)
         by_flow = {**others, **dict(zip(read.flows, rows, strict=False))}
-        ready, is_cut_off = await self._ready_in(read, by_flow)
         notices = rows[flows : flows + len(read.notices)]
         lanes, has_more = self._lanes.take(read.lanes, rows[flows + len(read.notices) :])
         held = {lane: found for lane, found in lanes.items() if not keys.has_turns(lane)}
         seen = [row for lane, found in lanes.items() if lane not in held for row in found]
+        limited = self.limited
+        held = {key: own for key, own in held.items() if not await limited.is_lane_for_others(own)}
+        ready, is_cut_off = await self._ready_in(read, by_flow, [each[0] for each in held.values()])
         turn_rows = await self._keyed_jobs.next_turns(
             notices, seen, is_quick=read.quick_turn is not None
         )
@@ -228,23 +239,38 @@ class NextJobs:
             for turn in turn_rows
             if not self._claimer.capacity.is_blocked(turn.flow)
             and turn.flow not in self._claimer.capacity.suspended
+            and not await limited.is_for_others(limited.limits_of(*turn[:2]), turn.priority)
         }
         offers = _Offers(ready, _sources_of(turns.values(), read.share), turn_rows, held)
         return offers, is_cut_off, has_more or self._keyed_jobs.has_more
 
     async def _ready_in(
-        self, read: QueueRead, by_flow: Mapping[str, Sequence[Row]]
+        self, read: QueueRead, by_flow: Mapping[str, Sequence[Row]], held: Sequence[Row]
     ) -> tuple[dict[Source, list[ReadyJob]], bool]:
         """Return the jobs that need no turn of a key, and whether the queue has more."""
         ranked: list[tuple[bytes, ReadyJob]] = []
         cut_off = set()  # priorities
+        is_left = False  # to other engines, or for later
+        in_order: set[ReadyJob] = set()
         for flow, rows in by_flow.items():
             prefix = read.flows.get(flow) or keys.queue(flow)
             if not rows:
                 self._queues.note_empty(prefix)
-            elif not self._claimer.capacity.is_blocked(flow):
+                continue
+            of_version = keys.with_next_text(rows[0].key, prefix)
+            limits = self.limited.limits_of(flow, of_version[len(prefix) :])
+            top = keys.priority_of(rows[0].key[len(of_version) :])
+            if await self.limited.is_for_others(limits, top):
+                is_left = True
+            elif self.limited.is_behind(limits, top, held):
+                is_left = self.has_blocked_flow = True
+            elif self._claimer.capacity.is_blocked(flow):
+                self.has_blocked_flow = True
+            else:
                 found = await self._first_of_each_version(flow, prefix, rows, read.limit)
                 ranked += (each for each in found if self._is_unowned(each[1]))
+                if any(map(self.limited.needs_order, limits)):
+                    in_order.update(job for _, job in found)
                 if len(found) >= read.limit:
                     cut_off.add(keys.priority_of(found[-1][0]))
         ranked.sort(key=lambda each: each[0])
@@ -254,10 +280,11 @@ class NextJobs:
             turn_at = max(keys.time_of(ranks[0][8:]), self._served_at)
             # Slots that were freed during the read are for its unread jobs, not for lower ones.
             number = max(len(jobs), self._claimer.capacity.free_slots * (priority in cut_off))
-            ready[Source(priority, turn_at, None, number)] = own_share_first(
-                jobs, lambda job: int.from_bytes(job.nonce[:4]), *read.share
-            )
-        return ready, bool(cut_off)
+            shared = own_share_first(jobs, lambda job: int.from_bytes(job.nonce[:4]), *read.share)
+            kept = (job for job in jobs if job in in_order)
+            ordered = [next(kept) if job in in_order else job for job in shared]
+            ready[Source(priority, turn_at, None, number)] = ordered
+        return ready, is_left or bool(cut_off)
 
     def _is_unowned(self, job: ReadyJob) -> bool:
         if job.id in self._claimer.owned:  # and in the queue: it may have been taken over
@@ -371,7 +398,8 @@ class Poller:
         self._timers = timers
         self._next_jobs = next_jobs
         self._stopping_jobs = stopping_jobs
-        self.watchers: list[Watcher] = []
+        self.watchers: list[Watcher] = [next_jobs.limited]
+        self.applies_staged_calls = False  # the store gets some, and no engine is newer
 
     def upkeep(self, name: str, work: Work, wanted: Callable[[], list[Range]]) -> PeriodicTask:
         """Return periodic work that is skipped while polls find no row in some ranges."""
@@ -419,7 +447,8 @@ class Poller:
         delay_s = self._delay_s(outlook, has_work)
         if not is_on_duty:  # it has not looked at everything
             return min(delay_s, self._leases.rotation.wait_s(self._connection.now()))
-        return Idle(delay_s, timers=timed, watches_leases=True)
+        max_idle_s = DEMAND_S if self._next_jobs.limited.ranges() else math.inf  # they expire
+        return Idle(delay_s, max_idle_s, timers=timed, watches_leases=True)
 
     def _outlook_ranges(self) -> list[Range]:
         """Return the ranges that tell when the next poll is due."""
@@ -432,10 +461,14 @@ class Poller:
             return POLL_S
         has_staged_calls, *firsts = outlook
         now = self._connection.now()
+        is_newest = not self._leases.peers.newer_than(self._leases.engine_id)
+        self.applies_staged_calls = is_newest and bool(has_staged_calls)
         delay_s = POLL_S if has_work or has_staged_calls else IDLE_POLL_S
         for row in chain(*firsts):
             due_s = keys.time_of(row.key[1:]) - now
             delay_s = min(delay_s, POLL_S if due_s < 0 else max(due_s + 1e-3, _TIMER_MIN_S))
         if delay_s < IDLE_POLL_S:
             delay_s = min(delay_s + self._leases.rotation.wait_s(now + delay_s), IDLE_POLL_S)
-        return min(delay_s, max(self._leases.next_expiry - now, POLL_S))
+        is_left_to_this = self.applies_staged_calls or self._next_jobs.has_blocked_flow
+        limit_s = 0.0 if is_left_to_this else self._leases.next_expiry - now
+        return min(delay_s, max(limit_s, POLL_S))

@@ -12,8 +12,9 @@ Load = Mapping[tuple[int, Hashable], int]
 
 QUICK_TURN = 10  # jobs of one key, at most; see `ClaimRate`
 SMALL_FLEET = 3  # engines, for which it is cheap that each looks at everything
+IDLE_POLL_S = 0.9  # below the second in which a suspension takes effect
 
-_ROTATION_S = 0.03  # for each engine; longer than a claim takes
+_ROTATION_S = 0.03  # for each engine, at most; longer than a claim takes
 _RESERVATIONS_MAX = 64  # in one plan
 _QUICK_JOBS = 128  # that have finished within `_QUICK_S`
 _QUICK_S = 0.5
@@ -69,16 +70,24 @@ class Rotation:
         self._engine = engine
         self._on_duty_at = 0.0
 
+    @property
+    def _duty_s(self) -> float:
+        """A round never takes a little longer than some idle polls, which would cost one more."""
+        polls = max(round(len(self.engines) * _ROTATION_S / IDLE_POLL_S), 1)
+        return min(polls * IDLE_POLL_S / (len(self.engines) or 1), _ROTATION_S)
+
     def wait_s(self, now: float) -> float:
         """Return the time until this engine is on duty."""
         engines = self.engines
         if len(engines) <= SMALL_FLEET or self._engine not in engines:
             return 0.0
-        return (engines.index(self._engine) - int(now / _ROTATION_S)) % len(engines) * _ROTATION_S
+        duty_s = self._duty_s
+        return (engines.index(self._engine) - int(now / duty_s)) % len(engines) * duty_s
 
     def take_duty(self, now: float) -> bool:
         """Return whether a poll does the work of all: on duty, or after it has missed that."""
-        if self.wait_s(now) and 0 <= now - self._on_duty_at < (len(self.engines) + 1) * _ROTATION_S:
+        round_s = (len(self.engines) + 1) * self._duty_s
+        if self.wait_s(now) and 0 <= now - self._on_duty_at < round_s:
             return False
         self._on_duty_at = now
         return True

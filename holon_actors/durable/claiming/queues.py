@@ -12,9 +12,11 @@ from typing import NamedTuple
 
 from holon_actors.durable.claiming.claimer import Claimer
 from holon_actors.durable.claiming.limits import Limits, Reservation
-from holon_actors.durable.claiming.plan import QUICK_TURN, next_quick_turn
+from holon_actors.durable.claiming.plan import QUICK_TURN, SMALL_FLEET, next_quick_turn
+from holon_actors.durable.claiming.shared_limits import demands_in, demands_key
+from holon_actors.durable.claiming.sharing import priority_left_to_others
 from holon_actors.durable.claiming.slots import Release
-from holon_actors.durable.replay import Limit
+from holon_actors.durable.replay import Limit, global_limits_of
 from holon_actors.durable.rows import (
     Head,
     JobRows,
@@ -36,6 +38,7 @@ _EARLIER = 16  # jobs in one read
 _LOADING_WAITS_S = (0.001,) * 20 + (0.01,) * 20  # for the jobs that were claimed before another
 _SAME_GRANT_S = 0.001  # for earlier jobs that have got their slots at the same time
 _QUICK_RATE_S = 0.02  # between starts; those that a job gives back at such a rate are lost
+_QUICK_TURNS = 5  # of a limit, see `Limits.recent_turns`
 
 _Entry = tuple[float, str]  # the position of a job in a lane, and its id
 
@@ -437,10 +440,80 @@ class HeldJobs:
                 self._early[lane] = ready[:early][-1].id
                 is_behind = True
             most = 1 if is_behind else limit.size
-            hosts = leases.peers.hosts_of(first.flow, version)
-            if not self._limits.is_served_by_others(limit, first.priority, hosts):
-                wanted[reservation] = min(len(ready) - early, most, capacity - early)
+            wanted[reservation] = min(len(ready) - early, most, capacity - early)
         return chosen, +wanted
+
+
+class LimitedJobs:
+    """Tells an engine of a large fleet which jobs to leave in the store, as it would only wait for
+    their global limits. It is a `Watcher` of the demands that the last poll has needed.
+    """
+
+    timers: Sequence[bytes] = ()
+
+    def __init__(self, claimer: Claimer, limits: Limits) -> None:
+        self._claimer = claimer
+        self._limits = limits
+        self._needed: dict[bytes, None] = {}
+        self._rows: dict[bytes, Sequence[Row]] = {}
+
+    def ranges(self) -> list[Range]:
+        """Return what the next poll reads for it."""
+        return [*map(keys.only, self._needed)]
+
+    def note_rows(self, rows: Sequence[Sequence[Row]]) -> None:
+        """Take the rows of those ranges."""
+        self._rows, self._needed = dict(zip(self._needed, rows, strict=True)), {}
+
+    def limits_of(self, name: str, version: bytes, of_step: str = "") -> list[Limit]:
+        """Return the global ones among the limits of a flow and one of its steps."""
+        leases = self._claimer.leases
+        if len(leases.rotation.engines) <= SMALL_FLEET or not leases.peers.has(name):
+            return []
+        flow = self._claimer.flow_for(name, version)
+        if flow is None:
+            return []
+        limits = *global_limits_of(flow), self._limits.by_name.get(of_step)
+        return [each for each in limits if each and each.is_global]
+
+    async def is_for_others(self, limits: Iterable[Limit], priority: int) -> bool:
+        """Return whether enough other engines wait for one of the limits of a job."""
+        leases = self._claimer.leases
+        for limit in limits:
+            key = demands_key(limit)
+            self._needed[key] = None
+            if key not in self._rows:
+                (self._rows[key],) = (await self._claimer.read([keys.only(key)])).rows
+            demands = demands_in(next(iter(self._rows[key]), None), self._claimer.connection.now())
+            equals = [each for each in demands if each.engine in leases.rotation.engines]
+            if priority <= priority_left_to_others(leases.engine_id, self._waiters(limit), equals):
+                return True
+        return False
+
+    async def is_lane_for_others(self, rows: Sequence[Row]) -> bool:
+        """Like `is_for_others`, for the jobs in the lane of a limit."""
+        job = _Held(*unpack(rows[0].value)[:8])
+        if job.flow in self._claimer.capacity.suspended:
+            return False
+        limits = self.limits_of(job.flow, job.version, job.limit)
+        return await self.is_for_others(limits, job.priority)
+
+    def is_behind(self, limits: Iterable[Limit], priority: int, firsts: Iterable[Row]) -> bool:
+        """Return whether earlier jobs are coming back from the lane of a quick limit. A queue waits
+        for them, or each of its jobs would have to go through that lane too.
+        """
+        quick = {each.name for each in limits if self._limits.recent_turns(each) >= _QUICK_TURNS}
+        jobs = (_Held(*unpack(row.value)[:8]) for row in firsts if quick)
+        ahead = (job for job in jobs if job.limit in quick and job.priority >= priority)
+        return any(self._claimer.flow_for(job.flow, job.version) is not None for job in ahead)
+
+    def needs_order(self, limit: Limit) -> bool:
+        """Return whether few engines fill a limit, which sends back a job that is claimed early."""
+        is_quick = limit.rate is not None and limit.rate.distance_s < _QUICK_RATE_S
+        return not is_quick and self._waiters(limit) <= SMALL_FLEET
+
+    def _waiters(self, limit: Limit) -> int:
+        return 1 if limit.rate else math.ceil(limit.size / self._limits.of_engine.size)
 
 
 class _Visit(NamedTuple):

@@ -26,7 +26,7 @@ from holon_actors.durable.claiming.sharing import (
     is_outdated,
     share_of,
 )
-from holon_actors.durable.claiming.slots import Release, Waiters
+from holon_actors.durable.claiming.slots import Release, Slots, Waiters
 from holon_actors.durable.connection import POLL_S, Cancellable, Idle, StoreConnection, idling
 from holon_actors.durable.replay import Limit
 from holon_actors.durable.rows import Lease, keys, pack, unpack
@@ -46,6 +46,11 @@ _RENEWAL = sys.maxsize  # the priority of a step whose start was not used in tim
 def bucket_key(step: str) -> bytes:
     """Return the key of the bucket of a step."""
     return b"vr" + keys.text(step)
+
+
+def demands_key(limit: Limit) -> bytes:
+    """Return the key of the demands for a limit."""
+    return b"vd" + keys.text(limit.name) + keys.number(limit.size)
 
 
 class Grant(ABC):
@@ -70,7 +75,7 @@ class SharedLimit(ABC):
         self._engine = engine
         self._spawn = spawn
         self._size = limit.size
-        self._demands_key = b"vd" + keys.text(limit.name) + keys.number(limit.size)
+        self._demands_key = demands_key(limit)
         self._waiters = Waiters[Release]()
         self._priorities: dict[asyncio.Future[Release], int] = {}  # of those that still wait
         self._counts: Counter[int] = Counter()  # of these priorities
@@ -79,7 +84,6 @@ class SharedLimit(ABC):
         self._has_demands = False  # the store may have some of this engine
         self._is_serving = False
         self._has_changed = asyncio.Event()
-        self.last_read: tuple[float, Sequence[Demand]] = 0.0, ()  # with those of other engines
 
     async def acquire(self, priority: int, queue: Hashable = None) -> Release:
         """Wait for a grant, and return the function that gives it back."""
@@ -149,13 +153,11 @@ class SharedLimit(ABC):
         ]
 
     def _other_demands(self, row: Row | None, now: float) -> list[Demand]:
-        others = [each for each in _demands_in(row, now) if each.engine != self._engine]
-        self.last_read = now, others
-        return others
+        return [each for each in demands_in(row, now) if each.engine != self._engine]
 
     async def _publish(self, row: Row | None, now: float, own: list[Demand]) -> None:
         """Bring this engine's demands in the store up to date. `row` was read at `now`."""
-        stored = [each for each in _demands_in(row, now) if each.engine == self._engine]
+        stored = [each for each in demands_in(row, now) if each.engine == self._engine]
         self._has_demands = bool(stored or own)
         if is_outdated(stored, own, now):
             demands = [list(each) for each in (*self._other_demands(row, now), *own)]
@@ -173,7 +175,8 @@ class SharedLimit(ABC):
         return self._connection.write(write)
 
 
-def _demands_in(row: Row | None, now: float) -> list[Demand]:
+def demands_in(row: Row | None, now: float) -> list[Demand]:
+    """Return the demands in a row that have not expired."""
     stored = () if row is None else unpack(row.value)
     demands = (Demand(*each[: len(Demand._fields)]) for each in stored)
     # One that lasts much longer was written before the clock was set back.
@@ -262,6 +265,8 @@ class GlobalSlots(SharedLimit):
         others = self._other_demands(stored, now)
         demands = self._with_turn([*self._own_demands(now), *others], turn, now)
         held = Counter(filter(None, taken.values()))
+        if others:  # which may take some at the same time
+            self._connection.rng.shuffle(free)
         wanted = free[: share_of(engine, len(free), demands, held)]
         has_all = await self._occupy(
             [self._write(key, rows.get(key), engine) for key in wanted], lease
@@ -354,9 +359,11 @@ class GlobalRate(SharedLimit):
     """The rate of one step name. An engine takes starts only for steps that already wait."""
 
     def __init__(
-        self, connection: StoreConnection, engine: str, limit: Limit, spawn: Spawn
+        self, connection: StoreConnection, engine: str, limit: Limit, spawn: Spawn, slots: Slots
     ) -> None:
         super().__init__(connection, engine, limit, spawn)
+        self._engine_slots = slots
+        self._is_scarce = False  # the last read has found fewer starts than steps wait for
         assert limit.rate is not None
         self._rate = rate = limit.rate
         self._key = bucket_key(limit.key[1])
@@ -374,6 +381,7 @@ class GlobalRate(SharedLimit):
         read_at = connection.local_time()
         row, stored = (rows[0] if rows else None for rows in snapshot.rows)
         bucket = _bucket_in(row).drained(rate, now)
+        self._is_scarce = bucket.free(rate) < len(self._priorities)
         others = self._other_demands(stored, now)
         demands = [*self._own_demands(now), *others]
         # One that is not first does not write at all, or a distant engine would never succeed.
@@ -400,7 +408,8 @@ class GlobalRate(SharedLimit):
     @property
     def _room(self) -> int:
         """How many starts the engine may take. One that is full leaves them to the others."""
-        return max(self._unused_max - self._unused, self._counts[_RENEWAL])
+        most = 1 if self._is_scarce and self._engine_slots.is_full else self._unused_max
+        return max(most - self._unused, self._counts[_RENEWAL])
 
     def _own_demands(self, now: float) -> list[Demand]:
         return super()._own_demands(now) if self._room else []

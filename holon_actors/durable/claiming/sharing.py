@@ -11,9 +11,6 @@ from holon_actors.flows.durations import Rate
 
 DEMAND_S = 2.0  # after which a demand expires, as that of a dead engine
 
-_FEW_HOSTS = 3  # all of which keep waiting for a limit
-_RETURN_S = 0.5  # for each earlier host, after which an engine looks whether one still waits
-
 
 class Demand(NamedTuple):
     """The steps of one priority that wait on one engine. Times are those of the store."""
@@ -60,15 +57,14 @@ def is_first(engine: str, demands: Sequence[Demand]) -> bool:
     return any(each.engine == engine and each.rank == best for each in demands)
 
 
-def may_leave_to_others(
-    engine: str, priority: int, hosts: Sequence[str], demands: Sequence[Demand], age_s: float
-) -> bool:
-    """Return whether an engine need not wait for a limit on behalf of jobs in the store, as each
-    one that does polls. `hosts` can run those jobs, and the first of them keeps waiting.
+def priority_left_to_others(engine: str, waiters: int, demands: Sequence[Demand]) -> float:
+    """Return up to which priority an engine leaves jobs in the store to those that already wait for
+    their limit, as each one that waits polls. So many `waiters` can use all of the limit. If there
+    are more, those with the last names stop.
     """
-    before = hosts[: hosts.index(engine)] if engine in hosts and len(hosts) > _FEW_HOSTS else ()
-    is_waiting = any(each.priority == priority and each.engine in before for each in demands)
-    return is_waiting and 0 <= age_s < _RETURN_S * len(before)
+    tops = {each.engine: each.priority for each in sorted(demands, key=lambda d: d.priority)}
+    others = sorted(top for name, top in tops.items() if engine not in tops or name < engine)
+    return others[-waiters] if len(others) >= waiters else -math.inf
 
 
 def is_outdated(stored: Sequence[Demand], current: Sequence[Demand], now: float) -> bool:

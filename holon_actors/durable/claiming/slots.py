@@ -75,6 +75,11 @@ class Slots:
         self._free = size
         self._waiters = Waiters[None]()
 
+    @property
+    def is_full(self) -> bool:
+        """True while no slot is free."""
+        return not self._free
+
     def take_free(self) -> Release | None:
         """Take a slot if one is free, and return the function that frees it."""
         if not self._free:

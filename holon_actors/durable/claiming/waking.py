@@ -33,6 +33,7 @@ _PAGE = 256  # rows in one poll
 _CATCH_UP_PAGES = 16  # of due timers, for which claims wait
 _FIRST_TIMER = keys.after(INBOX_MARKERS)
 
+_WAITING = (keys.QUEUE, keys.BACKLOGS, keys.LANES)  # each continues with a flow
 _CHECK_CHILDREN_S = 2.0
 _WARN_AFTER_S = 5.0  # as the engine with the flow may be starting
 
@@ -311,10 +312,15 @@ class UnknownChildren:
         self._replayed: set[bytes] = set()  # the nonces of the parents of what is still queued
         self._first_seen: dict[bytes, float] = {}  # by the nonce of a job that no engine can run
         self._warned: set[str] = set()
+        self._known: dict[bytes, str] = {}  # by prefix, the flows that the last check has passed
 
     def ranges(self) -> list[Range]:
-        """Return the ranges of the first waiting jobs."""
-        return [keys.under(prefix, 1) for prefix in (keys.QUEUE, keys.BACKLOGS, keys.LANES)]
+        """Return ranges that are empty while only jobs of known flows wait."""
+        has, own = self._claimer.leases.peers.has, self._claimer.flow_names()
+        known = [prefix for prefix, flow in self._known.items() if has(flow) or flow in own]
+        starts = sorted([*_WAITING, *map(keys.after, known)])
+        ends = sorted([*known, *map(keys.after, _WAITING)])
+        return [Range(start, end, 1) for start, end in zip(starts, ends, strict=True)]
 
     async def check(self) -> Idle:
         """Check the waiting jobs of each flow."""
@@ -323,8 +329,9 @@ class UnknownChildren:
         registered = [
             name for lease in self._claimer.leases.peers.leases for name, _ in lease.flows
         ]
-        known = {keys.text(name) for name in (*registered, *self._claimer.flow_names())}
-        ranges = {each.start: each for each in self.ranges()}
+        known = {keys.text(name): name for name in (*registered, *self._claimer.flow_names())}
+        self._known = {}
+        ranges = {prefix: keys.under(prefix, 1) for prefix in _WAITING}
         while ranges:
             snapshot = await self._claimer.read([*ranges.values()])
             firsts = {
@@ -335,6 +342,7 @@ class UnknownChildren:
                 of_flow = keys.with_next_text(row.key, prefix)
                 ranges[prefix] = Range(keys.after(of_flow), keys.after(prefix), 1)
                 if (name := of_flow[len(prefix) :]) in known:
+                    self._known[of_flow] = known[name]
                     continue
                 (job,) = await self._claimer.jobs([unpack(row.value)[0]])
                 if job is not None and keys.text(job.head.flow) == name:

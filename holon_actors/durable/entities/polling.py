@@ -35,8 +35,7 @@ if TYPE_CHECKING:
 
 _ROWS = 256  # of each kind in one poll
 _FEW_HOSTS = 3  # for which it is cheap that each looks at everything
-_GAP_S = 0.15  # between polls that find nothing, on average; a hundredth for each host, if less
-_BURST_S = 0.6
+_BURST_S = 0.6  # by which polls that find nothing may be ahead of an even pace
 
 _log = logging.getLogger("holon_actors.durable")
 
@@ -44,8 +43,8 @@ _log = logging.getLogger("holon_actors.durable")
 class EntityPoller:
     """Finds the work of one entity host. When idle, it is one read.
 
-    Among many hosts, one leaves a row to the host that is likely to take it until it sees the row
-    again, and notifications do not make it poll much more often than when it is idle.
+    Among many hosts, one leaves a row to the host that is likely to take it until it has seen the
+    row for a poll, and notifications do not make it poll much more often than when it is idle.
     """
 
     def __init__(self, host: EntityHost) -> None:
@@ -54,7 +53,7 @@ class EntityPoller:
         self._from: dict[str, bytes] = {}  # by type: behind the timer rows for other engines
         self._due: float | None = None  # a reminder that comes before the next poll
         self._starting: dict[bytes, asyncio.Task[None]] = {}  # by the key in the outbox
-        self._seen: set[bytes] = set()  # the rows of the last poll
+        self._seen: dict[bytes, float] = {}  # the rows of the last poll, and since when
         self._paced_until = 0.0  # when the polls that found nothing would be over at an even pace
         self.paused_until = 0.0  # by the local clock
 
@@ -80,12 +79,14 @@ class EntityPoller:
         snapshot = await connection.read([*ranges, *orphans])
         outbox, *rest = snapshot.rows
         has_more = len(outbox) == _ROWS
-        seen, self._seen = self._seen, {row.key for rows in snapshot.rows for row in rows}
+        found = (row.key for rows in snapshot.rows for row in rows)
+        seen = self._seen = {key: self._seen.get(key, started) for key in found}
         hosts = len(host.hosts.by_engine)
         takes_all = hosts <= _FEW_HOSTS or self._from or len(self._seen) >= _ROWS
 
         def is_due_here(row: Row, name: Name) -> bool:
-            is_own = takes_all or row.key in seen or host.find(name) is not None
+            is_late = abs(started - seen[row.key]) >= POLL_S
+            is_own = takes_all or is_late or host.find(name) is not None
             return bool(is_own) or self._is_for_this_host(name, None)
 
         outbox = [row for row in outbox if is_due_here(row, Name(*Submitted.of(row.value).sender))]
@@ -100,7 +101,7 @@ class EntityPoller:
         await self._start_jobs(outbox)
         if not (takes_all or has_work or self._due):
             paced = min(max(self._paced_until, started), started + _BURST_S)
-            self._paced_until = paced + min(hosts / 100, _GAP_S)
+            self._paced_until = paced + min(hosts / 100, POLL_S)
             self.paused_until = self._paced_until - _BURST_S
         if any(rest[len(types) :]):
             host.leases.expect_orphans()

@@ -347,8 +347,10 @@ class JobRunner:
         self._polling.trigger()
 
     def _notification_wait_s(self) -> float:
-        """Only its owner can pass a message to a job, so that does not wait for its duty."""
-        wait_s = self.leases.notification_wait_s()
+        """Only its owner can pass a message to a job, so that does not wait for its duty. Nor does
+        the engine to which the others leave the calls from transactions.
+        """
+        wait_s = 0.0 if self.poller.applies_staged_calls else self.leases.notification_wait_s()
         only_sleep = (run.operations.waits.has_only_timers for run in self._waiting)
         return wait_s if wait_s and all(only_sleep) else 0.0
 

@@ -9,6 +9,7 @@ if TYPE_CHECKING:
     from holon_actors.durable.replay.calls import LATE_ATTEMPT, Call, Limit, Permit, Step
     from holon_actors.durable.replay.compiling import (
         compiled,
+        global_limits_of,
         mark_as_message,
         step_name,
         step_names_in,
@@ -46,6 +47,7 @@ __all__ = [
     "compiled",
     "defines_another",
     "flows_named_in",
+    "global_limits_of",
     "is_running_job_code",
     "is_same_flow",
     "is_submission",

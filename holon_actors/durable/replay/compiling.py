@@ -153,6 +153,15 @@ def _inherited_by_parts(flow: Flow[Any, Any], inherited: _Inherited) -> _Inherit
     )
 
 
+def global_limits_of(flow: Flow[Any, Any]) -> Iterator[Limit]:
+    """Yield the `global_concurrency` and the `global_rate` of a flow, not those of its parts."""
+    if (size := flow.meta.global_concurrency) is not None:
+        yield Limit(step_name(flow), size, f"global_concurrency of {step_name(flow)}", True)
+    if flow.meta.global_rate is not None:
+        name, rate = step_name(flow), parse_rate(flow.meta.global_rate)
+        yield Limit(("rate", name), rate.starts, f"global_rate of {name}", True, rate)
+
+
 def _limits_of(flow: Flow[Any, Any]) -> Iterator[Limit]:
     if flow.body.per_attempt is not None:
         return  # they are those of each attempt, so that a backoff holds no slot
@@ -161,16 +170,11 @@ def _limits_of(flow: Flow[Any, Any]) -> Iterator[Limit]:
     # A limit that only repeats the global one would hide the waiting steps from other engines.
     if limit is not None and (size is None or limit.most < size):
         yield Limit(limit.token, limit.most, f"max_concurrency of {step_name(flow)}")
-    if size is not None:
-        yield Limit(step_name(flow), size, f"global_concurrency of {step_name(flow)}", True)
+    yield from (each for each in global_limits_of(flow) if each.rate is None)
 
 
 def _rates_of(flow: Flow[Any, Any]) -> Iterator[Limit]:
-    for stage in stages_of(flow):
-        if stage.meta.global_rate is not None:
-            name = step_name(stage)
-            rate = parse_rate(stage.meta.global_rate)
-            yield Limit(("rate", name), rate.starts, f"global_rate of {name}", True, rate)
+    return (each for stage in stages_of(flow) for each in global_limits_of(stage) if each.rate)
 
 
 def _pacing_limit(name: str, pacing: Sequence[Flow[Any, Any]]) -> Limit | None:

@@ -69,14 +69,11 @@ class Peers:
         engines = self._engines.get(flow, [])
         return len({*engines[engines.index(engine) :]}) - 1 if engine in engines else 0
 
-    def hosts_of(self, flow: str, version: str | None) -> list[str]:
-        """Return the engines with a version of a flow, in the order in which they started."""
-        return [each.engine for each in self.leases if [flow, version] in each.flows]
-
     def is_better_elsewhere(self, engine: str, flow: str, version: str | None) -> bool:
         """Return whether an engine is full, while another one with a version of a flow is not."""
         full = {each.engine for each in self.leases if self.FULL in each.capabilities}
-        return engine in full and not full.issuperset(self.hosts_of(flow, version))
+        hosts = (each.engine for each in self.leases if [flow, version] in each.flows)
+        return engine in full and not full.issuperset(hosts)
 
     def has_only(self, flow: str, version: str | None) -> bool:
         """Return whether no engine has another version of a flow."""
