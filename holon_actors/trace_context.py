@@ -1,7 +1,7 @@
 """Propagation of the trace that a call belongs to, by W3C Trace Context: `traceparent` and
 `tracestate`.
 
-Each hop keeps the trace's id and creates a new span id. A header that is malformed is dropped, and
+Each call keeps the trace's id and creates a new span id. A header that is malformed is dropped, and
 a new trace starts, as the standard requires. W3C `baggage` is propagated unchanged.
 """
 
@@ -19,11 +19,11 @@ __all__ = ["TraceContext", "current_trace", "valid_baggage"]
 _HEADER = re.compile(r"([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?")
 _NEITHER_ZERO = 1 << 64 | 1  # an id of zeros only would be malformed
 _STATE_MAX = 512  # characters; a longer one is dropped, as the standard allows
-# Characters. The standard has 8,192, but servers of HTTP and gRPC refuse calls with that many.
+# Characters. The standard has 8,192, but servers of HTTP and gRPC reject calls with that many.
 _BAGGAGE_MAX = 4_096
 
 
-@dataclass(slots=True)  # not frozen, as one is made for each hop, and that takes longer
+@dataclass(slots=True)  # not frozen, as one is made for each call, and that takes longer
 class TraceContext:
     """Identifies a trace, and the span in it that the running code belongs to."""
 
@@ -75,13 +75,13 @@ class TraceContext:
         return [self.traceparent, self.state, self.baggage]
 
     def headers(self) -> dict[str, str]:
-        """Return all headers for the next hop."""
+        """Return all headers for the next call."""
         found = {"traceparent": self.traceparent, "tracestate": self.state, "baggage": self.baggage}
         return {name: text for name, text in found.items() if text}
 
     @property
     def traceparent(self) -> str:
-        """The `traceparent` header for the next hop."""
+        """The `traceparent` header for the next call."""
         return f"00-{self.trace_id}-{self.span_id}-{int(self.sampled):02x}"
 
     def child(self, rng: RandomSource) -> TraceContext:
@@ -100,7 +100,7 @@ def valid_baggage(text: str) -> str:
 
 
 def _header_text(text: str) -> str:
-    """Return a text that every protocol takes in a header, or nothing. Kafka takes any bytes."""
+    """Return a string that every protocol takes in a header, or nothing. Kafka takes any bytes."""
     text = text.replace("\t", " ").strip(" ")
     return text if text.isascii() and text.isprintable() else ""
 

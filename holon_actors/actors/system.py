@@ -385,7 +385,7 @@ class ActorSystem(SystemBase):
         self._asks = platform.deadlines(self)
         self.incarnation = platform.incarnation(self)
         if self.bind is not None:
-            # Higher than the uids of any earlier start, so that no old address fits a new actor.
+            # Higher than the uids of any earlier start, so that no old address matches a new actor.
             self._uid = self._uid_base = self.incarnation << _UIDS_PER_INCARNATION_BITS
         self._user = self._root("user")
         self._nobody = DeadRef(self, Address(self.name, "/nobody"))

@@ -76,7 +76,7 @@ def _set_everywhere(system: ActorSystem, variable: ContextVar[Any], value: objec
 
 
 def _switch_links(system: ActorSystem) -> None:
-    """Let the links to other nodes begin or end to send traces along."""
+    """Let the links to other nodes start or stop sending traces along."""
     if system._node is not None:
         for conversation in system._node.conversations():
             conversation.tell = tell_of(conversation)

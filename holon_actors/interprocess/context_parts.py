@@ -27,7 +27,7 @@ from holon_actors.interprocess.lazy_code import reduce_lazy_code
 _SCALARS = frozenset({int, float, str, bytes, bool, type(None)})
 _CONTAINERS = frozenset({tuple, list, dict, set, frozenset})
 
-# Says which event loop runs. In a process without one, `anyio.run` would refuse to start it.
+# Records which event loop runs. In a process without one, `anyio.run` would not start it.
 _EVENT_LOOP = "sniffio:current_async_library_cvar"
 
 # Global random generators, by the module of their class. Functions such as `random.random` are

@@ -117,7 +117,7 @@ class LogSender(logging.Handler):
         request = output.request if isinstance(output, _SentOutput) else 0
         try:
             data = pickle.dumps((request, "log", (*_fields(record), self._written(record))))
-        except Exception:  # noqa: BLE001  # as in any handler: the message may not fit its arguments
+        except Exception:  # noqa: BLE001  # as in any handler: the message may not match its arguments
             self.handleError(record)
             return False
         self.send(data)
@@ -277,7 +277,7 @@ class LogReceiver:
                 return
             record = self._whole(data)
             if record is not None:
-                token = current_output.set(None)  # that of whoever has started the process
+                token = current_output.set(None)  # that of the caller that started the process
                 try:
                     self._handle(record)
                 except Exception as error:  # noqa: BLE001  # of a filter or handler of the program

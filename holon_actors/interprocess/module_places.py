@@ -1,7 +1,8 @@
 """The places of the modules that were made from flow files, and how other processes learn of them.
 
 A flow file need not be on `sys.path`, so its module cannot be imported by name in another process.
-Pickles of its flows therefore say where it is. Worker processes import this module: keep it light.
+Pickles of its flows therefore record where it is. Worker processes import this module: keep it
+light.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ _FINDERS = "holon_actors.flows.from_file"  # imported when needed, as it takes a
 class Place(NamedTuple):
     """Where the source of a module is."""
 
-    path: str  # of the file, or of the folder of a package
+    path: str  # of the file, or of the directory of a package
     is_flow_file: bool  # the file was named by the user: no bytecode is written for it
 
 

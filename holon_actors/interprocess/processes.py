@@ -154,7 +154,7 @@ def end_with_parent(parent: int, number: int, *, thread: bool = True) -> None:
 
 
 def _kernel_signals(number: int) -> bool:
-    """Ask Linux for the signal. Returns False if it refuses, or cannot be asked."""
+    """Ask Linux for the signal. Returns False if it rejects that, or cannot be asked."""
     if sys.platform != "linux":
         return False
     try:

@@ -39,7 +39,7 @@ class Flusher(Protocol):
     loop: asyncio.AbstractEventLoop
 
     def begin(self, fd: int, names: bool, ended: Ended) -> None:
-        """Start to flush a file, or a folder if `names`. `ended` is called in a later loop turn."""
+        """Start flushing a file, or a directory if `names`. `ended` is called in a later turn."""
         ...
 
     def close(self) -> None:
@@ -91,7 +91,7 @@ class KernelFlusher:
         loop.add_reader(context.fileno, self._wake)
 
     def begin(self, fd: int, names: bool, ended: Ended) -> None:
-        """Start a flush in the kernel, or in a thread if the kernel refuses it."""
+        """Start a flush in the kernel, or in a thread if the kernel rejects it."""
         from caio.linux_aio import Operation  # noqa: PLC0415  # exists on Linux only
 
         assert self._context is not None, "it is closed"
@@ -156,7 +156,7 @@ class KernelFlusher:
 
 
 def flush(fd: int, names: bool = False) -> int:
-    """Flush a file, or a folder if `names`, and wait. Returns the errno, or 0 on success."""
+    """Flush a file, or a directory if `names`, and wait. Returns the errno, or 0 on success."""
     try:
         full = getattr(fcntl, "F_FULLFSYNC", None)
         if full is not None:

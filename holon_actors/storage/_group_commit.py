@@ -1,6 +1,6 @@
 """Group commit: callers that ask for a sync while another runs share the next one.
 
-A sync covers only data written before its beginning, so a later caller cannot join a running sync.
+A sync covers only data written before it starts, so a later caller cannot join a running sync.
 """
 
 from __future__ import annotations

@@ -67,7 +67,7 @@ WHERE format = $3::bigint AND since_version = $4
     AND set_config('synchronous_commit', 'on', true) IS NOT NULL
 """
 
-# Most rows are short-lived, so vacuum runs early and fast, and pages have room for updates.
+# Most rows are short-lived, so vacuum runs early and fast, and pages have space for updates.
 CREATE_TABLES = f"""
 CREATE TABLE holon_format (format integer PRIMARY KEY, since_version text NOT NULL);
 INSERT INTO holon_format VALUES ({FORMAT}, '{FORMAT_SINCE}');

@@ -65,7 +65,7 @@ class Connection(BlockingConnection, CopyQueries, Protocol):
     def commit(self, writes: Sequence[Write]) -> Sequence[bool]: ...
 
     def send_commit(self, writes: Sequence[Write]) -> Callable[[], Sequence[bool]] | None:
-        """Begin a commit if that needs no wait. Returns the function that completes it, which has
+        """Start a commit if that needs no wait. Returns the function that completes it, which has
         to be the next use of the connection.
         """
         ...
@@ -88,7 +88,7 @@ Connect = Callable[[Callable[[], bool]], Connection]
 @dataclass(slots=True)
 class _Request:
     run: Callable[[Connection], Any]
-    future: asyncio.Future[Any] | None  # None if nobody waits
+    future: asyncio.Future[Any] | None  # None if no caller waits
     number: int = 0  # of the requests that its worker got before it
 
 
@@ -219,7 +219,7 @@ class _Worker:
 
     @property
     def is_idle(self) -> bool:
-        """True if it would begin a request at once."""
+        """True if it would start a request at once."""
         return not self.is_closing and self._taken == self.received and not self.in_use.locked()
 
     def stop(self) -> None:
@@ -255,7 +255,7 @@ class _Worker:
                 self.in_use.release()
 
     def send_commit(self, request: _Request, writes: Sequence[Write]) -> None:
-        """Begin the commit of a request in the calling thread, if it is the next one. A busy event
+        """Start the commit of a request in the calling thread, if it is the next one. A busy event
         loop keeps the GIL, so this worker would send it only when the loop has nothing left to do.
         """
         assert request.future is not None

@@ -65,7 +65,7 @@ class AppConnection(ABC):
         """
 
     async def start_step(self, stamp: int) -> None:
-        """Begin the transaction, if the library would wait for the first statement, and mark it."""
+        """Start the transaction, if the library would wait for the first statement, and mark it."""
         # These take no snapshot, so SET TRANSACTION can follow. Only a commit keeps the first.
         await self.execute(f"SET holon.step = '{stamp}'")
         await self.execute("SET LOCAL holon.step = 'on'")

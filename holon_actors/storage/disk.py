@@ -6,9 +6,9 @@ Three rules hold. Programs often forget the second and the third:
 2. Creating, removing or renaming a file survives a crash only after `await disk.sync_names()`;
   syncing the file is not enough.
 3. Without a sync, any part of the changes may survive a crash: later changes without earlier ones,
-  and the beginning of a write without its end.
+  and the start of a write without its end.
 
-Operations that the system's cache can answer are plain calls; operations that wait for the device
+Operations that the system's cache can serve are plain calls; operations that wait for the device
 are awaited. `store` and `fetch` are for large amounts of data and work outside of the event loop;
 `offload` is for processing such data before or after. All methods are called on the loop's thread.
 For simulations there is `holon_actors.testing.SimDisk`.
@@ -162,7 +162,7 @@ class Disk(Protocol):
 
 def checked_name(name: str) -> str:
     """Return the name if a file may have it. Raises `InvalidFileName`, also for names that lead out
-    of the folder.
+    of the directory.
     """
     if not _NAME.fullmatch(name):
         raise InvalidFileName(name)

@@ -1,4 +1,4 @@
-"""A folder of the operating system as a `Disk`.
+"""A directory of the operating system as a `Disk`.
 
 Reads and writes go to the system's cache, on the caller's thread. Syncs wait for the device outside
 of the event loop. `store` and `fetch` have threads of their own.
@@ -39,7 +39,7 @@ _FILE_MODE = 0o600
 
 _MODE = 0o700
 
-# Starts the sync of an open folder.
+# Starts the sync of an open directory.
 _Sync: TypeAlias = Callable[[int, Told], None]
 
 T = TypeVar("T")
@@ -112,7 +112,7 @@ class DirectWriter:
 
 def advise(fd: int, offset: int, size: int, advice: str) -> None:
     """Tell the system how a part of a file is used. Ignored where that is not possible: macOS has
-    no such call, and containers may refuse it.
+    no such call, and containers may reject it.
     """
     with suppress(AttributeError, OSError):
         os.posix_fadvise(fd, offset, size, getattr(os, advice))
@@ -125,7 +125,7 @@ def write(fd: int, offset: int, data: memoryview) -> None:
         data, offset = data[done:], offset + done
 
 
-# The lock of a folder, which ends with the process that has taken it.
+# The lock of a directory, which ends with the process that has taken it.
 #
 # The lock (`flock`) belongs to the open file, and a fork has the same open file. It would stay
 # locked for as long as the fork lives, also after the process itself was killed. So each forked
@@ -137,8 +137,8 @@ def write(fd: int, offset: int, data: memoryview) -> None:
 
 
 class FolderLock:
-    """The lock of a folder, until `release` is called or this process ends. Raises `DiskLocked` if
-    the folder is locked already, and `OSError`.
+    """The lock of a directory, until `release` is called or this process ends. Raises `DiskLocked`
+    if the directory is locked already, and `OSError`.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -155,7 +155,7 @@ class FolderLock:
             raise DiskLocked(str(folder), "lock", errno.EAGAIN, reason) from None
 
     def release(self) -> None:
-        """Unlock the folder."""
+        """Unlock the directory."""
         if self._fd is not None:
             fcntl.flock(self._fd, fcntl.LOCK_UN)  # also for a copy that some fork has kept
             self.leave()
@@ -180,13 +180,13 @@ def _leave_all() -> None:
 os.register_at_fork(after_in_child=_leave_all)
 
 
-# Creates folders durably. A new folder survives a crash only after a sync of the folder that it is
-# in.
+# Creates directories durably. A new one survives a crash only after a sync of the directory that it
+# is in.
 
 
 def make_folder(folder: Path) -> list[Path]:
-    """Create a folder and its missing parents. Returns the folders whose sync makes all of them
-    durable. Raises `OSError`, but not if there is a file in place of the folder.
+    """Create a directory and its missing parents. Returns the directories whose sync makes all of
+    them durable. Raises `OSError`, but not if there is a file in place of the directory.
     """
     missing = []
     for each in (folder, *folder.parents):
@@ -200,8 +200,8 @@ def make_folder(folder: Path) -> list[Path]:
 
 
 def sync_all(folders: list[Path], last: int, sync: _Sync, told: Told) -> None:
-    """Sync some folders, and the open folder `last`. `told` is called once all syncs have ended,
-    with the first error if there is one. Raises `OSError` if a folder cannot be opened.
+    """Sync some directories, and the open directory `last`. `told` is called once all syncs have
+    ended, with the first error if there is one. Raises `OSError` if a directory cannot be opened.
     """
     opened: list[int] = []
     try:
@@ -238,8 +238,8 @@ class OsDisk:
     """
 
     def __init__(self, folder: str | Path, *, lock: bool = False) -> None:
-        with _storage_errors(str(folder), "open"):  # the current folder may have been removed
-            self.folder = Path(folder).absolute()  # the program may go to another folder
+        with _storage_errors(str(folder), "open"):  # the current directory may have been removed
+            self.folder = Path(folder).absolute()  # the program may go to another directory
         self._closed = False
         self._files: dict[OsFile, None] = {}
         self._poisoned: set[tuple[int, int]] = set()  # files of which a sync failed, by `_identity`
@@ -252,7 +252,7 @@ class OsDisk:
         self._writer = DirectWriter()
         self._names = SharedSync(self._begin_names_sync, self._names_synced)
         with _storage_errors(str(self.folder), "open"):
-            self._changed = make_folder(self.folder)  # other folders that `sync_names` has to sync
+            self._changed = make_folder(self.folder)  # other directories for `sync_names` to sync
             self._folder_fd = os.open(self.folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         self._lock: FolderLock | None = None
         if lock:

@@ -323,7 +323,7 @@ class _Connection:
         return schema.COMMIT, parameters
 
     def _is_direct(self) -> bool:
-        """Return False for a pooler, which makes up the process id that it tells its clients."""
+        """Return False for a pooler, which makes up the process id that it reports."""
         (process,) = _cells(self._execute("SELECT pg_backend_pid()"), 0)
         return int(process) == self._libpq.backend_pid
 

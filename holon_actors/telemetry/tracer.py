@@ -1,9 +1,10 @@
 """Records spans: what a part of a program did within a trace, and how long it took.
 
-An actor system whose traces somebody wants has a `Tracer`, and otherwise None. Every part that
-makes spans looks there, and at `current_trace`, which says to which trace the running code belongs.
+An actor system with tracing on has a `Tracer`, and otherwise None. Every part that
+makes spans looks there, and at `current_trace`, which shows to which trace the running code
+belongs.
 
-Whether a trace is recorded is decided where it begins. All that it causes then is recorded too,
+Whether a trace is recorded is decided where it starts. All that it causes then is recorded too,
 also on other hosts, which learn of the decision with the context.
 """
 
@@ -43,7 +44,7 @@ class SpanRecord:
 
     trace_id: str
     span_id: str
-    parent_id: str  # "" at the beginning of a trace
+    parent_id: str  # "" at the start of a trace
     name: str
     kind: SpanKind
     system: str  # the name of the actor system
@@ -108,13 +109,13 @@ class Tracer:
         self._period_ends = 0.0
         self._recorded = 0
         self._messages: dict[str, int] = {}
-        # Messages until the next one that begins a trace. They are counted a turn at a time, so it
+        # Messages until the next one that starts a trace. They are counted a turn at a time, so it
         # may fall below 0, and the next gap is that much shorter.
         self.left: float = math.inf if sample <= 0 else 0
         self._scale = 0.0 if not 0 < sample < 1 else 1 / math.log(1 - sample)
 
     def begin(self) -> TraceContext | None:
-        """Return the first span of a new trace, and draw which message begins the next one: as if
+        """Return the first span of a new trace, and draw which message starts the next one: as if
         for each message it was drawn whether to record it. Returns None if this second has had
         enough.
         """
@@ -129,7 +130,7 @@ class Tracer:
         return TraceContext.begin(self.rng)
 
     def admits(self, trace: TraceContext) -> bool:
-        """Return whether to record another message of a trace. Actors that answer each other for
+        """Return whether to record another message of a trace. Actors that reply to each other for
         ever would make a trace without end, and to record a message takes longer than to handle it.
         """
         if self.sample >= 1:

@@ -1,6 +1,6 @@
 """Distributions of delays in a simulation. Their arguments are in seconds of virtual time.
 
-Every delay is drawn as a single whole number, so that a tape can store it. The smallest number is
+Every delay is drawn as a single integer, so that a tape can store it. The smallest number is
 the shortest delay.
 """
 

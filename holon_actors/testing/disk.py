@@ -146,7 +146,7 @@ class SimDisk:
         """Crash the node of the disk: all files are closed, durable data stays, and unsynced
         changes are lost unless the profile lets some survive.
 
-        With `torn`, the beginning of an unsynced write survives, with all earlier changes of the
+        With `torn`, the start of an unsynced write survives, with all earlier changes of the
         same file.
         """
         survivors = self._torn() if torn or self.profile.torn else {}

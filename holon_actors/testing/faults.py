@@ -1,7 +1,7 @@
 """The faults of a simulated run as a value, which is printed when the run fails and simplified when
 the run is shrunk.
 
-A `FaultPlan` says which faults may happen and how often; times and victims are drawn. A `Swarm`
+A `FaultPlan` defines which faults may happen and how often; times and victims are drawn. A `Swarm`
 draws the plan itself: each run has a random subset of the faults at random rates, which finds more
 bugs than all faults at once (Groce et al., "Swarm Testing", 2012). This module only describes
 faults. The network, the disks, the store and the nemesis carry them out.
@@ -115,7 +115,7 @@ class FaultPlan:
             fewer than half of those with a `start`, but at least one.
         disk_survival: The probability that an unsynced write survives a crash, whether or not
             earlier writes do.
-        disk_torn: A crash may leave only the beginning of an unsynced write.
+        disk_torn: A crash may leave only the start of an unsynced write.
         disk_sync: The time that a sync takes. None: 1 ms.
         disk_error: The probability that a read, write, truncate or sync fails.
         disk_full: The bytes after which a disk is full. None: never.

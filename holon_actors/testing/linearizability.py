@@ -1,7 +1,7 @@
-"""Checks whether one order of calls explains the answers that concurrent clients got.
+"""Checks whether one order of calls explains the results that concurrent clients got.
 
 A history is linearizable if each call can be given an instant between its start and its end such
-that the calls, made one by one in the order of these instants, give the recorded answers (Herlihy
+that the calls, made one by one in the order of these instants, give the recorded results (Herlihy
 and Wing, "Linearizability: a correctness condition for concurrent objects", 1990).
 
 The search is that of Wing and Gong ("Testing and verifying concurrent objects", 1993) with the

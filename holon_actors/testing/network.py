@@ -261,7 +261,7 @@ class SimNetwork:
         return known
 
     def _send(self, channel: SimChannel, frames: Frames) -> bool:
-        """Send frames to the other end of a channel. Returns False if the link has no room."""
+        """Send frames to the other end of a channel. Returns False if the link has no capacity."""
         connection = channel.connection
         from_dialler = connection.dialled is channel
         to = (

@@ -27,7 +27,7 @@ M = TypeVar("M")
 
 
 class _Received:
-    """A message with its sender and the handle for the answer."""
+    """A message with its sender and the handle for the reply."""
 
     __slots__ = ("message", "reply", "sender")
 

@@ -109,7 +109,7 @@ class DiskProfile:
             unsynced at a crash.
         survival: The probability that an unsynced change survives a crash, whether or not earlier
             changes do.
-        torn: A crash may leave only the beginning of an unsynced write.
+        torn: A crash may leave only the start of an unsynced write.
         error: The probability that a read, write, truncate or sync fails.
         capacity: The bytes of all files together after which writes fail. None: no limit.
         rot: The probability that a read finds a flipped bit.

@@ -241,7 +241,7 @@ class Simulation:
 
     def crash(self, name: str, *, torn: bool = False) -> None:
         """Crash a node: none of its code runs again, not even `finally` blocks, its connections
-        drop without notice, and its disk keeps only durable data. With `torn`, the beginning of one
+        drop without warning, and its disk keeps only durable data. With `torn`, the start of one
         unsynced write survives as well. If a callback of the node itself calls `crash`, that
         callback still runs to completion.
 
@@ -390,7 +390,7 @@ async def _main(scenario: Scenario[T], simulation: Simulation) -> T:
 
 
 def warn_of_unused_faults(subject: str, needs: dict[str, str]) -> None:
-    """Warn that faults were asked for and never injected. `needs` says what each one lacked."""
+    """Warn that faults were asked for and never injected. `needs` has what each one lacked."""
     if needs:
         lacks = " and ".join(dict.fromkeys(needs.values()))
         text = f"the faults {list(needs)} were never injected: {subject} needs {lacks}"

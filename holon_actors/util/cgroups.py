@@ -44,7 +44,7 @@ def memory_quota(root: Path = _ROOT) -> int | None:
 
 
 def _folders(root: Path, controller: str) -> Iterator[Path]:
-    """Yield the folders of the process's groups that limit `controller`."""
+    """Yield the directories of the process's groups that limit `controller`."""
     for line in _read(root / "proc/self/cgroup").splitlines():
         _, _, rest = line.partition(":")
         controllers, _, path = rest.partition(":")

@@ -1,4 +1,4 @@
-"""Released names of what is internal now. They work as before, and say that they will go."""
+"""Released names of what is internal now. They work as before, and warn that they will go."""
 
 from __future__ import annotations
 

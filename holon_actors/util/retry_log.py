@@ -22,7 +22,7 @@ _logger = logging.getLogger(LOGGER)
 
 @lru_cache(maxsize=_FLOWS_MAX)
 def warn_of_long_delay(delay_s: float, max_delay_s: float) -> None:
-    """Say once that a default shortens a delay. A durable function builds its flows in each run."""
+    """Log once that a default shortens a delay. A durable function builds its flows in each run."""
     text = "retry(delay=%g) waits at most %g s, the default of max_delay: pass a larger max_delay="
     _logger.warning(text, delay_s, max_delay_s)
 

@@ -8,7 +8,7 @@ import math
 class Throttle:
     """Admits up to `most` events in `window_s` seconds and counts the rest.
 
-    A window begins with the first event after the end of the previous window.
+    A window starts with the first event after the end of the previous window.
     """
 
     __slots__ = ("_count", "_left_out", "_most", "_window_s", "_window_start")

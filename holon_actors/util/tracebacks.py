@@ -52,7 +52,7 @@ def exc_info_of(error: BaseException | None) -> Any:
 
 
 def short_text(text: str) -> str:
-    """Return a text for a log, without its middle if it is too long."""
+    """Return a string for a log, without its middle if it is too long."""
     if len(text) <= _TEXT_MAX:
         return text
     half = _TEXT_MAX // 2

@@ -70,7 +70,7 @@ def other_spellings(name: str) -> Iterator[str]:
     parts = name.split(".")
     if parts[0] == "__main__" and len(parts) > 1:
         defining = [module for module in tuple(_SCRIPTS) if _defines(module, parts[1])]
-        if len(defining) == 1:  # the name does not say which of several scripts has sent it
+        if len(defining) == 1:  # the name does not show which of several scripts has sent it
             yield ".".join([*defining, *parts[1:]])
     for count in range(1, len(parts)):
         present = _FORMER_MODULES.get(".".join(parts[:count]))

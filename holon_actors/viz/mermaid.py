@@ -9,7 +9,7 @@ from holon_actors.viz.drawing import Arrow, Box, Drawing, Item, Subgraph
 
 # All other characters below U+0080 may have a meaning in Mermaid, Markdown or HTML.
 PLAIN = frozenset(" .,:()=-+/'")
-# Some versions read labels as Markdown: the begin of a list, or of a link.
+# Some versions read labels as Markdown: the start of a list, or of a link.
 LIST_OR_LINK = re.compile(r"(^ *\d*)([-+.)])(?= |<|$)|()(:)(?=//)|([wW]{3})(\.)")
 
 

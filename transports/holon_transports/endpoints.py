@@ -100,8 +100,8 @@ Endpoint: TypeAlias = TcpEndpoint | IpcEndpoint | InprocEndpoint
 
 
 def check_protected(text: str, endpoint: Endpoint, *, protected: bool) -> None:
-    """Refuse an endpoint beyond this machine, unless the user has `protected` the network, or said
-    that it needs no keys. Raises `EndpointRefused`.
+    """Reject an endpoint beyond this machine, unless the user has `protected` the network, or
+    declared that it needs no keys. Raises `EndpointRefused`.
     """
     if not (endpoint.is_local or protected):
         raise EndpointRefused(

@@ -19,7 +19,7 @@ __all__ = [
 
 @wire_named("holon_transports.errors.TransportError")
 class TransportError(HolonError):
-    """Frames cannot be sent or received. The subclasses say what to do."""
+    """Frames cannot be sent or received. The subclasses explain what to do."""
 
 
 @wire_named("holon_transports.errors.CodecError")
@@ -27,8 +27,8 @@ class CodecError(HolonError, ValueError):
     """A value cannot be encoded, or received bytes are not a valid and allowed value.
 
     `message` is the wire name of the message class, or None outside of a message; `field` is the
-    field in it, or None; `reason` says what is wrong. Nothing was sent, and no part of a received
-    value was used.
+    field in it, or None; `reason` explains what is wrong. Nothing was sent, and no part of a
+    received value was used.
     """
 
     def __init__(
@@ -73,7 +73,7 @@ class EndpointInUse(TransportError, OSError):
 
 @wire_named("holon_transports.errors.EndpointRefused")
 class EndpointRefused(TransportError, PermissionError):
-    """Using `endpoint` is not allowed; `reason` says what would allow it.
+    """Using `endpoint` is not allowed; `reason` explains what would allow it.
 
     `kind` is "unprotected" if the endpoint is beyond this machine and has no keys, else
     "forbidden", as for a port that needs a privilege.
@@ -95,7 +95,7 @@ class TransportClosed(TransportError, RuntimeError):
 
 @wire_named("holon_transports.errors.KeyFileError")
 class KeyFileError(TransportError, ConfigError):
-    """A key file or a directory of key files cannot be used: `reason` says what to correct at
+    """A key file or a directory of key files cannot be used: `reason` explains what to correct at
     `path`.
     """
 

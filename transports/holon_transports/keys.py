@@ -1,8 +1,8 @@
-"""Key files: the node's own secret key, and a folder with the public keys of its peers.
+"""Key files: the node's own secret key, and a directory with the public keys of its peers.
 
 `NAME.key` has a node's public key, `NAME.key_secret` both of its keys, in the format of ZeroMQ's
-certificates (ZPL). A file in the folder belongs to the system after which it is named. The folder
-is read again whenever its files have changed.
+certificates (ZPL). A file in the directory belongs to the system after which it is named. The
+directory is read again whenever its files have changed.
 """
 
 from __future__ import annotations
@@ -52,8 +52,8 @@ class KeyPairFiles:
 def write_key_pair(folder: str | os.PathLike[str], name: str) -> KeyPairFiles:
     """Make a key pair and write it to `NAME.key` and `NAME.key_secret`.
 
-    The folder is created if it does not exist, with access for its owner only. Existing files are
-    never replaced. Raises `KeyFileError`.
+    The directory is created if it does not exist, with access for its owner only. Existing files
+    are never replaced. Raises `KeyFileError`.
     """
     public_path, secret_path = Path(folder, f"{name}.key"), Path(folder, f"{name}.key_secret")
     if not SYSTEM_NAME.fullmatch(name):
@@ -90,7 +90,7 @@ def read_key_pair(path: str | os.PathLike[str]) -> KeyPair:
 
 
 class KeyFolder:
-    """The public keys of a node's peers. Raises `KeyFileError` if the folder cannot be used."""
+    """The public keys of a node's peers. Raises `KeyFileError` if the directory cannot be used."""
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
         self.path = Path(path)
@@ -102,7 +102,7 @@ class KeyFolder:
             raise KeyFileError(
                 str(path), "is not a directory: expected one with the peers' .key files"
             )
-        # Kubernetes mounts folders read-only, but with the mode of /tmp.
+        # Kubernetes mounts directories read-only, but with the mode of /tmp.
         if self.path.stat().st_mode & _WRITABLE_BY_OTHERS and not _is_read_only(self.path):
             raise KeyFileError(str(path), f"is writable by all users: chmod o-w {path}")
         self.refresh()
@@ -127,7 +127,7 @@ class KeyFolder:
         return self._by_key.get(key)
 
     def refresh(self) -> bool:
-        """Read the folder again if its files have changed. Returns whether they have.
+        """Read the directory again if its files have changed. Returns whether they have.
 
         A file that cannot be used is ignored and reported in `problems`.
         """
@@ -154,7 +154,7 @@ class KeyFolder:
                         facts = entry.stat()
                         seen[entry.name] = (facts.st_mtime_ns, facts.st_size, facts.st_ino)
         except OSError:
-            return {}  # the folder is gone, so no peer is authorised any more
+            return {}  # the directory is gone, so no peer is authorised any more
         return seen
 
     def _add_file(self, path: Path) -> None:
@@ -171,7 +171,7 @@ class KeyFolder:
 
 
 def _is_read_only(folder: Path) -> bool:
-    """Return whether the file system of a folder takes no changes, whatever the modes allow."""
+    """Return whether the file system of a directory takes no changes, whatever the modes allow."""
     return bool(os.statvfs(folder).f_flag & os.ST_RDONLY)
 
 

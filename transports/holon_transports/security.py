@@ -1,9 +1,10 @@
 """CURVE keys, which decide who may connect to a node.
 
-Each node has a secret key, and a folder with the public keys of its peers, each in a file named
-after the peer's system. The folder serves both directions: a node that is dialled must have the key
-that the folder has for its name, and only nodes with a key in the folder may connect. Changes of
-the folder take effect while the node runs; a peer whose key is removed is disconnected.
+Each node has a secret key, and a directory with the public keys of its peers, each in a file named
+after the peer's system. The directory serves both directions: a node that is dialled must have the
+key that the directory has for its name, and only nodes with a key in the directory may connect.
+Changes of the directory take effect while the node runs; a peer whose key is removed is
+disconnected.
 """
 
 from __future__ import annotations

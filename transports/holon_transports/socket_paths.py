@@ -1,4 +1,4 @@
-"""Paths of socket files as processes in other folders know them."""
+"""Paths of socket files as processes in other directories know them."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ __all__ = ["absolute_endpoint"]
 
 def absolute_endpoint(endpoint: IpcEndpoint) -> IpcEndpoint:
     """Return the endpoint with an absolute path. A relative path is resolved from the current
-    folder, without `..` and symbolic links, so that all processes get the same text. Raises
+    directory, without `..` and symbolic links, so that all processes get the same text. Raises
     `InvalidEndpoint` if the working directory was removed.
     """
     path = Path(endpoint.path)

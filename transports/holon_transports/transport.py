@@ -37,8 +37,8 @@ class Channel(Protocol):
         ...
 
     def send(self, frames: Frames) -> bool:
-        """Send one or more frames. Returns False if there is no room: nothing was sent, and
-        `Receiver.drained` will be called when there is room again. The buffers must not change
+        """Send one or more frames. Returns False if there is no capacity: nothing was sent, and
+        `Receiver.drained` will be called when there is capacity again. The buffers must not change
         afterwards. On a closed channel the frames are dropped, as on a broken connection.
         """
         ...
@@ -69,7 +69,7 @@ class Receiver(Protocol):
         ...
 
     def drained(self, channel: Channel) -> None:
-        """Called when a channel that had rejected frames has room again."""
+        """Called when a channel that had rejected frames has capacity again."""
         ...
 
     def broken(self, channel: Channel, reason: str) -> None:

@@ -1,6 +1,6 @@
 """Follows all actors of a system for the clients that show them live.
 
-One walk serves all clients that ask while it goes on. The table is dropped when nobody has asked
+One walk serves all clients that ask while it goes on. The table is dropped when no client has asked
 for a while. As for `ListActors`, the actors pay nothing, and the walk lets others run in between.
 """
 
@@ -61,7 +61,7 @@ class ActorWatch:
         walks = self._walks
         async with self._turn:
             table = self._table or self._open()
-            if self._walks == walks:  # else one has begun since the request came
+            if self._walks == walks:  # else one has started since the request came
                 self._walks += 1
                 self._began = clock()
                 await self._look(table)
@@ -153,7 +153,7 @@ class ActorWatch:
         table.end()
 
     def _slices(self, table: ChangeTable, processes: list[Cell]) -> Iterator[None]:
-        """Begin an update with the actors of this process, and yield now and then. Beyond the limit
+        """Start an update with the actors of this process, and yield now and then. Beyond the limit
         of rows, the table has only actors with something to do. Adds to `processes` the actors
         whose children are elsewhere.
         """
@@ -227,7 +227,7 @@ def _fixed(table: ChangeTable, cell: Cell) -> tuple[int, str, str]:
 
 
 def process_usage() -> dict[str, float]:
-    """Return the processor time in seconds, of all threads together, and the resident memory."""
+    """Return the CPU time in seconds, of all threads together, and the resident memory."""
     times = os.times()
     return {"cpu_s": times.user + times.system, "memory_bytes": _resident_bytes()}
 

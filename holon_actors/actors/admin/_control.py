@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 async def deliver(system: ActorSystem, queries: QueryHandler, request: Deliver) -> Any:
-    """Deliver a message by tell or ask. Returns the actor's answer to an ask in plain values."""
+    """Deliver a message by tell or ask. Returns the actor's reply to an ask in plain values."""
     cell = _single(queries, request.path)
     if isinstance(cell, Refused):
         return cell
@@ -34,7 +34,7 @@ async def deliver(system: ActorSystem, queries: QueryHandler, request: Deliver) 
         if request.ask:
             return Asked(plain(await cell.ask(message, request.timeout_s)))
         return await _send(cell, message, request.timeout_s)
-    except Exception as error:  # noqa: BLE001  # an error of the actor is the answer
+    except Exception as error:  # noqa: BLE001  # an error of the actor is the reply
         return refusal(error)
 
 
@@ -71,7 +71,7 @@ async def stop(queries: QueryHandler, request: StopActor) -> Any:
 
 
 def refusal(error: Exception) -> Refused:
-    """Return the refusal that reports an error to the attached client."""
+    """Return the rejection that reports an error to the attached client."""
     match error:
         case AskTimeout():
             kind = "timeout"

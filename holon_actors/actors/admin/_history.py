@@ -100,7 +100,7 @@ class EventHistory:
 
 
 def _described(event: ActorEvent) -> tuple[str, str]:
-    """Return the path and a text for an event. The text names types of messages, not contents."""
+    """Return the path and a description of an event, which names message types but no contents."""
     match event:
         case ActorFailed(ref=ref, error=error, message=message, directive=directive):
             during = "" if message is None else f" handling {type(message).__name__}"

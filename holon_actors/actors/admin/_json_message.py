@@ -2,7 +2,7 @@
 
 Only classes on the allow-list of the wire codec can be built. "type" is the wire name of a class,
 or the last part of the wire name if that is unique. The fields are checked by their type hints, as
-the input of flows is, and unknown fields are refused. JSON without "type" is passed on as a plain
+the input of flows is, and unknown fields are rejected. JSON without "type" is passed on as a plain
 value.
 """
 

@@ -1,4 +1,4 @@
-"""Answers the requests of `watch_messages`."""
+"""Handles the requests of `watch_messages`."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ class LogTail:
         if self._factory is not None:
             return
         factory = logging.getLogRecordFactory()
-        if not isinstance(factory, _Factory):  # else another system of this process has begun
+        if not isinstance(factory, _Factory):  # else another system of this process has started
             factory = _Factory(factory)
             logging.setLogRecordFactory(factory)
         factory.tails += (self,)
@@ -88,7 +88,7 @@ class LogTail:
         """Keep a record as text, so that it keeps no objects of the program alive.
 
         Records of other processes are made empty, and get their fields afterwards: these have plain
-        values, and become text when somebody asks.
+        values, and become text when a client asks.
         """
         self._count += 1
         empty: Any = record.name
@@ -107,7 +107,7 @@ class LogTail:
 def _line(number: int, record: logging.LogRecord) -> SystemLogLine:
     try:
         text = record.getMessage()
-    except Exception:  # noqa: BLE001  # the message may not fit its arguments
+    except Exception:  # noqa: BLE001  # the message may not match its arguments
         message = record.msg
         text = (
             message
@@ -155,7 +155,7 @@ class LiveView:
             self._log.open()
 
     async def answer(self, request: Any) -> Any:
-        """Return the answer to one of the requests in `LIVE`."""
+        """Return the reply to one of the requests in `LIVE`."""
         match request:
             case GetActorChanges():
                 return await self._actors.changes(request)
@@ -172,7 +172,7 @@ class LiveView:
                 return await self._ask(request)
 
     def answer_blocked(self, request: Any) -> LoopBlocked:
-        """Answer any request from another thread while the event loop is blocked."""
+        """Handle any request from another thread while the event loop is blocked."""
         blocked = self._queries.answer_blocked(request)
         if blocked.answer is not None:
             return blocked
@@ -193,7 +193,7 @@ class LiveView:
             return not_found(request.path)
         try:
             return Asked(plain(await tops[0].ask(request.question, request.timeout_s)))
-        except Exception as error:  # noqa: BLE001  # an error of the actor is the answer
+        except Exception as error:  # noqa: BLE001  # an error of the actor is the reply
             return _control.refusal(error)
 
     def close(self) -> None:

@@ -1,10 +1,10 @@
 """Serves requests at a Unix socket from its own threads, even while the event loop is blocked.
 
-Each request is passed to the event loop. While the server waits for the answer, it checks now and
-then that the loop still runs callbacks. If the loop does not, the server builds an answer in its
+Each request is passed to the event loop. While the server waits for the reply, it checks now and
+then that the loop still runs callbacks. If the loop does not, the server builds a reply in its
 own thread from the state that it can read there.
 
-Only processes of the same user, or of root, are served. The mode of the folder keeps out other
+Only processes of the same user, or of root, are served. The mode of the directory keeps out other
 users, and the server also checks the user of the connection where the operating system reports it.
 """
 
@@ -41,11 +41,11 @@ _NO_DESCRIPTOR = (errno.EMFILE, errno.ENFILE)
 
 
 class LocalServer:
-    """The server of a system's socket, which it announces in the runtime folder. Raises `OSError`
-    and `RuntimeFolderRefused`.
+    """The server of a system's socket, which it announces in the runtime directory. Raises
+    `OSError` and `RuntimeFolderRefused`.
 
-    `answer(request)` answers a request on the event loop. While the loop is blocked,
-    `answer_blocked(request)` answers on any thread, as far as possible.
+    `answer(request)` handles a request on the event loop. While the loop is blocked,
+    `answer_blocked(request)` replies on any thread, as far as possible.
     """
 
     def __init__(
@@ -200,7 +200,7 @@ class LocalServer:
             with contextlib.suppress(OSError):
                 write_blocking(connection, _refusal(error))
         except (OSError, EOFError, RuntimeError, CancelledError):
-            pass  # the client has disconnected, or the loop has closed: no answer is possible
+            pass  # the client has disconnected, or the loop has closed: no reply is possible
         finally:
             with self._lock:
                 self._connections.pop(connection, None)
@@ -209,7 +209,7 @@ class LocalServer:
     def _send(self, connection: socket.socket, answer: Any) -> None:
         try:
             write_blocking(connection, answer)
-        except CodecError as error:  # no part of the answer was sent
+        except CodecError as error:  # no part of the reply was sent
             write_blocking(connection, _refusal(error))
 
     def _safe_answer(self, request: Any, patience_s: float) -> tuple[Any, float]:
@@ -221,7 +221,7 @@ class LocalServer:
             return _refusal(error), patience_s
 
     def _answer_within(self, request: Any, patience_s: float) -> tuple[Any, float]:
-        """Return the answer, and the time limit for the loop at the next request."""
+        """Return the reply, and the time limit for the loop at the next request."""
         pending: Future[Any] = Future()
         self._loop.call_soon_threadsafe(self._begin, request, pending)
         while not pending.done():
@@ -259,7 +259,7 @@ def _refusal(error: Exception) -> Refused:
 def _is_ours(connection: socket.socket) -> bool:
     option = getattr(socket, "SO_PEERCRED", None)
     if option is None:
-        return True  # here only the mode of the folder protects
+        return True  # here only the mode of the directory protects
     try:
         credentials = connection.getsockopt(socket.SOL_SOCKET, option, struct.calcsize("3i"))
     except OSError:

@@ -1,4 +1,4 @@
-"""Answers the requests of `pause_messages`."""
+"""Handles the requests of `pause_messages`."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class Pausing:
         self._paused: dict[Cell, tuple[float, asyncio.TimerHandle]] = {}  # seconds, their end
 
     async def answer(self, request: Any) -> Any:
-        """Return the answer to one of the requests in `PAUSING`."""
+        """Return the reply to one of the requests in `PAUSING`."""
         path = request.path
         tops = [] if self._queries.is_root(path) else self._queries.tops(path)
         if not tops:

@@ -123,7 +123,7 @@ def _label(value: Any) -> str:
 
 
 def in_words(message: Any) -> str:
-    """Return a message as a short line: the class, and the beginning of each field."""
+    """Return a message as a short line: the class, and the start of each field."""
     text = _word(message, 0)
     return text if len(text) <= _WORDS_MAX else f"{text[: _WORDS_MAX - 3]}..."
 

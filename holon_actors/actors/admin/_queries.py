@@ -1,4 +1,4 @@
-"""Answers the requests that change nothing.
+"""Handles the requests that change nothing.
 
 The requests are handled on the event loop or, while the loop is blocked, on another thread.
 """
@@ -56,7 +56,7 @@ _WAITING = ("select", "_run_once", "run_forever")  # the innermost calls of an i
 
 
 class QueryHandler:
-    """Answers queries about a system. `history` has the system's last events."""
+    """Handles queries about a system. `history` has the system's last events."""
 
     def __init__(self, system: ActorSystem, history: EventHistory) -> None:
         self._system = system
@@ -64,7 +64,7 @@ class QueryHandler:
         self._since = system.clock()
 
     def answer(self, request: Any) -> Any:
-        """Return the answer without waiting, or None if there is none, as for no query."""
+        """Return the reply without waiting, or None if there is none, as for no query."""
         match request:
             case ListActors(path=path) | Inspect(path=path) if self.process_above(path):
                 return None  # only that process knows
@@ -85,7 +85,7 @@ class QueryHandler:
         return None
 
     async def list_actors(self, request: ListActors) -> Any:
-        """Answer `ListActors` in slices, so that a long walk does not block the event loop."""
+        """Handle `ListActors` in slices, so that a long walk does not block the event loop."""
         listing = self._listing(request)
         if isinstance(listing, Refused):
             return listing
@@ -121,7 +121,7 @@ class QueryHandler:
         return replace(detail, stack=stack_from(await cell.process_stacks(), detail.pid))
 
     def answer_blocked(self, request: Any) -> LoopBlocked:
-        """Answer from another thread while the event loop is blocked."""
+        """Reply from another thread while the event loop is blocked."""
         system = self._system
         dispatcher = system._dispatcher
         cell = dispatcher.current
@@ -185,7 +185,7 @@ class QueryHandler:
 
 
 def attempt(answer: Callable[[Any], Any], request: Any) -> Any:
-    """Answer while other threads may change the data. Tries again a few times after errors. Returns
+    """Reply while other threads may change the data. Retries a few times after errors. Returns
     None if that does not help.
     """
     for _ in range(3):
@@ -197,7 +197,7 @@ def attempt(answer: Callable[[Any], Any], request: Any) -> Any:
 
 
 def not_found(path: str) -> Refused:
-    """Return the refusal for a path without an actor."""
+    """Return the rejection for a path without an actor."""
     return Refused("not-found", "ActorNotFound", f"no actor at {path}")
 
 

@@ -37,7 +37,7 @@ from holon_actors.actors.kernel.ref import ActorRef
 _FRAMES_MAX = 200
 _CODE_MAX = 200
 
-# The kernel's files. The stack of a handler begins with frames from them, which are left out.
+# The kernel's files. The stack of a handler starts with frames from them, which are left out.
 _MACHINERY = frozenset(
     str(Path(module.__file__ or ""))
     for module in (

@@ -55,7 +55,7 @@ class TraceBuffer:
     def admits(self, now: float) -> bool:
         """Return True if the buffer accepts another record; otherwise count the record as dropped.
 
-        Called before a record is made, as making a record costs more than refusing it.
+        Called before a record is made, as making a record costs more than rejecting it.
         """
         if self._throttle.admit(now) and len(self._unread) < _ROOM:
             return True

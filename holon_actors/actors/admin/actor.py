@@ -1,8 +1,8 @@
-"""The actor `/system/admin`, which answers the requests of attached clients.
+"""The actor `/system/admin`, which handles the requests of attached clients.
 
 Queries cost the other actors nothing. Requests that take time, such as a walk over many actors or a
-delivery, run in tasks while the actor handles the next request. Each request is answered with a
-value, in the worst case `Refused`; no request makes the actor fail.
+delivery, run in tasks while the actor handles the next request. The reply to each request is
+a value, in the worst case `Refused`; no request makes the actor fail.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class _Sweep:
 
 
 class Admin(Actor):
-    """Answers the requests in `messages`. With `local`, also at a socket in the runtime folder."""
+    """Handles the requests in `messages`. With `local`, also at a local socket."""
 
     def __init__(self, local: bool) -> None:
         self._history = EventHistory(self.system.clock)
@@ -118,7 +118,7 @@ class Admin(Actor):
                 return self._sweep()
         answer = self._queries.answer(message)
         if answer is None:
-            # `unhandled` would fail the ask, but clients expect refusals.
+            # `unhandled` would fail the ask, but clients expect rejections.
             self.system.dead_letter(message, sender, self.ref, UNHANDLED)
             return Refused(
                 "rejected", "TypeError", f"not an admin request: {type(message).__name__}"
@@ -126,7 +126,7 @@ class Admin(Actor):
         return answer
 
     async def _answer_local(self, request: Any) -> Any:
-        """Answer a request from the socket, through the mailbox like any other request."""
+        """Handle a request from the socket, through the mailbox like any other request."""
         return await self.ref.ask(request, float("inf"))
 
     # --- requests that take time ---

@@ -64,7 +64,7 @@ class ChangeTable:
         return 0 if row is None else row.number
 
     def begin(self) -> None:
-        """Begin an update. Until `end`, readers must not be served."""
+        """Start an update. Until `end`, readers must not be served."""
         self.revision += 1
         self._put = 0
 

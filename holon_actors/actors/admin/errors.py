@@ -14,12 +14,12 @@ class AttachError(ActorError):
 
 @wire_named("holon_actors.actors.admin.errors.MessageRejected")
 class MessageRejected(AttachError, ValueError):
-    """A text describes no message that this system can deliver. Correct the text."""
+    """A string describes no message that this system can deliver. Correct the string."""
 
 
 @wire_named("holon_actors.actors.admin.errors.AttachClosed")
 class AttachClosed(AttachError, ConnectionError):
-    """The local system no longer answers, because it has ended or is ending.
+    """The local system no longer responds, because it has ended or is ending.
 
     `reason` describes the evidence.
     """
@@ -32,9 +32,9 @@ class AttachClosed(AttachError, ConnectionError):
 
 @wire_named("holon_actors.actors.admin.errors.RuntimeFolderRefused")
 class RuntimeFolderRefused(AttachError, ConfigError):
-    """The runtime folder, where local systems are found, cannot be used safely.
+    """The runtime directory, where local systems are found, cannot be used safely.
 
-    `path` is the folder, and `reason` the fault.
+    `path` is the directory, and `reason` the fault.
     """
 
     def __init__(self, path: str, reason: str) -> None:

@@ -32,7 +32,7 @@ def install(system: ActorSystem) -> None:
 
 def admin_of(system: ActorSystem) -> ActorRef[Any]:
     """Return the `/system/admin` of a system of this process, which is started if need be. Raises
-    `ConfigError` if the system lets nobody attach.
+    `ConfigError` if the system lets no client attach.
     """
     admin = system.lookup("/system/admin")
     if admin is not None:

@@ -1,8 +1,8 @@
-"""The requests to `/system/admin`, and the answers.
+"""The requests to `/system/admin`, and the replies.
 
-Answers use only the classes in this module, so that a client needs no class of the program. They
+Replies use only the classes in this module, so that a client needs no class of the program. They
 have text instead of values, and ages instead of dates, as the system reads no calendar clock. Times
-are in seconds. A request that cannot be carried out is answered with `Refused`, not with an error.
+are in seconds. A request that cannot be carried out gets the reply `Refused`, not an error.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ __all__ = [
 
 @message(name="holon.admin.GetIdentity")
 class GetIdentity:
-    """Asks for the identity of the system; answered with `Identity`."""
+    """Asks for the identity of the system; the reply is `Identity`."""
 
 
 @message(name="holon.admin.Identity")
@@ -89,7 +89,7 @@ class Done:
 
 @message(name="holon.admin.ListActors")
 class ListActors:
-    """Lists the actors at and under `path`; answered with `ActorPage`.
+    """Lists the actors at and under `path`; the reply is `ActorPage`.
 
     `sort` is "path" (parents before children), "depth" (most unread messages first), "age" (oldest
     unread message first), "busy" (longest time at the current message first), "processed" or
@@ -157,7 +157,7 @@ class Stack:
 
 @message(name="holon.admin.Inspect")
 class Inspect:
-    """Asks for the details of an actor; answered with `ActorDetail`."""
+    """Asks for the details of an actor; the reply is `ActorDetail`."""
 
     path: str
 
@@ -188,10 +188,10 @@ class ActorDetail:
 
 @message(name="holon.admin.Deliver")
 class Deliver:
-    """Sends a message to the actor at `path`; answered with `Asked` or `Refused`.
+    """Sends a message to the actor at `path`; the reply is `Asked` or `Refused`.
 
     `text` is JSON: an object with "type" (a message class) and its fields, or a plain value. `ask`
-    selects an ask instead of a tell. `timeout_s` limits the wait for the answer, or for room in the
+    selects an ask instead of a tell. `timeout_s` limits the wait for the reply, or for space in the
     mailbox.
     """
 
@@ -203,7 +203,7 @@ class Deliver:
 
 @message(name="holon.admin.Asked")
 class Asked:
-    """The answer to an ask in plain values, or None after a tell."""
+    """The reply to an ask in plain values, or None after a tell."""
 
     value: Any
 
@@ -212,7 +212,7 @@ class Asked:
 class StopActor:
     """Stops an actor, or kills it, and waits at most `timeout_s` seconds for its end.
 
-    Answered with `Done` or `Refused`.
+    The reply is `Done` or `Refused`.
     """
 
     path: str
@@ -227,7 +227,7 @@ class StopActor:
 class StartTrace:
     """Starts a trace of the messages of the actors at and under `path`.
 
-    Answered with `TraceStarted`. A trace that no client reads ends by itself.
+    The reply is `TraceStarted`. A trace that no client reads ends by itself.
     """
 
     path: str
@@ -243,14 +243,14 @@ class TraceStarted:
 
 @message(name="holon.admin.ReadTrace")
 class ReadTrace:
-    """Asks for the records since the last read; answered with `TraceBatch`."""
+    """Asks for the records since the last read; the reply is `TraceBatch`."""
 
     trace: int
 
 
 @message(name="holon.admin.StopTrace")
 class StopTrace:
-    """Ends a trace; answered with `Done`."""
+    """Ends a trace; the reply is `Done`."""
 
     trace: int
 
@@ -289,7 +289,7 @@ class TraceBatch:
 
 @message(name="holon.admin.GetEvents")
 class GetSystemEvents:
-    """Asks for the recent events numbered above `after`; answered with `SystemEventPage`."""
+    """Asks for the recent events numbered above `after`; the reply is `SystemEventPage`."""
 
     after: int = 0
 
@@ -318,7 +318,7 @@ class SystemEventPage:
 
 @message(name="holon.admin.GetFacts")
 class GetFacts:
-    """Asks for settings, versions, counts, links and members; answered with a dictionary."""
+    """Asks for settings, versions, counts, links and members; the reply is a dictionary."""
 
 
 @message(name="holon.admin.NamedStack")
@@ -331,7 +331,7 @@ class NamedStack:
 
 @message(name="holon.admin.GetStacks")
 class GetStacks:
-    """Asks for the stacks of all tasks and threads; answered with `Stacks`."""
+    """Asks for the stacks of all tasks and threads; the reply is `Stacks`."""
 
 
 @message(name="holon.admin.Stacks")
@@ -345,11 +345,11 @@ class Stacks:
 
 @message(name="holon.admin.LoopBlocked")
 class LoopBlocked:
-    """The answer to any request while the event loop is blocked, made by another thread.
+    """The reply to any request while the event loop is blocked, made by another thread.
 
     `path` is the actor whose handler blocks the loop ("" if no actor does), `message` the class of
     its message, `seconds` the duration so far, and `stack` the stack of the loop's thread. `answer`
-    is the answer to the request itself, or None if only the loop can give it.
+    is the reply to the request itself, or None if only the loop can give it.
     """
 
     path: str

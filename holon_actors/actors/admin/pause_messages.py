@@ -10,7 +10,7 @@ from holon_actors.actors.kernel.message import message
 
 @message(name="holon.admin.PauseActor")
 class PauseActor:
-    """Pauses the actor at `path`; answered with `MailboxPage`, or `Refused`.
+    """Pauses the actor at `path`; the reply is `MailboxPage`, or `Refused`.
 
     The actor finishes its current message first. `for_s` seconds after the last request for the
     actor the pause ends by itself, as a client may never come back.
@@ -22,14 +22,14 @@ class PauseActor:
 
 @message(name="holon.admin.ResumeActor")
 class ResumeActor:
-    """Ends a pause; answered with `Done`, also if the actor was not paused."""
+    """Ends a pause; the reply is `Done`, also if the actor was not paused."""
 
     path: str
 
 
 @message(name="holon.admin.ReadMailbox")
 class ReadMailbox:
-    """Asks for the unread messages of an actor, paused or not; answered with `MailboxPage`.
+    """Asks for the unread messages of an actor, paused or not; the reply is `MailboxPage`.
 
     `with_content` adds each message in plain values.
     """
@@ -67,7 +67,7 @@ class MailboxPage:
 class StepActor:
     """Lets a paused actor handle one message, and waits at most `timeout_s` seconds for its end.
 
-    Answered with `Stepped` or `Refused`.
+    The reply is `Stepped` or `Refused`.
     """
 
     path: str

@@ -1,12 +1,13 @@
-"""The runtime folder, in which clients find the user's systems on this machine without an address.
+"""The runtime directory, in which clients find the user's systems on this machine without an
+address.
 
-The folder is `$XDG_RUNTIME_DIR/holon`, or `holon-<uid>` in the folder for temporary files. The user
-owns it, and its mode is 0700. A system with a local socket has two files there: the socket, and an
-entry that describes the system. An entry is stale if its process has ended or its socket does not
-answer. `local_systems` and systems that start remove stale entries.
+The directory is `$XDG_RUNTIME_DIR/holon`, or `holon-<uid>` in the directory for temporary files.
+The user owns it, and its mode is 0700. A system with a local socket has two files there: the
+socket, and an entry that describes the system. An entry is stale if its process has ended or its
+socket does not respond. `local_systems` and systems that start remove stale entries.
 
-A service has no `XDG_RUNTIME_DIR`, and a login shell has one. So commands also look in the folder
-that they would have with the other environment.
+A service has no `XDG_RUNTIME_DIR`, and a login shell has one. So commands also look in the
+directory that they would have with the other environment.
 """
 
 from __future__ import annotations
@@ -44,10 +45,10 @@ class LocalSystem:
 
 
 def runtime_folder(*, create: bool = False, short: bool = False) -> Path:
-    """Return the runtime folder, which is made first if `create` is true. With `short`, return one
-    in /tmp, for a socket whose path would be too long in the usual one.
+    """Return the runtime directory, which is made first if `create` is true. With `short`, return
+    one in /tmp, for a socket whose path would be too long in the usual one.
 
-    Raises `RuntimeFolderRefused` if the folder cannot be made, or other users could write to it.
+    Raises `RuntimeFolderRefused` if the directory cannot be made, or other users could write to it.
     """
     runtime = os.environ.get("XDG_RUNTIME_DIR")
     if short:
@@ -67,9 +68,9 @@ def runtime_folder(*, create: bool = False, short: bool = False) -> Path:
 
 
 def _is_our_own(runtime: str) -> bool:
-    """Return True if the folder `runtime` belongs to this user.
+    """Return True if the directory `runtime` belongs to this user.
 
-    Under `sudo`, root may have the environment of another user. If root made the `holon` folder
+    Under `sudo`, root may have the environment of another user. If root made the `holon` directory
     there, that user could no longer attach to any system.
     """
     try:
@@ -92,10 +93,10 @@ def _check(folder: Path) -> None:
 
 
 class Place:
-    """The files of a system in the runtime folder."""
+    """The files of a system in the runtime directory."""
 
     def __init__(self, pid: int) -> None:
-        """Raises `RuntimeFolderRefused` if the folder cannot be used."""
+        """Raises `RuntimeFolderRefused` if the directory cannot be used."""
         folder = runtime_folder(create=True)
         _sweep(folder)
         # A process may start many systems, even within a millisecond.
@@ -123,15 +124,15 @@ class Place:
 
 
 def local_systems() -> list[LocalSystem]:
-    """Return the local systems that answer, sorted by name and process. Removes stale entries.
+    """Return the local systems that respond, sorted by name and process. Removes stale entries.
 
-    Raises `RuntimeFolderRefused` if the folder is not safe to use.
+    Raises `RuntimeFolderRefused` if the directory is not safe to use.
     """
     return _systems_in(runtime_folder())
 
 
 def systems_elsewhere() -> list[LocalSystem]:
-    """Like `local_systems`, for the systems of this user that have another runtime folder."""
+    """Like `local_systems`, for the systems of this user that have another runtime directory."""
     found = []
     for folder in folders_elsewhere():
         with suppress(OSError):  # it may be read-only
@@ -140,7 +141,7 @@ def systems_elsewhere() -> list[LocalSystem]:
 
 
 def folders_elsewhere() -> list[Path]:
-    """Return the runtime folders that this user's processes have with another environment."""
+    """Return the runtime directories that this user's processes have with another environment."""
     uid = os.getuid()
     folders = {Path(f"/run/user/{uid}/holon"), Path(tempfile.gettempdir()) / f"holon-{uid}"}
     found = []
@@ -173,8 +174,8 @@ def _sweep(folder: Path) -> None:
     """
     for path in islice(folder.glob("*.json"), _SWEPT_MAX):
         entry = _read(path)
-        # The process number alone is no proof: another container may share the folder but have its
-        # own process numbers.
+        # The process number alone is no proof: another container may share the directory but have
+        # its own process numbers.
         if entry is not None and not _runs(entry.pid) and not _answers(entry):
             _remove(path)
 

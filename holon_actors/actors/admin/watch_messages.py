@@ -1,7 +1,7 @@
-"""The requests of clients that show a system live, as `holon dashboard` does, and the answers.
+"""The requests of clients that show a system live, as `holon dashboard` does, and the replies.
 
 Such a client asks about once a second, and gets only what has changed since. As in `messages`, the
-answers have plain values. Points in time are those of the system's own clock, in seconds: unlike
+replies have plain values. Points in time are those of the system's own clock, in seconds: unlike
 ages, they do not change while nothing happens.
 """
 
@@ -15,9 +15,9 @@ from holon_actors.actors.kernel.message import message
 
 @message(name="holon.admin.GetActorChanges")
 class GetActorChanges:
-    """Asks what has changed among the actors after `revision`; answered with `ActorChanges`.
+    """Asks what has changed among the actors after `revision`; the reply is `ActorChanges`.
 
-    0 asks for all actors. `table` is that of the last answer: an unknown one gets all actors, too.
+    0 asks for all actors. `table` is that of the last reply: an unknown one gets all actors, too.
     """
 
     revision: int = 0
@@ -26,11 +26,11 @@ class GetActorChanges:
 
 @message(name="holon.admin.ActorChanges")
 class ActorChanges:
-    """The actors that have changed, as rows of plain values. Each begins with the actor's number.
+    """The actors that have changed, as rows of plain values. Each starts with the actor's number.
 
     - `added`: number, number of the parent (0 for none), name, class with its module.
     - `changed`: number, state, unread messages, handled messages, restarts, class of the message
-      that is being handled ("" for none), when its handler began, when the oldest unread message
+      that is being handled ("" for none), when its handler started, when the oldest unread message
       came. Without such a message these two are None. A remote child with a host has that last.
     - `removed`: numbers only.
 
@@ -56,7 +56,7 @@ class ActorChanges:
 @message(name="holon.admin.FindActors")
 class FindActors:
     """Asks for the paths of the actors whose class is one of `kinds`, such as
-    "holon_actors.mesh.node_actor.NodeActor". Answered with a dictionary of lists, by class.
+    "holon_actors.mesh.node_actor.NodeActor". The reply is a dictionary of lists, by class.
     """
 
     kinds: list[str]
@@ -64,17 +64,17 @@ class FindActors:
 
 @message(name="holon.admin.GetNodes")
 class GetNodes:
-    """Asks for the other nodes. Answered with a dictionary of "members" and "links", as in the
-    answer to `GetFacts`.
+    """Asks for the other nodes. The reply is a dictionary of "members" and "links", as in the
+    reply to `GetFacts`.
     """
 
 
 @message(name="holon.admin.GetLog")
 class GetSystemLog:
-    """Asks for the last log lines of the process numbered above `after`; answered with
+    """Asks for the last log lines of the process numbered above `after`; the reply is
     `SystemLogPage`.
 
-    If nobody could attach to the system locally, lines are kept from the first request on.
+    If no client could attach to the system locally, lines are kept from the first request on.
     """
 
     after: int = 0
@@ -103,10 +103,10 @@ class SystemLogPage:
 
 @message(name="holon.admin.AskActor")
 class AskActor:
-    """Passes `question` on to the actor at `path`; answered with `Asked`, which has the actor's
-    answer in plain values, or with `Refused`.
+    """Passes `question` on to the actor at `path`; the reply is `Asked`, which has the actor's
+    reply in plain values, or `Refused`.
 
-    Unlike `Deliver`, it takes a message, and so needs no pydantic to make one from a text.
+    Unlike `Deliver`, it takes a message, and so needs no pydantic to make one from a string.
     """
 
     path: str

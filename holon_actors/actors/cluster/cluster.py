@@ -487,8 +487,8 @@ class Cluster:
         ref.tell(packed, self._agent)
 
     def _heard_at(self, address: str) -> float:
-        """Return when the member at `address`, which has not answered a probe, last showed that it
-        runs. Its link may have reached another node.
+        """Return when the member at `address`, which has not replied to a probe, last showed that
+        it runs. Its link may have reached another node.
         """
         self._system._remote.address_checks.doubt(address)
         return self._system._remote.heard_at(address)

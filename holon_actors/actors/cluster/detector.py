@@ -1,7 +1,7 @@
 """The failure detector of cluster membership. Links have another one, in `remote/session.py`.
 
-Every interval the node pings a member. If no answer comes in time, some other members are asked to
-ping the member as helpers. If no answer comes by the end of the interval, the node accuses the
+Every interval the node pings a member. If no reply comes in time, some other members are asked to
+ping the member as helpers. If no reply comes by the end of the interval, the node accuses the
 member, which counts as a vote. A suspect accused by other nodes is probed at once, so that the node
 votes on its own evidence. (In SWIM, the accusation of a single node is enough.)
 """
@@ -42,7 +42,7 @@ class RoundRobin:
 
 @dataclass(slots=True)
 class PendingProbe:
-    """An unanswered ping, sent directly at first and then also through helpers."""
+    """A ping without a reply yet, sent directly at first and then also through helpers."""
 
     target: str
     incarnation: int
@@ -87,7 +87,7 @@ class Probes:
         return {probe.target for probe in self.probes.values()}
 
     def clear(self) -> None:
-        """Drop all probes and relays. Late answers are then ignored."""
+        """Drop all probes and relays. Late replies are then ignored."""
         self.probes.clear()
         self.relays.clear()
 
@@ -99,7 +99,7 @@ class Probes:
 
 
 class Detector:
-    """Probes the members of a view and accuses members that do not answer.
+    """Probes the members of a view and accuses members that do not reply.
 
     `heard_at` returns when the link with an address last received anything, which includes the
     signs of life of a busy member. `is_busy` returns whether a member is known to be busy.
@@ -245,7 +245,7 @@ class Detector:
         self._send(request.target, Ping(number, self._view.news(request.target)))
 
     def on_ack(self, source: str, ack: Ack) -> None:
-        """End a probe that was answered, or relay the answer to the node that asked for help."""
+        """End a probe that got its reply, or relay the reply to the node that asked for help."""
         relay = self._pending.relays.get(ack.number)
         if relay is not None and relay.target == source:
             del self._pending.relays[ack.number]
@@ -257,7 +257,7 @@ class Detector:
             self.health.praise()
 
     def on_nack(self, source: str, nack: Nack) -> None:
-        """Count a helper that answers although its own ping of the target was not answered."""
+        """Count a helper that replies although its own ping of the target got no reply."""
         probe = self._pending.probes.get(nack.number)
         if probe is not None and source in (probe.helpers or ()):
             probe.nacks = min(probe.nacks + 1, len(probe.helpers or ()))
@@ -284,5 +284,5 @@ class LocalHealth:
         self.score = min(self._score_max, self.score + points)
 
     def praise(self) -> None:
-        """Count a probe that was answered in time."""
+        """Count a probe that got its reply in time."""
         self.score = max(0, self.score - 1)

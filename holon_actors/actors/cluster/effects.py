@@ -36,7 +36,7 @@ class MembershipEffects:
     """The result of one step of the core.
 
     `send` has addresses and messages, `changes` the announcements in their order, and `welcomed`
-    the numbers of the joins whose seeds have answered. `contact` has the endpoints of seeds: the
+    the numbers of the joins whose seeds have replied. `contact` has the endpoints of seeds: the
     shell passes the node that responds there to `Swim.seed_responded`. It logs the `splits`.
     """
 

@@ -62,7 +62,7 @@ class MemberTable:
 
         Otherwise returns the previous record, or `record` itself if the address is new. In a full
         table a new member replaces the member that has been gone for longest. The new member is
-        refused if no member is gone, or if it is gone itself.
+        rejected if no member is gone, or if it is gone itself.
         """
         entry = self._entries.get(record.address)
         if entry is None:

@@ -36,7 +36,7 @@ class Ping(_Addressed):
 
 @dataclass(frozen=True, slots=True)
 class Ack(_Addressed):
-    """The answer to a ping. From a helper: the target has answered the helper's ping."""
+    """The reply to a ping. From a helper: the target has replied to the helper's ping."""
 
     number: int
     records: Records = ()
@@ -53,7 +53,7 @@ class PingRequest(_Addressed):
 
 @dataclass(frozen=True, slots=True)
 class Nack(_Addressed):
-    """The answer of a helper that got no answer from the target in time.
+    """The reply of a helper that got no reply from the target in time.
 
     A nack shows the asker that its own links work.
     """
@@ -75,7 +75,7 @@ class Poll(_Addressed):
 
 @dataclass(frozen=True, slots=True)
 class Confirm(_Addressed):
-    """The answer to a poll: the sender still accuses the target."""
+    """The reply to a poll: the sender still accuses the target."""
 
     number: int
     records: Records = ()
@@ -83,7 +83,7 @@ class Confirm(_Addressed):
 
 @dataclass(frozen=True, slots=True)
 class Gossip(_Addressed):
-    """Changed records. No answer is expected."""
+    """Changed records. No reply is expected."""
 
     records: Records = ()
 
@@ -113,7 +113,7 @@ class Join(_Addressed):
 
 @dataclass(frozen=True, slots=True)
 class Welcome(_Addressed):
-    """The answer to a join, with the records of all members."""
+    """The reply to a join, with the records of all members."""
 
     number: int
     records: Records = ()

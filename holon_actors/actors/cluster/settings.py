@@ -36,8 +36,8 @@ class SwimSettings:
     checks_max: int = 8  # suspects probed at the same time; more: quicker quorums, bursts
     spread: int = 6  # transmissions of a changed record, times log10 of the members
     broadcasts_max: int = 24  # changed records per message
-    members_max: int = 1_000  # records beyond this number are refused
-    relays_max: int = 64  # pings on behalf of other members at the same time; more are refused
+    members_max: int = 1_000  # records beyond this number are rejected
+    relays_max: int = 64  # pings on behalf of other members at the same time; more are rejected
     health_max: int = 8  # limit of the local health score: the slowdown is at most this plus 1
 
     def __post_init__(self) -> None:

@@ -66,7 +66,7 @@ class _OpenPoll:
 
 
 class SuspicionPoll:
-    """Polls the accusers of suspects, and answers the polls of other nodes."""
+    """Polls the accusers of suspects, and replies to the polls of other nodes."""
 
     def __init__(
         self,
@@ -255,7 +255,7 @@ class Swim:
     def join(self, seed: str, now: float) -> tuple[int, MembershipEffects]:
         """Start to join the cluster of the node at `seed`. Requests are repeated until `end_join`.
 
-        Returns a number, which is in `MembershipEffects.welcomed` once the seed has answered.
+        Returns a number, which is in `MembershipEffects.welcomed` once the seed has replied.
         """
         self._return_after_leaving(now)
         self._view.give_up_vote(now)

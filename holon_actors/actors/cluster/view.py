@@ -169,7 +169,7 @@ class View:
     # --- verbs ---
 
     def accuse(self, address: str, incarnation: int, refutation: int, now: float) -> None:
-        """Vote against a member that did not answer, unless it has refuted or restarted since."""
+        """Vote against a member that did not reply, unless it has refuted or restarted since."""
         entry = self.table.get(address)
         if entry is None or not entry.record.present or address == self.address:
             return

@@ -3,9 +3,9 @@
 Rules:
 - All methods but `tell`, `ask`, `send`, `stop` and `kill` run on the event loop's thread.
 - An actor handles one message at a time. `BUSY` is set while its handler waits.
-- A turn handles messages only while the gate is zero. Whatever must come first (a waiting handler,
-  a kernel signal, a lifecycle step) sets a bit of the gate and schedules a turn.
-- `Invariant: a cell with messages and an open gate is scheduled.` No message is left waiting.
+- A turn handles messages only while no flag is set. Whatever must come first (a waiting handler,
+  a kernel signal, a lifecycle step) sets a flag and schedules a turn.
+- `Invariant: a cell with messages and no blocking flag is scheduled.` No message is left waiting.
 
 Not in this module: the cell's fields (`_cell_base`), start, failure, restart and stop
 (`_lifecycle`), threads (`_threads`), the order in which actors run (`_dispatcher`).
@@ -48,15 +48,15 @@ from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Drained, Signal, Terminated
 from holon_actors.actors.kernel.supervision import FailureDecision
 
-# Backpressure: `send` waits here for room in a bounded mailbox.
+# Backpressure: `send` waits here for space in a bounded mailbox.
 
 
 async def wait_for_room(cell: Cell, sender: object) -> None:
-    """Wait until a bounded mailbox has room, or until its actor begins to end."""
+    """Wait until a bounded mailbox has space, or until its actor starts to stop."""
     senders = cell._uncommon().senders
     cell._attended = True
-    # Senders get room in the order in which they came. A new sender waits if others do. A sender
-    # that was woken, but whose room was taken by a `tell`, goes back to the front.
+    # Senders get slots in the order in which they came. A new sender waits if others do. A sender
+    # that was woken, but whose slot was taken by a `tell`, goes back to the front.
     newcomer = True
     caller = cell._dispatcher.current
     while cell.is_alive and ((newcomer and senders) or _is_full(cell)):
@@ -70,7 +70,7 @@ async def wait_for_room(cell: Cell, sender: object) -> None:
         try:
             await turn
         except asyncio.CancelledError:
-            admit_senders(cell)  # this sender may have been given room: the next one gets it
+            admit_senders(cell)  # this sender may have been given a slot: the next one gets it
             raise
         finally:
             if caller is not None:
@@ -84,7 +84,7 @@ def _is_full(cell: Cell) -> bool:
 
 
 def admit_senders(cell: Cell) -> None:
-    """Wake as many waiting senders as the mailbox has room for."""
+    """Wake as many waiting senders as the mailbox has space for."""
     rare, queue = cell._rare, cell._queue
     capacity = capacity_of(queue)
     if rare is None or queue is None or capacity is None:
@@ -196,7 +196,7 @@ class Cell(CellBase):
         if self._gate & WAITING:
             note_request(self, sender)
         limit = self.system.ask_timeout if timeout is None else timeout
-        if not limit > 0:  # the event loop lets an idle actor answer all the same
+        if not limit > 0:  # the event loop lets an idle actor reply all the same
             return super()._ask_blocking(message, timeout, sender)
         return wait_for_answer(self, message, sender, limit)
 
@@ -212,7 +212,7 @@ class Cell(CellBase):
         while isinstance(queue, QueueBase) and queue.waits and self.is_alive:
             await wait_for_room(self, sender)
             queue = self._queue  # None if the actor has ended
-            # Another thread may have taken the room since then, so `append` can still refuse.
+            # Another thread may have taken the slot since then, so `append` can still fail.
             if queue is not None and queue.append(self._envelope(message, sender)) is None:
                 self._schedule()
                 return None
@@ -381,7 +381,7 @@ class Cell(CellBase):
     # --- turns ---
 
     def gated_turn(self) -> None:
-        """Take a turn with a closed gate: a lifecycle step, then signals, before any message."""
+        """Take a turn with a flag set: a lifecycle step, then signals, before any message."""
         self._scheduled = False
         if self._first is not None:
             with self._dispatcher.lock:
@@ -507,7 +507,7 @@ class Cell(CellBase):
         self.system._publish_failure(failed)
 
     def _construct(self) -> None:
-        """Begin to make the instance of an actor whose code runs ELSEWHERE."""
+        """Start making the instance of an actor whose code runs ELSEWHERE."""
         raise NotImplementedError
 
     def _wait_constructed(self) -> None:
@@ -558,7 +558,7 @@ class Cell(CellBase):
         """Note that a child has a new instance that is ready."""
 
     def _child_stops(self, child: Cell) -> None:
-        """Note that a child has begun to stop."""
+        """Note that a child has started to stop."""
 
     def _release_dispatcher(self) -> None:
         """Release the thread or process of an actor that has ended."""

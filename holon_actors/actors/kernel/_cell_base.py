@@ -113,10 +113,10 @@ class CellBase(ActorRef[Any]):
         self._state = State.RUNNING
         self._processed = 0
         self._current: Any = None  # the message that is being handled, as the queue held it
-        self._began = 0.0  # when the current message of a BUSY actor was begun
+        self._began = 0.0  # when the current message of a BUSY actor started
         # Whether `after_batch` must run after each turn, for a waiting `send` or a receive timer.
         self._attended = False
-        self._replied = False  # the current ask has been answered, or will be later
+        self._replied = False  # the current ask has got its reply, or will get it later
         self._task: Any = None  # what a BUSY actor is waiting for; has `cancel`
         self._awaited: Cell | None = (
             None  # the actor for which its handler waits in `ask` or `send`
@@ -422,7 +422,7 @@ class CellBase(ActorRef[Any]):
         return bool(self.load or (rare is not None and (rare.stash or rare.deferred)))
 
 
-# The unread messages of an actor: the first message, the queue, and messages that found no room.
+# The unread messages of an actor: the first message, the queue, and messages that found no space.
 #
 # An actor gets its queue with its second message. The very first message waits in a slot of the
 # cell, because many actors never get another. Other threads may call `tell` meanwhile, so the queue
@@ -479,7 +479,7 @@ def take_unread(cell: Cell) -> tuple[Any, Queue | None]:
 
 
 def refuse(cell: Cell, item: Any) -> None:
-    """Reject an item, not always the newest, for which the mailbox has no room. A marker that was
+    """Reject an item, not always the newest, for which the mailbox has no space. A marker that was
     the oldest item is due, as no message is left before it.
     """
     if is_marker(item):

@@ -114,7 +114,7 @@ class LoopWatchdog:
         dispatcher = self._dispatcher
         assert dispatcher is not None
         seen: Any = None
-        seen_at = 0.0  # when the current step of the seen message began
+        seen_at = 0.0  # when the current step of the seen message started
         seen_turns = -1
         reported: Any = None
         periods = 0
@@ -185,7 +185,7 @@ class Dispatcher:
 
     # The number of messages that the task of a waiting handler may handle after the first.
     batch = BATCH
-    # The number of askers that may go on at once when a packet from another node has their answers.
+    # The number of askers that may go on at once when a packet from another node has their replies.
     askers = 64
 
     def __init__(
@@ -463,7 +463,7 @@ def _clock_of(loop: asyncio.AbstractEventLoop) -> Callable[[], float]:
     return loop.time
 
 
-# Measures how long handlers take, once somebody wants to know.
+# Measures how long handlers take, once that is asked for.
 #
 # Until then nothing is measured. `_observed.measure` makes the dispatcher of a system a
 # `MeteredDispatcher`, which notes the time of an actor's turn, and not of each message: the

@@ -29,7 +29,7 @@ from holon_actors.actors.kernel.supervision import Directive
 class ForwardingCell(ProxyCell):
     """Passes messages on while there is `room`. A subclass adds the connection."""
 
-    runs_on_loop = False  # no trace begins here
+    runs_on_loop = False  # no trace starts here
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)

@@ -1,4 +1,4 @@
-"""The bits of a cell's gate. While any is set, a turn may not simply handle the next message."""
+"""The blocking flags of a cell. While any is set, a turn may not simply handle the next message."""
 
 from __future__ import annotations
 

@@ -60,7 +60,7 @@ class Home(Protocol):
         """The instance and its children have ended, for a restart."""
 
     def stopping(self) -> None:
-        """The guest has begun to stop, and has dropped the unread messages of home."""
+        """The guest has started to stop, and has dropped the unread messages of home."""
 
     def stopped(self) -> None:
         """The guest has ended."""

@@ -1,7 +1,7 @@
 """Delivers an item of the mailbox, and deals with the outcome: a result, a wait, or a failure.
 
 A handler that waits gets a task, which keeps its actor BUSY. The task then also handles the
-messages behind the first, while the gate allows it. A busy actor therefore does not pay for a task
+messages behind the first, while the flags allow it. A busy actor therefore does not pay for a task
 per message.
 """
 
@@ -93,7 +93,7 @@ def conclude(cell: Cell, item: Any, result: Any) -> None:
 
 
 def reply(cell: Cell, envelope: Envelope, result: Any) -> None:
-    """Answer an ask with the handler's result, unless it is answered in another way (`reply`,
+    """Reply to an ask with the handler's result, unless it gets a reply in another way (`reply`,
     `defer_reply`).
     """
     answer = envelope[2]
@@ -109,7 +109,7 @@ def reply(cell: Cell, envelope: Envelope, result: Any) -> None:
 
 
 async def _drive(cell: Cell, item: Any, awaitable: Awaitable[Any]) -> None:
-    """Finish a waiting handler, then handle further messages while the gate allows it."""
+    """Finish a waiting handler, then handle further messages while the flags allow it."""
     envelope = enveloped(item)
     error: BaseException | None = None
     uncommon: Any = None  # an item of four parts, which ends the task
@@ -159,7 +159,7 @@ def _after_task(cell: Cell, envelope: Envelope, error: BaseException | None, unc
         if uncommon is not None and not deliver(cell, uncommon):
             return
     finally:
-        if not cell._gate & BUSY:  # else the handler of `uncommon` has begun to wait
+        if not cell._gate & BUSY:  # else the handler of `uncommon` has started to wait
             cell._current = None
     cell._after_messages()
     cell._reschedule()

@@ -24,7 +24,7 @@ def is_held(cell: Cell) -> bool:
 
 
 def hold(cell: Cell) -> None:
-    """Let the actor begin no further message. The one that it is at goes on."""
+    """Let the actor start no further message. The one that it is at goes on."""
     for each in {cell, *mailboxes_of(cell)}:
         each._gate |= HELD
 
@@ -53,7 +53,7 @@ def can_step(cell: Cell) -> bool:
 
 
 def handle_next(cell: Cell) -> Any:
-    """Let a held actor begin its next message or signal, and return that. Returns None if there is
+    """Let a held actor start its next message or signal, and return that. Returns None if there is
     none. Call it only after `can_step`.
     """
     while True:

@@ -86,7 +86,7 @@ def doing(cell: Cell) -> str:
 
 
 def since(cell: Cell) -> float:
-    """Return when the handling of the current message began."""
+    """Return when the handling of the current message started."""
     return cell._began if cell._gate & BUSY else cell._dispatcher.now
 
 

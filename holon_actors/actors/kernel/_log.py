@@ -52,7 +52,7 @@ def _name_of(listener: Callable[..., object]) -> str:
 
 
 def _tells_more(error: BaseException) -> bool:
-    """Return whether the traceback of an error says more than its text."""
+    """Return whether the traceback of an error shows more than its text."""
     return bool(getattr_static(error, "traceback_tells", True)) or error.__cause__ is not None
 
 
@@ -86,7 +86,7 @@ class KernelLog:
             _logger.warning("dead letter: type to %s (unhandled): %s", address, advice)
 
     def class_answered(self, cell: Cell, cls: type, message: object) -> None:
-        """Log an answer that is a message class, in place of an instance."""
+        """Log a reply that is a message class, in place of an instance."""
         if self._admit("classes sent as replies", logging.WARNING):
             _logger.warning(
                 "%s replied to %s with the class %s; to reply with an instance, return %s(...)",

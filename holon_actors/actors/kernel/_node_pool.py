@@ -234,7 +234,7 @@ class NodePoolCell(PoolCell):
             await self.system._across(self, self.send, message, sender)
             return
         envelope = (message, sender, None)
-        while True:  # once more if the workers have changed during the wait for room
+        while True:  # once more if the workers have changed during the wait for space
             if self._draining or self._reason is not None:
                 raise self._nobody_left()
             with self._lock:
@@ -262,7 +262,7 @@ class NodePoolCell(PoolCell):
     async def _enter(
         self, cell: Cell, envelope: Envelope, workers: tuple[Worker, ...] | None
     ) -> bool:
-        """Put a message into a mailbox when that has room. Returns False if its actor has ended
+        """Put a message into a mailbox when that has space. Returns False if its actor has ended
         first, or if `workers`, among which it was chosen, are no longer those of the pool.
         """
         if not cell.has_backpressure:
@@ -277,9 +277,9 @@ class NodePoolCell(PoolCell):
                 await _lifecycle.until_gone(cell)  # by key, it would be chosen again until then
                 return False
             if workers is not None and (self._workers is not workers or self._draining):
-                admit_senders(cell)  # the room goes to the next sender
+                admit_senders(cell)  # the slot goes to the next sender
                 return False
-            if queue.append(self._pooled(envelope)) is None:  # else a thread has taken the room
+            if queue.append(self._pooled(envelope)) is None:  # else a thread has taken the slot
                 cell._schedule()
                 return True
 

@@ -30,7 +30,7 @@ def _begins_traces(cell: Cell) -> TypeGuard[TracedCell]:
 
 
 class _TracingDispatcher(Dispatcher):
-    """A dispatcher that lets traces begin with some of the messages."""
+    """A dispatcher that lets traces start with some of the messages."""
 
     __slots__ = ()
 
@@ -55,7 +55,7 @@ class _TracingDispatcher(Dispatcher):
 
     @types.coroutine
     def watched(self, cell: Cell, awaitable: Awaitable[T]) -> Generator[Any, Any, T]:
-        """Await on behalf of `cell`, in a trace if one begins with the message."""
+        """Await on behalf of `cell`, in a trace if one starts with the message."""
         if _begins_traces(cell):
             awaitable = cell.traced(awaitable, self.tracer)
         result: T = yield from super().watched(cell, awaitable)
@@ -91,6 +91,6 @@ def measure(dispatcher: Dispatcher) -> HandlerTimes:
 
 
 def use_tracer(dispatcher: Dispatcher, tracer: Tracer | None) -> None:
-    """Let traces begin, or with None no more."""
+    """Let traces start, or with None no more."""
     dispatcher.tracer = tracer
     _adapt(dispatcher)

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 
 class OrderedRestart:
-    """Replaces the instances of some siblings. `retire` and `start` begin to do that for one."""
+    """Replaces the instances of some siblings. `retire` and `start` initiate that for one."""
 
     def __init__(
         self,
@@ -249,7 +249,7 @@ def continue_awaited(cell: Cell) -> None:
 
 
 def note_request(target: Cell, sender: Any) -> None:
-    """Note that somebody is about to wait in `ask` or `send` for an actor that is WAITING. Raises
+    """Note that a caller is about to wait in `ask` or `send` for an actor that is WAITING. Raises
     `ActorStopped` if that actor continues only after the caller has stopped.
     """
     caller: Any = running_cell(target.system) or sender

@@ -91,7 +91,7 @@ class HostedCell(Cell):
 
     @property
     def has_unread(self) -> bool:
-        """True if a message or a signal has not been begun."""
+        """True if a message or a signal has not been started."""
         return bool(self._queue or self._first is not None or self._gate & SIGNALS)
 
     def drop_unread(self, envelope: Envelope | None) -> None:
@@ -114,7 +114,7 @@ class HostedCell(Cell):
         return True
 
     def await_restart(self) -> None:
-        """Begin no further message, as the instance is to be replaced."""
+        """Start no further message, as the instance is to be replaced."""
         self._gate |= WAITING
 
     def _has_pipes(self) -> bool:

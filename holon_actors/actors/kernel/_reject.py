@@ -1,4 +1,4 @@
-"""Rejecting an ask: its caller gets an error instead of an answer."""
+"""Rejecting an ask: its caller gets an error instead of a reply."""
 
 from __future__ import annotations
 

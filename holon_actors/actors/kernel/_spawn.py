@@ -121,7 +121,7 @@ def constructed(cell: Cell) -> Cell:
 
 
 def check_class(cls: Any) -> None:
-    """Raise TypeError if `cls` is not a class of actors, and say what to write."""
+    """Raise TypeError if `cls` is not a class of actors, and suggest what to write."""
     if not isinstance(cls, type) or not hasattr(cls, "_has_started_hook"):
         raise TypeError(_reason_against(cls))
 

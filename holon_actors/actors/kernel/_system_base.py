@@ -186,7 +186,7 @@ class SystemBase:
         self, ref: ActorRef[Any], message: Any, timeout: float | None, sender: Cell
     ) -> Any:
         """Ask an actor, and block the event loop. Raises RuntimeError: a blocked loop could never
-        receive the answer. The process of an actor can, as it is told the answer elsewhere.
+        receive the reply. The process of an actor can, as it gets the reply elsewhere.
         """
         raise RuntimeError(
             "ask_blocking is for the thread dispatcher; here use: await self.ask(...)"

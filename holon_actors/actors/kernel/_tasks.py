@@ -52,7 +52,7 @@ class HandlerTasks(Protocol):
     """Starts the tasks of handlers that wait."""
 
     def start(self, work: Work, context: Context | None = None) -> asyncio.Task[None] | None:
-        """Begin `work` now. Return a task for the rest, or None if `work` has finished.
+        """Start `work` now. Return a task for the rest, or None if `work` has finished.
 
         Without a `context`, `work` runs in that of its task, a copy of the system's. It then has to
         reset its variables, as the task may be used again.
@@ -74,7 +74,7 @@ class EagerTasks:
         self._context = context
 
     def start(self, work: Work, context: Context | None = None) -> asyncio.Task[None] | None:
-        """Begin `work` now. Return a task for the rest, or None if `work` has finished."""
+        """Start `work` now. Return a task for the rest, or None if `work` has finished."""
         context = self._context.copy() if context is None else context
         task: asyncio.Task[None] = asyncio.Task(
             work,
@@ -104,7 +104,7 @@ class _SpareTask:
         self._taken_over: tuple[Work, Any, Context] | None = None
         self.context = context
         steps = self._continue()
-        # Begin the generator, so that it catches a cancellation before the task's first step.
+        # Start the generator, so that it catches a cancellation before the task's first step.
         next(steps)
         self.task: asyncio.Task[None] = asyncio.Task(steps, loop=loop, context=context)
 
@@ -171,7 +171,7 @@ class SpareTasks:
         self._spares: list[_SpareTask] = []
 
     def start(self, work: Work, context: Context | None = None) -> asyncio.Task[None] | None:
-        """Begin `work` now. Return a task for the rest, or None if `work` has finished."""
+        """Start `work` now. Return a task for the rest, or None if `work` has finished."""
         loop = self._loop
         spares = self._spares
         spare = spares.pop() if spares else None

@@ -1,4 +1,4 @@
-"""The end of an actor, or of one of its instances: cancel timers, answer asks, notify watchers."""
+"""The end of an actor or of an instance: cancel timers, fail open asks, notify watchers."""
 
 from __future__ import annotations
 
@@ -167,7 +167,7 @@ def _cancel_subscriptions(rare: Rare, *, only_owned: bool) -> None:
 
 
 def release_callers(cell: Cell) -> None:
-    """Fail the `ask` and `send` calls that wait for an actor that has begun to stop. Its children
+    """Fail the `ask` and `send` calls that wait for an actor that has started to stop. Its children
     may be among the callers, and it waits for them.
     """
     ended = cell._ended_error()

@@ -1,8 +1,8 @@
 """Asks from threads that do not run the system's event loop.
 
 The message goes into the mailbox from the calling thread, as with `tell`, so it keeps its place
-among the messages of that thread. The kernel answers an object with the methods of a future. Here
-that is an `AskFuture`, or a `BlockedAsk` if the thread waits for nothing else.
+among the messages of that thread. The kernel replies to an object with the methods of a future.
+Here that is an `AskFuture`, or a `BlockedAsk` if the thread waits for nothing else.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 
 class AskFuture(Future[Any]):
-    """The future of an ask. The asker may cancel it at any time, so an answer may come too late."""
+    """The future of an ask. The asker may cancel it at any time, so a reply may come too late."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -100,12 +100,12 @@ class BlockedAsk:
             self._callbacks.append(callback)
 
     def give_up(self) -> None:
-        """End the ask without an answer. Only for the event loop's thread."""
+        """End the ask without a reply. Only for the event loop's thread."""
         if not self._ended:
             self._end(None, None)
 
     def wait(self, limit_s: float) -> Any:
-        """Return the answer or raise the error. Raises `queue.Empty` when the time is over."""
+        """Return the reply or raise the error. Raises `queue.Empty` when the time is over."""
         value, error = self._outcome.get(timeout=min(limit_s, threading.TIMEOUT_MAX))
         if error is None:
             return value
@@ -128,7 +128,7 @@ def reject_anywhere(system: SystemBase, answer: Any, error: BaseException) -> No
 def post_ask(
     cell: Cell, message: Any, sender: ActorRef[Any] | None, answer: AskFuture | BlockedAsk
 ) -> None:
-    """Put an ask into the mailbox, or end it if the event loop is closed and nobody will answer."""
+    """Put an ask into the mailbox, or end it if the event loop is closed and no reply can come."""
     if cell.system.loop.is_closed():
         error = ActorStopped(cell.address, cell._reason or "shutdown", cell._failure)
         answer.set_exception(error)
@@ -137,7 +137,7 @@ def post_ask(
 
 
 def wait_for_answer(cell: Cell, message: Any, sender: ActorRef[Any] | None, limit_s: float) -> Any:
-    """Ask an actor of this system, and block the thread until the answer arrives."""
+    """Ask an actor of this system, and block the thread until the reply arrives."""
     release_loop()
     asking = BlockedAsk()
     caller = running_cell(cell.system)
@@ -157,12 +157,12 @@ def wait_for_answer(cell: Cell, message: Any, sender: ActorRef[Any] | None, limi
 
 
 def wait_for_future(answer: Future[Any]) -> Any:
-    """Block the thread until an ask has ended, and return its answer."""
+    """Block the thread until an ask has ended, and return its reply."""
     release_loop()
     try:
         return answer.result()
     finally:
-        answer.cancel()  # after a Ctrl-C no caller waits for the answer
+        answer.cancel()  # after a Ctrl-C no caller waits for the reply
 
 
 def limit_ask(cell: Cell, message: Any, answer: AskFuture, limit_s: float) -> None:
@@ -217,7 +217,7 @@ def _cancel(answer: Future[Any], task: asyncio.Task[None]) -> None:
 
 
 def gathered(parts: Sequence[Future[Any]]) -> AskFuture:
-    """Return a future for the list of the answers to several asks, or for their first error."""
+    """Return a future for the list of the replies to several asks, or for their first error."""
     whole = AskFuture()
 
     def part_ended(part: Future[Any]) -> None:

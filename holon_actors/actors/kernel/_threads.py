@@ -4,7 +4,7 @@ The thread and its inbox are those of a Pykka `ThreadingActor`, which is removed
 registry at once, as programs may stop all actors there. Mailbox, lifecycle and all decisions
 stay with the cell on the event loop. The cell sends work to the thread: a batch of messages, or a
 hook. The thread takes each message from the cell's mailbox when it is ready for it, so that
-messages it has not begun are still unread when the actor is stopped.
+messages it has not started are still unread when the actor is stopped.
 """
 
 from __future__ import annotations
@@ -294,7 +294,7 @@ class ThreadCell(Cell):
         return self._handle(envelope, running)
 
     def _handle_batch(self, running: _ThreadWork) -> tuple[Any, Any] | None:
-        """Handle messages until the gate closes, the batch is full, or a message needs the event
+        """Handle messages until a flag blocks, the batch is full, or a message needs the event
         loop.
 
         Returns that last message with its handler's exception or awaitable, a marker with None, or

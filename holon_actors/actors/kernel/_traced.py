@@ -1,11 +1,11 @@
-"""Traces of messages: a span for each handler, with the trace of whoever sent the message.
+"""Traces of messages: a span for each handler, with the trace of the message's sender.
 
-While nobody wants traces, nothing here is used. `actors.tracing` begins them: then the cells of the
+While tracing is off, nothing here is used. `actors.tracing` starts them: then the cells of the
 users' actors get a subclass whose `tell` looks for a trace in the context of the caller. The
 envelope of a message in a trace has the trace as a fourth part. `_handling.deliver` passes it to
 `handle`. Other messages pay for one look at a context variable.
 
-The dispatcher (`_observed`) begins a trace with a message now and then.
+The dispatcher (`_observed`) starts a trace with a message now and then.
 Actors on threads are in `_traced_threads`. Those in processes are in `process.traced_cell`.
 """
 
@@ -43,7 +43,7 @@ class TracedCell(Cell):
 
     __slots__ = ()
 
-    runs_on_loop: ClassVar[bool] = True  # the dispatcher begins its traces
+    runs_on_loop: ClassVar[bool] = True  # the dispatcher starts its traces
 
     def tell(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
         if _trace_here() is not None:
@@ -85,7 +85,7 @@ class TracedCell(Cell):
 
     def run_traced(self, envelope: Envelope, tracer: Tracer) -> bool:
         """Put an ask that could be handled at once into the mailbox, if it belongs to a trace or
-        begins one. Returns whether it was.
+        starts one. Returns whether it was.
         """
         trace = current_trace.get()
         if trace is None:
@@ -102,7 +102,7 @@ class TracedCell(Cell):
         return True
 
     def begin_traces(self, tracer: Tracer) -> int:
-        """Handle the next messages, and let a trace begin with each that is in none, as long as the
+        """Handle the next messages, and let a trace start with each that is in none, as long as the
         tracer wants more. Returns how many it were. Called ahead of a turn, which does the rest.
         """
         for count in range(BATCH):
@@ -124,7 +124,7 @@ class TracedCell(Cell):
         return BATCH
 
     def traced(self, awaitable: Awaitable[T], tracer: Tracer) -> Awaitable[T]:
-        """Return what a handler waits for, in a trace that begins with its message if it is time
+        """Return what a handler waits for, in a trace that starts with its message if it is time
         for one. For the messages that the task of a waiting handler takes without a turn.
         """
         if type(awaitable) is _Wait:

@@ -25,7 +25,7 @@ class Construction:
         self._progress = threading.Event()  # it has ended, or needs the event loop
         self._settled = threading.Event()
         self.error: BaseException | None = None
-        self.supervised = False  # nobody waits: an exception is for the supervisor
+        self.supervised = False  # no caller waits: an exception is for the supervisor
 
     def run(self, build: Callable[[], object]) -> None:
         """Call the constructor, in the actor's thread."""

@@ -1,12 +1,13 @@
 """Mailboxes: the order in which unread messages are handled, and what happens when there is no
-room.
+space.
 
 A specification (`Unbounded`, `Bounded`, `Priority`) is a value that the caller passes to `spawn`. A
 queue holds the unread messages of one actor. `append` of a queue returns the envelope that has no
 place, the new one or the oldest, and the caller makes a `DeadLetter` or a `MailboxFull` of it.
 
 The queue of `Unbounded` is a plain deque, for the speed of the hot path. The other queues take a
-lock, because senders may be on other threads, and to check for room and to append must be one step.
+lock, because senders may be on other threads, and to check for space and to append must be one
+step.
 """
 
 from __future__ import annotations
@@ -24,8 +25,8 @@ from holon_actors.actors.kernel._gate import EXITS
 from holon_actors.errors import ConfigError
 from holon_actors.util.wire_names import wire_named
 
-# Message, sender, and the future that waits for the answer of an ask. A plain tuple, as it is made
-# for many messages. A message without sender and answer needs no envelope, unless it is a tuple or
+# Message, sender, and the future that waits for the reply of an ask. A plain tuple, as it is made
+# for many messages. A message without sender and reply needs no envelope, unless it is a tuple or
 # None.
 Envelope: TypeAlias = tuple[Any, Any, Any]
 
@@ -177,7 +178,7 @@ class QueueBase:
         """Add a marker, also to a full queue. It leaves the queue after all present items. If
         `last` is True, later items can neither overtake nor displace anything any more.
 
-        Override this in a queue that refuses, drops or reorders.
+        Override this in a queue that rejects, drops or reorders.
         """
         return self.append(marker)
 
@@ -240,7 +241,7 @@ class Bounded:
 
     `overflow` sets what happens to a message when the mailbox is full:
 
-    - "fail": `tell` makes it a dead letter, `ask` raises `MailboxFull`, `send` waits for room.
+    - "fail": `tell` makes it a dead letter, `ask` raises `MailboxFull`, `send` waits for space.
     - "drop-new": the new message becomes a dead letter.
     - "drop-old": the oldest unread message becomes a dead letter, and the new one is accepted.
 
@@ -290,7 +291,7 @@ KeyReport: TypeAlias = Callable[[BaseException, Any], object]
 
 
 class BoundedQueue(QueueBase):
-    """A queue with room for `capacity` items, first in, first out."""
+    """A queue for up to `capacity` items, first in, first out."""
 
     __slots__ = ("_drop_old", "_items", "_lock", "capacity", "taken", "waits")
 
@@ -342,7 +343,7 @@ class BoundedQueue(QueueBase):
             return self._items.popleft()
 
     def extendleft(self, items: Iterable[Any]) -> None:
-        # Items from the stash were accepted before, so they are never refused.
+        # Items from the stash were accepted before, so they are never rejected.
         with self._lock:
             self._items.extendleft(items)
 

@@ -1,7 +1,8 @@
 """The reasons of dead letters. `DeadLetter` in `events.py` explains each of them to users. The
 places that make such dead letters use these constants.
 
-The first three also say in `Terminated`, `ActorTerminated` and `ActorStopped` how an actor ended.
+The first three also report in `Terminated`, `ActorTerminated` and `ActorStopped` how an actor
+ended.
 """
 
 from __future__ import annotations

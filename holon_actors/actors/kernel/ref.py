@@ -116,7 +116,7 @@ class ActorRef(Generic[M_contra]):
     def _ask_blocking(
         self, message: Any, timeout: float | None, sender: ActorRef[Any] | None
     ) -> Any:
-        """Ask, and block the thread until the answer arrives."""
+        """Ask, and block the thread until the reply arrives."""
         # Imported here, as above.
         from holon_actors.actors.kernel._thread_asks import wait_for_future  # noqa: PLC0415
 
@@ -128,7 +128,7 @@ class ActorRef(Generic[M_contra]):
 
         For an actor on another node, also wait until that node has accepted the message. Sends in a
         loop are pipelined: after eight sends that follow each other with nothing awaited in
-        between, `send` returns as soon as the node has granted room for the message. `flush` then
+        between, `send` returns as soon as the node has granted space for the message. `flush` then
         waits for the acceptance.
 
         Raises `ActorStopped` if the actor has terminated, `NodeUnreachable` if its node is

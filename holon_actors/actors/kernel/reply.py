@@ -1,4 +1,4 @@
-"""Deferred replies: answers that are given after the handler has returned."""
+"""Deferred replies, which are sent after the handler has returned."""
 
 from __future__ import annotations
 

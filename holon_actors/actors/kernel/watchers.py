@@ -24,7 +24,7 @@ class Watcher:
 
     @property
     def has_stopped(self) -> bool:
-        """True if the watcher needs no notice any more."""
+        """True if the watcher needs no notification any more."""
         return False
 
     def note_watch(self, ref: ActorRef[Any]) -> None:

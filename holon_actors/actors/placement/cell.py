@@ -110,7 +110,7 @@ class RemoteCell(ForwardingCell):
         # The watches of the instance, which outlive a host, by the address that it has written.
         self._watched: dict[str, ActorRef[Any]] = {}
         self._watched_as: dict[ActorRef[Any], str] = {}
-        self._has_no_host = False  # all candidates have answered
+        self._has_no_host = False  # all candidates have replied
         proxy = _proxy_named(cls.__name__)
         super().__init__(system, parent, name, proxy, (), None, mailbox, policy)
         self._hosts = system._placement.hosts(spec, cls, self)

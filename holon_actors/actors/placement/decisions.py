@@ -48,7 +48,7 @@ class Window:
     """The messages that a host has got and not handled, by their numbers.
 
     The limit grows by one with each message that is handled quickly, so it doubles with each round
-    trip. A stashed message is kept, but takes no room.
+    trip. A stashed message is kept, but takes no capacity.
     """
 
     __slots__ = ("in_flight", "last", "limit", "stashed")

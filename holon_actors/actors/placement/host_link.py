@@ -38,7 +38,7 @@ class HostLink:
         self._has_class: dict[str, bool] = {}
         self._stays: dict[int, Stay] = {}
         self._last_stay = 0
-        self._blocked: dict[Stay, None] = {}  # wait for room on the link
+        self._blocked: dict[Stay, None] = {}  # wait for capacity on the link
 
     # --- offers ---
 
@@ -97,7 +97,7 @@ class HostLink:
         self._loads.remove(self.node, cls)
 
     def wake_with_room(self, stay: Stay) -> None:
-        """Let a stay continue when the link, which is full, has room again."""
+        """Let a stay continue when the link, which is full, has capacity again."""
         if not self._blocked:
             self.conversation.system._start_task(self._wake_blocked())
         self._blocked[stay] = None

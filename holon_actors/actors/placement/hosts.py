@@ -40,7 +40,7 @@ class _Candidate:
         self._system, self._address, self._cls = system, address, cls
         self._on_change = on_change
         self.link: HostLink | None = None
-        # If actors were placed before all candidates have answered, the quickest would get all.
+        # If actors were placed before all candidates have replied, the quickest would get all.
         self.is_awaited = True
         self._patience = system.loop.call_later(system.links.opening_s / 2, self._stop_waiting)
         self._lost = asyncio.Event()
@@ -129,7 +129,7 @@ class Hosts:
 
     @property
     def is_settled(self) -> bool:
-        """True if each candidate has answered, or has had its time."""
+        """True if each candidate has replied, or has had its time."""
         return not any(candidate.is_awaited for candidate in self._candidates.values())
 
     async def choose(self, on_none: Callable[[], None]) -> HostLink:

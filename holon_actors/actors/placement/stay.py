@@ -381,7 +381,7 @@ class Stay:
     # --- the end ---
 
     def host_leaves(self) -> None:
-        """Move the actor, as the host shuts down. It refuses what it has not accepted."""
+        """Move the actor, as the host shuts down. It rejects what it has not accepted."""
         if self.is_accepted and not self._is_closed:
             self._stop_if_leaving()
             self.cell.host_leaves()

@@ -31,9 +31,9 @@ if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
 # Orders, from home to the host.
-QUERY: Final = 0  # name of a class. Answered by OFFER, and again when the class appears.
-OPEN: Final = 1  # name of the class; an `Opening`. Answered by ACCEPTED or REFUSED.
-START: Final = 2  # serial; the `packed_cause` of a restart, or None. Answered by DONE or FAILED.
+QUERY: Final = 0  # name of a class. Reply: OFFER, and again when the class appears.
+OPEN: Final = 1  # name of the class; an `Opening`. Reply: ACCEPTED or REFUSED.
+START: Final = 2  # serial; the `packed_cause` of a restart, or None. Reply: DONE or FAILED.
 TELL: Final = 3  # number, sender; the message
 ASK: Final = 4  # number, sender; the message
 RUN: Final = 5  # number of the first, sender; consecutive tells of one class
@@ -41,9 +41,9 @@ FORGET: Final = 6  # number of an ask whose caller no longer waits
 NOTICE: Final = 7  # address of a watched actor that has ended, reason
 DRAIN: Final = 8  # stop behind the messages so far
 RESUME: Final = 9
-RETIRE: Final = 10  # serial; the `packed_cause`. Answered by DONE.
-STOP: Final = 11  # answered by ENDED; with the value True, unread messages are RETURNed
-KILL: Final = 12  # answered by ENDED
+RETIRE: Final = 10  # serial; the `packed_cause`. Reply: DONE.
+STOP: Final = 11  # reply: ENDED; with the value True, unread messages are RETURNed
+KILL: Final = 12  # reply: ENDED
 EXPIRE: Final = 13  # the time for the stop or the restart is over
 RELEASE: Final = 14  # stop, as home has forgotten the stay
 

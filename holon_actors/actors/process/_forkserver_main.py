@@ -183,7 +183,7 @@ class _ForkServer:
         return True
 
     def _stop_listening(self) -> None:
-        """Refuse further clients, and take those that have come before."""
+        """Reject further clients, and take those that have come before."""
         try:
             self._poll.unregister(self._listener)
             self._listener.shutdown(socket.SHUT_RD)

@@ -1,7 +1,7 @@
 """The kinds of items that two processes exchange, as numbers on the pipe.
 
 An item is a value of the codec, `[kind, ..., class id, payload]`. Actors are named by their
-addresses, written out; None stands for no actor. The kinds of the first group travel in both
+addresses, written out; None stands for no actor. The kinds of the first group are sent in both
 directions, between actors. The others concern the one actor that lives in the process.
 """
 
@@ -12,7 +12,7 @@ from typing import Final
 # Between actors, in both directions.
 TELL: Final = 0  # target, sender; the message
 ASK: Final = 1  # target, sender, number, seconds or None; the message
-SEND: Final = 2  # target, sender, number; the message. Answered when the mailbox has accepted it
+SEND: Final = 2  # target, sender, number; the message. Acknowledged once the mailbox accepts it
 ANSWER: Final = 3  # number; the value
 FAILURE: Final = 4  # number; the error, pickled
 STOP: Final = 5  # target; whether to end only after the unread messages

@@ -101,7 +101,7 @@ def _working_folder() -> str | None:
 
 
 class SystemCalls:
-    """Answers the calls of one process, and sends it the events that it has subscribed to."""
+    """Handles the calls of one process, and sends it the events that it has subscribed to."""
 
     def __init__(self, rpc: RpcConnection) -> None:
         self._rpc = rpc
@@ -288,7 +288,7 @@ class ActorProcess:
 
     async def stacks(self) -> str:
         """Return the stacks of all threads of the process, as `faulthandler` writes them, or "" if
-        the process does not answer.
+        the process does not respond.
         """
         if self._forkserver is None or self.ended:
             return ""

@@ -173,7 +173,7 @@ class ProcessCell(ProxyCell):
         policy: Strategy,
     ) -> None:
         """Raises `UnpicklableActor`."""
-        # Pickled once, here: a restart must begin with the arguments of the spawn.
+        # Pickled once, here: a restart must start with the arguments of the spawn.
         self.spawn_spec = packed_spec(SpawnSpec(cls, args, kwargs, policy))
         # Those of the caller of `spawn`, for the first call of the constructor.
         self._variables = packed_variables(copy_context())
@@ -192,7 +192,7 @@ class ProcessCell(ProxyCell):
 
     async def process_stacks(self) -> str:
         """Return the stacks of the process, as `faulthandler` writes them, or "" if the process
-        does not answer.
+        does not respond.
         """
         child = self.child
         return "" if child is None else await child.stacks()

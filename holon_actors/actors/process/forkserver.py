@@ -98,7 +98,7 @@ class ForkServer:
 
     async def dump_stacks(self, token: int) -> str:
         """Return the stacks of a process, as `faulthandler` writes them, or "" if the process does
-        not answer.
+        not respond.
         """
         return await self._stack_dumps.dump(lambda: self._send(DUMP, token, 0))
 

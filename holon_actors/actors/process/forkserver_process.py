@@ -5,8 +5,8 @@ or after some seconds without a system; the next system then starts another one.
 uses the fork server that has forked the process, so a tree of process actors has a single one.
 
 Forked processes inherit user id, limits and umask from the fork server. If these have changed in
-this process since, the next system starts another fork server. Import path, environment, folder and
-output are sent with each start of a process.
+this process since, the next system starts another fork server. Import path, environment, directory
+and output are sent with each start of a process.
 """
 
 from __future__ import annotations
@@ -173,7 +173,7 @@ def _start(inherited: list[object]) -> ForkServerProcess:
         process = subprocess.Popen(  # noqa: S603  # our own interpreter and program
             [sys.executable, "-c", _BOOT, *numbers, json.dumps(path)],
             stdin=subprocess.DEVNULL,
-            # This process's folder may be gone, and then Python may not start; actor processes
+            # This process's directory may be gone, and then Python may not start; actor processes
             # change to it later.
             cwd="/",
             pass_fds=descriptors,

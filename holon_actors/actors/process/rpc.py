@@ -416,7 +416,7 @@ class RpcConnection:
         # this one.
         self._serving[number] = None
         span = current_trace.get()
-        if span is not None:  # the task begins with the context of the system
+        if span is not None:  # the task starts with the context of the system
             work = _within(span, work)
         system = self.system
         task = system._handlers.start(self._served(number, work), system._context.copy())

@@ -11,8 +11,8 @@ import asyncio
 import os
 from collections.abc import Callable
 
-_ANSWER_S = 1.0  # a suspended process does not answer
-_QUIET_S = 0.05  # an answer has no end mark; it ends with a pause of this length
+_ANSWER_S = 1.0  # a suspended process does not respond
+_QUIET_S = 0.05  # a reply has no end mark; it ends with a pause of this length
 _READ_BYTES = 1 << 16
 
 
@@ -30,7 +30,7 @@ class StackDumps:
 
     async def dump(self, ask: Callable[[], None]) -> str:
         """Call `ask`, which must send the signal to a process, and return what the process writes,
-        or "" if it does not answer.
+        or "" if it does not respond.
         """
         async with self._turn:
             self._read()  # output that came too late for an earlier call

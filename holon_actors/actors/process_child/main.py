@@ -389,8 +389,8 @@ class _ActorRunner:
 
 
 def adopt(settings: dict[str, Any]) -> None:
-    """Adopt import path, environment and folder of the system's process. Those of the fork server
-    are from its start.
+    """Adopt import path, environment and directory of the system's process. Those of the fork
+    server are from its start.
     """
     sys.path[:] = settings["path"]
     if settings["environ"] != os.environ:
@@ -402,6 +402,6 @@ def adopt(settings: dict[str, Any]) -> None:
         try:
             os.chdir(settings["folder"])
         except OSError:
-            # The folder was removed or is not accessible; this process stays in that of the fork
+            # The directory was removed or is not accessible; this process stays in that of the fork
             # server.
             pass

@@ -60,7 +60,7 @@ class ParentConnection(Protocol):
     def unstash(self) -> None: ...
 
     def ending(self) -> None:
-        """The actor has begun to stop."""
+        """The actor has started to stop."""
         ...
 
     def reported(self, error: BaseException) -> None:

@@ -1,4 +1,4 @@
-"""The future of an ask that another node answers.
+"""The future of an ask that another node replies to.
 
 When a future is resolved, asyncio resumes the awaiting task only in the next turn of the event
 loop. For one ask after another that delay is a good part of the round trip. So the awaiting task is

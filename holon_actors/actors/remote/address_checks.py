@@ -4,7 +4,7 @@ A host name can lead to another node for a while, as when pods swap their IP add
 made then stays with that node, even after the name is corrected. Such a link cannot be told from
 one that was dialled by a valid second name: in both, the peer advertises another endpoint than the
 one dialled. So a doubtful link is checked by a HELLO over a new connection, whose handshake is not
-completed. The link is ended only if another node answers, and the next message dials anew.
+completed. The link is ended only if another node replies, and the next message dials again.
 
 A link is doubtful if it leads to this node, or to a node that another link is for, or if its user
 has not found there what it expects.
@@ -34,7 +34,7 @@ _BEATS_MAX = 32
 
 @dataclass(slots=True)
 class _Check:
-    """The checks of one conversation. While `channel` is set, an answer to `nonce` is awaited."""
+    """The checks of one conversation. While `channel` is set, a reply to `nonce` is awaited."""
 
     checked_at: float
     beats: int = _FIRST_BEATS
@@ -78,7 +78,7 @@ class AddressChecks:
             self._checks[conversation] = _Check(now)
 
     def tick(self, now: float) -> None:
-        """Begin the checks that are due."""
+        """Start the checks that are due."""
         node = self._node
         beat_s = node.settings.heartbeat_s
         due = [(c, k) for c, k in self._checks.items() if now >= k.checked_at + k.beats * beat_s]
@@ -105,7 +105,7 @@ class AddressChecks:
         check.channel.send((packets.head(packets.HELLO, 0, check.nonce) + greeting.pack(),))
 
     def answered(self, packet: Packet) -> None:
-        """Process a WELCOME that belongs to no session, and may be the answer to a check."""
+        """Process a WELCOME that belongs to no session, and may be the reply to a check."""
         for conversation, check in list(self._checks.items()):
             if check.channel is not None and check.nonce == packet.to:
                 check.end()

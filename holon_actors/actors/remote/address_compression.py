@@ -1,8 +1,8 @@
 """Compression of addresses: each address is written out once per session, and sent as a small
 number from then on.
 
-Pure. The tables are bounded. When a table is full, numbers are assigned anew from the first on. The
-receiver learns of each new meaning in order, as of everything in a session.
+Pure. The tables are bounded. When a table is full, numbers are assigned again from the first on.
+The receiver learns of each new meaning in order, as of everything in a session.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The exchange of envelopes between two nodes during one session.
 
-A conversation begins and ends with its session. So do its tables: codec, numbers of addresses,
+A conversation starts and ends with its session. So do its tables: codec, numbers of addresses,
 pending asks, watches. `outbound` sends envelopes, `inbound` processes those of the peer.
 
 When the session ends, pending asks fail with `NodeUnreachable`, watchers get
@@ -197,7 +197,7 @@ class Conversation:
         self.session = session
         self.channel: Channel | None = None
         self.channel_received_at = 0.0
-        self.blocked = False  # the channel has no room
+        self.blocked = False  # the channel has no capacity
         self.dialling = False  # this end sends HELLO packets
         self.was_up = False
         self.over = False
@@ -324,7 +324,7 @@ class Conversation:
         return number
 
     def order(self, kind: int, ref: RemoteRef, drain: bool | None = None) -> None:
-        """Send STOP or KILL, which carry no message. They are never refused for want of room."""
+        """Send STOP or KILL, which carry no message. A full link never rejects them."""
         self.outbound.add((kind, self.outbound.target(ref)), drain)
 
     def add_urgent(
@@ -350,7 +350,7 @@ class Conversation:
             outbound.flush_scheduled = False
         self.node.pump(self)
 
-    # --- answers ---
+    # --- replies ---
 
     def answer(self, ask: int, value: Any) -> None:
         """Send the reply to an ask of the peer."""

@@ -5,8 +5,9 @@ delivery fails. Datagrams have none of this, which saves more than half of the w
 bytes with both addresses written out, and so does not depend on earlier packets.
 
 The order of datagrams is not guaranteed, but datagrams from one actor to another stay in order on a
-link that preserves order. Data is sent by `tell` instead if no link is up, if the link has no room,
-or if the data is large. Datagrams to a busy peer are dropped: they would be out of date when read.
+link that preserves order. Data is sent by `tell` instead if no link is up, if the link has no
+capacity, or if the data is large. Datagrams to a busy peer are dropped: they would be out of date
+when read.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ _SIZES = struct.Struct(">HI")  # sizes of the names and of the data that follows
 _SMALL = 1_024
 
 # Packets that may be sent without a sign that the peer reads. They must fit into its transport's
-# receive queue, or its connection would stop answering pings.
+# receive queue, or its connection would stop replying to pings.
 UNREAD_MAX = 2_048
 
 
@@ -168,7 +169,7 @@ class Datagrams:
         return True
 
     def _peer_has_read(self) -> bool:
-        """Begin a new count if the peer has sent a packet since the last one began."""
+        """Start a new count if the peer has sent a packet since the last one started."""
         now = self._conversation.clock()
         if now - self.session.silent_s(now) <= self._unread_since:
             return False

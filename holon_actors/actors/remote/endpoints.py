@@ -49,8 +49,9 @@ def checked_endpoint(url: str) -> str:
 
 
 def absolute_url(url: str) -> str:
-    """Return an endpoint in the form that means the same to processes in other folders: the path of
-    a socket file is made absolute. Other endpoints, and invalid ones, are returned as they are.
+    """Return an endpoint in the form that means the same to processes in other directories: the
+    path of a socket file is made absolute. Other endpoints, and invalid ones, are returned as they
+    are.
     """
     if not str(url).startswith("ipc://"):  # what is no text at all is returned as well
         return url
@@ -65,7 +66,7 @@ def absolute_url(url: str) -> str:
 
 def findable_endpoint(url: str) -> str:
     """Return `checked_endpoint` of an endpoint at which other nodes are to find a node, so port 0
-    is refused. Raises `InvalidAddress`.
+    is rejected. Raises `InvalidAddress`.
     """
     endpoint = checked_endpoint(url)
     if endpoint.endswith(":0") and scheme_of(endpoint) == "tcp":

@@ -1,7 +1,7 @@
-"""The kinds of envelopes that travel in a session, as numbers on the wire.
+"""The kinds of envelopes that are sent in a session, as numbers on the wire.
 
 An envelope is an item of the codec, `[kind, ..., class id, payload]`. An address is written out
-once (NAME) and sent as a number from then on. An address that begins with a slash is an actor of
+once (NAME) and sent as a number from then on. An address that starts with a slash is an actor of
 the receiver; any other address is complete. Number 0 stands for no actor.
 """
 
@@ -11,8 +11,8 @@ from typing import Final
 
 TELL: Final = 0  # target, sender; the message
 ASK: Final = 1  # target, sender, ask, seconds left or None; the message
-# Target, sender, ask; the message. Answered when the mailbox has accepted it, with the number of
-# messages that may be sent ahead. These are not answered, and have a negative number instead of an
+# Target, sender, ask; the message. Acknowledged when the mailbox has accepted it, with the number
+# of messages that may be sent ahead. These get no reply, and have a negative number instead of an
 # ask, the same for all messages of a `SendPipeline`.
 SEND: Final = 2
 ANSWER: Final = 3  # ask; the value
@@ -25,8 +25,8 @@ STOP: Final = 9  # target; True to end after the unread messages, which older no
 KILL: Final = 10  # target
 SPAWN: Final = 11  # ask; class name, arguments, keywords, name
 RUN: Final = 12  # target, sender; consecutive messages of one class
-# Target, number of a pipeline, ask. Answered like SEND, when the mailbox has accepted all messages
-# that the pipeline has sent ahead.
+# Target, number of a pipeline, ask. Acknowledged like SEND, when the mailbox has accepted all
+# messages that the pipeline has sent ahead.
 FLUSH: Final = 13
 # `traceparent` and `tracestate`, and then all of a TELL, ASK or SEND, which belongs to that trace.
 # To a node with the capability BAGGAGE, `baggage` may follow `tracestate` as a second line.

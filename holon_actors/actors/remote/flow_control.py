@@ -65,7 +65,8 @@ def has_room(ref: ActorRef[Any]) -> bool:
 
 async def wait_room(ref: ActorRef[Any]) -> bool:
     """Wait until `has_room` is true, or the link is lost; False is returned for that. Waiting
-    callers resume one by one, in order. Send before the next `await`, or others may take the room.
+    callers resume one by one, in order. Send before the next `await`, or others may take the
+    capacity.
     """
     conversation = ref._link() if type(ref) is RemoteRef else None
     if conversation is None:

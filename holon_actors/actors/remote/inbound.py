@@ -237,7 +237,7 @@ class Inbound:
         if asker is not None:
             spawn_for_peer(system, order, asker)
 
-    # --- answers of the peer ---
+    # --- replies of the peer ---
     # Decoding a reply runs code of its class, which may cancel the ask or end the conversation.
 
     def _answer(self, item: list[Any], buffers: Sequence[Buffer]) -> None:

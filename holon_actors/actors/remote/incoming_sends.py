@@ -1,8 +1,8 @@
 """The receiving side of `send`.
 
-A message is answered when the mailbox has accepted it. The answer grants room for more messages,
-which the peer may send ahead. Messages sent ahead are not answered. If such a message fails, it
-becomes a dead letter, and the error is the answer to the next FLUSH of the pipeline.
+A message gets a reply when the mailbox has accepted it. The reply grants capacity for more
+messages, which the peer may send ahead. Messages sent ahead get no reply. If such a message fails,
+it becomes a dead letter, and the error is the reply to the next FLUSH of the pipeline.
 
 A message that was sent ahead can find the mailbox full after all, and then waits in `PendingSends`.
 """
@@ -71,7 +71,7 @@ class PendingSends(PathRef):
         self._waiting.append((_NOTHING, None, lambda _: step()))
 
     async def deliver(self) -> None:
-        """Put the messages into the mailbox as it gets room."""
+        """Put the messages into the mailbox as slots become free."""
         while self._waiting:
             message, sender, done = self._waiting[0]
             if message is _NOTHING:
@@ -123,7 +123,7 @@ class IncomingSends:
     def take(
         self, target: int, message: Any, sender: ActorRef[Any] | None, asker: AskerProxy
     ) -> None:
-        """Put a message into its mailbox, and answer."""
+        """Put a message into its mailbox, and reply."""
 
         def done(error: Exception | None) -> None:
             if error is None:
@@ -176,7 +176,7 @@ class IncomingSends:
         self._failed.setdefault(pipeline, error)
 
     def flush(self, target: int, pipeline: int, asker: AskerProxy) -> None:
-        """Answer when the outcome of all messages is known that were sent ahead."""
+        """Reply when the outcome of all messages is known that were sent ahead."""
         ref = self._targets[target]
 
         def answer() -> None:
@@ -193,7 +193,7 @@ class IncomingSends:
 
     def signal(self, watcher: Cell, signal: Terminated) -> None:
         """Notify a watcher of the end of an actor of the peer, after the messages of the peer that
-        wait for room in the watcher's mailbox.
+        wait for capacity in the watcher's mailbox.
         """
         pending = self._pending.get(watcher)
         if pending is None:
@@ -202,7 +202,7 @@ class IncomingSends:
             pending.add_step(lambda: watcher._signal(signal, signal.ref))
 
     def _room(self, actor: ActorRef[Any]) -> int | None:
-        """Return the room to grant to the peer, or None if the peer has no pipelines."""
+        """Return the capacity to grant to the peer, or None if the peer has no pipelines."""
         peer = self._conversation.session.peer
         if peer is None or packets.SEND_AHEAD not in peer.capabilities:
             return None
@@ -247,7 +247,7 @@ def _has_mailbox(actor: ActorRef[Any]) -> TypeGuard[Cell]:
 
 
 def _enter(actor: ActorRef[Any], message: Any, sender: ActorRef[Any] | None) -> bool:
-    """Put a message into the mailbox of an actor, unless the message has to wait for room. Returns
-    whether the mailbox has the message.
+    """Put a message into the mailbox of an actor, unless the message has to wait for capacity.
+    Returns whether the mailbox has the message.
     """
     return _has_mailbox(actor) and actor.is_alive and actor.try_send(message, sender)

@@ -24,8 +24,9 @@ from holon_actors.actors.remote._windows import PendingPacket
 from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.settings import LinkSettings
 
-# What a part says of its last piece: its frame is complete, or continues in the next part. Such a
-# frame is joined to the type that its value needs, which saves a copy: `bytes`, or a writable view.
+# What a part reports of its last piece: its frame is complete, or continues in the next part. Such
+# a frame is joined to the type that its value needs, which saves a copy: `bytes`, or a writable
+# view.
 COMPLETE: Final = 0
 MORE_BYTES: Final = 1
 MORE_VIEW: Final = 2
@@ -48,7 +49,7 @@ UNSPLIT_LIMITS = Limits(buffers_max=900, buffer_max=256 * _MIB, size_max=512 * _
 
 _PART_MAX = 4 * _MIB
 _FRAMES_MAX = 1_000  # of one packet, which transports limit
-# Room for the smaller messages that precede a message in its packet.
+# Space for the smaller messages that precede a message in its packet.
 _OTHERS_BYTES = 64 * _MIB
 
 

@@ -1,8 +1,8 @@
 """The links to peers, each with its present session, and the table that finds them by endpoint.
 
 A HELLO does not end a working session, as the HELLO may be an old packet that was delayed. A second
-conversation, the candidate, answers the HELLO. The candidate replaces the present conversation only
-when its own session is up, which takes a live peer.
+conversation, the candidate, replies to the HELLO. The candidate replaces the present conversation
+only when its own session is up, which takes a live peer.
 """
 
 from __future__ import annotations

@@ -121,7 +121,7 @@ class LinkLog:
         self._tell(logging.INFO, "unused channels", text, self._system, channel, reason)
 
     def refused(self, channel: str, reason: str) -> None:
-        """Log that a node was refused a link."""
+        """Log that a node was denied a link."""
         self._tell(
             logging.WARNING, "rejected links", "%s: rejected %s: %s", self._system, channel, reason
         )

@@ -1,4 +1,5 @@
-"""The outgoing messages of one session: encodes messages, fills packets, and tracks the room left.
+"""The outgoing messages of one session: encodes messages, fills packets, and tracks the capacity
+left.
 
 `tell` copies a message: its fields are added to an open run, which later messages of the same class
 join, or the message is encoded at once. All messages of a turn of the event loop share a packet, in
@@ -36,10 +37,10 @@ if TYPE_CHECKING:
 _TELL, _RUN = envelopes.TELL, envelopes.RUN
 # Messages, their sender, and their recipient.
 SentMessages: TypeAlias = tuple[list[Any], ActorRef[Any] | None, "RemoteRef"]
-# Replies and orders are never refused for want of room. These limits, as multiples of the buffer,
-# apply to them: from the first on, replies are replaced by errors; at the second, the session ends.
-# An honest peer acknowledges what it receives, and stays far below. The second limit leaves out the
-# largest packet, as a single message may exceed it.
+# Replies and orders are never rejected for lack of capacity. These limits, as multiples of the
+# buffer, apply to them: from the first on, replies are replaced by errors; at the second, the
+# session ends. An honest peer acknowledges what it receives, and stays far below. The second limit
+# leaves out the largest packet, as a single message may exceed it.
 _ANSWERS = 4
 _MOST = 8
 
@@ -48,7 +49,7 @@ class TellRun(MessageRun):
     """An open batch of messages of one class, from one sender to one remote actor. The batch is
     closed when anything else is sent to the peer, or when its packet is sent.
 
-    Invariant: while `ref.run` is this batch, the link has room for its messages, a flush is
+    Invariant: while `ref.run` is this batch, the link has capacity for its messages, a flush is
     scheduled, and the session is alive. `RemoteRef.tell` therefore appends to the batch without
     checking any of the three.
     """
@@ -158,7 +159,7 @@ class Outbound:
         self._last_cls: type | None = None
         self._last_sender: ActorRef[Any] | None = None
         self._counted = 0  # number of buffers whose bytes are in `_bytes`
-        self.overfull = False  # replies, which are never refused, take too much as well
+        self.overfull = False  # replies, which are never rejected, take too much as well
         # How many more messages may be sent before any is acknowledged.
         self.room = node.settings.buffer_messages
         self._waiters: deque[asyncio.Future[None]] = deque()
@@ -270,7 +271,7 @@ class Outbound:
             self._system.dead_letter(message, sender, ref, CODEC)
 
     def add(self, header: tuple[Any, ...], value: Any = None) -> None:
-        """Put an envelope in the packet. Never refused for want of room. Raises `CodecError`."""
+        """Put an envelope in the packet, even if the link is full. Raises `CodecError`."""
         if self._run is not CLOSED:
             self.close_run()
         self._append(self._pack(header, value))
@@ -325,7 +326,7 @@ class Outbound:
     def send_ahead(
         self, ref: RemoteRef, message: Any, sender: ActorRef[Any] | None, pipeline: int
     ) -> None:
-        """Send a message that is not answered. Raises `CodecError`."""
+        """Send a message that gets no reply. Raises `CodecError`."""
         target = self.target(ref)
         source = 0 if sender is None else self.source(sender)
         self.tell_alone(ref, message, sender, (envelopes.SEND, target, source, -pipeline))
@@ -337,7 +338,7 @@ class Outbound:
         sender: ActorRef[Any] | None,
         header: tuple[Any, ...],
     ) -> None:
-        """Send a message that is not answered and joins no run. Raises `CodecError`."""
+        """Send a message that gets no reply and joins no run. Raises `CodecError`."""
         part = self._pack(header, message)
         self.close_run()
         self._letters.append(([message], sender, ref))
@@ -354,7 +355,7 @@ class Outbound:
         self.room -= messages
 
     def check_room(self, ref: RemoteRef) -> None:
-        """Raise `MailboxFull` if there is no room for another message."""
+        """Raise `MailboxFull` if there is no capacity for another message."""
         self.close_run()
         if self.room <= 0:
             raise MailboxFull(ref.address, self._settings.buffer_messages, "link")
@@ -456,10 +457,10 @@ class Outbound:
         """True if there are messages that are in no closed packet yet."""
         return bool(self._parts) or self._run is not CLOSED
 
-    # --- room ---
+    # --- capacity ---
 
     def refresh_room(self) -> None:
-        """Compute the room anew after an acknowledgement, and resume waiting senders."""
+        """Compute the capacity again after an acknowledgement, and resume waiting senders."""
         window, settings = self._window, self._settings
         messages = window.held_messages - window.own_messages
         size = window.held_bytes - window.own_bytes
@@ -484,11 +485,11 @@ class Outbound:
 
     @property
     def must_wait(self) -> bool:
-        """True if a new sender has to wait for room."""
+        """True if a new sender has to wait for capacity."""
         return self.room <= 0 or bool(self._waiters) or self.closed
 
     async def wait_room(self) -> None:
-        """Wait until there is room or the session is over. Waiting senders are served in order."""
+        """Wait until there is capacity or the session is over. Senders are served in order."""
         self.close_run()
         newcomer = True
         while not self.closed and (self.room <= 0 or (newcomer and self._waiters)):
@@ -501,7 +502,7 @@ class Outbound:
             try:
                 await turn
             except asyncio.CancelledError:
-                self._admit(1)  # the room that this sender may have been granted goes to the next
+                self._admit(1)  # a slot that this sender may have been granted goes to the next
                 raise
 
     def _admit(self, most: int) -> None:

@@ -1,7 +1,7 @@
 """Hands each received packet to its conversation.
 
 A HELLO goes to `Admission`, and starts a conversation if accepted. A packet for an unknown
-conversation is answered by GONE, so that the peer need not wait for a timeout.
+conversation gets the reply GONE, so that the peer need not wait for a timeout.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class Admission:
         self._links = links
 
     def objection(self, channel: Channel, greeting: Greeting) -> str | None:
-        """Return the reason to refuse the node that sent `greeting`, or None."""
+        """Return the reason to reject the node that sent `greeting`, or None."""
         name, endpoint = self._node.system.name, self._node.addresses.endpoint
         own = Greeting(name=name, endpoint=endpoint, incarnation=0, heartbeat_ms=0)
         objection = (

@@ -1,7 +1,7 @@
 """The packets that two nodes exchange, as bytes.
 
-A packet is one message of the transport: a head, and for DATA the buffers that travel beside it.
-The head begins with the same fields in all versions of the protocol, so that nodes of different
+A packet is one message of the transport: a head, and for DATA the buffers that are sent beside it.
+The head starts with the same fields in all versions of the protocol, so that nodes of different
 versions can report the difference: the three bytes `HLN`, one byte for the kind, the nonce of the
 receiver's session, and the nonce of the sender's. Pure: bytes in, values out.
 """
@@ -32,9 +32,9 @@ PLACEMENT: Final = "placement-1"  # PLACED
 CAPABILITIES: Final = (SEND_AHEAD, TRACES, BAGGAGE, PARTS, INVITES, GROUPS, PLACEMENT)
 
 # Kinds of packets. Packets of a session carry both nonces; a HELLO cannot know the receiver's yet.
-HELLO: Final = 1  # the sender's greeting; opens a session, repeated until it is answered
-WELCOME: Final = 2  # the sender's greeting, in answer to a HELLO
-REFUSE: Final = 3  # refuses a HELLO, with the reason
+HELLO: Final = 1  # the sender's greeting; opens a session, repeated until a reply comes
+WELCOME: Final = 2  # the sender's greeting, in reply to a HELLO
+REFUSE: Final = 3  # rejects a HELLO, with the reason
 DATA: Final = 4  # envelopes
 ACK: Final = 5  # only the acknowledgement that every packet carries; also the heartbeat
 BYE: Final = 6  # an orderly end, with its reason
@@ -69,7 +69,7 @@ class Greeting:
     protocol: int = PROTOCOL
 
     def objection(self, own: Greeting) -> str | None:
-        """Return the reason to refuse a connection between the nodes of this greeting and of `own`,
+        """Return the reason to reject a connection between the nodes of this greeting and of `own`,
         or None.
         """
         if self.protocol != PROTOCOL:

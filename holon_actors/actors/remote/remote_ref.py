@@ -203,8 +203,8 @@ class RemoteRef(ActorRef[Any]):
             await asyncio.wrap_future(crossing)
 
     async def _confirm(self, pipeline: SendPipeline) -> Any:
-        """Wait until all that was sent ahead is accepted, and return the new room. Raises once what
-        `send` raises, if a message was not accepted.
+        """Wait until all that was sent ahead is accepted, and return the new capacity. Raises once
+        what `send` raises, if a message was not accepted.
         """
         conversation, ahead = pipeline.conversation, pipeline.ahead
         number = 0
@@ -215,7 +215,7 @@ class RemoteRef(ActorRef[Any]):
             number = conversation.flush(self, pipeline.number, answer)
             room = await answer
         except Exception:
-            # The peer keeps the error, in case that its answer is lost to a cancelled wait. The
+            # The peer keeps the error, in case that its reply is lost to a cancelled wait. The
             # next send has a new pipeline, and so does not get the error again.
             self._pipeline = NEVER_USED
             raise

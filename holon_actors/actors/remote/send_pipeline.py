@@ -1,15 +1,16 @@
 """Pipelining of `send`: decides which messages go without waiting for their acceptance.
 
 `send` waits until the actor's node has accepted the message. That takes a round trip, and a sender
-in a loop would do little but wait. Each answer therefore grants room for more messages, and the
-sends that follow at once use it: they return as soon as their message is on its way. When the room
-is used up, the next send first waits until all of them are accepted. That grants new room.
+in a loop would do little but wait. Each reply therefore grants capacity for more messages, and the
+sends that follow at once use it: they return as soon as their message is on its way. When the
+capacity is used up, the next send first waits until all of them are accepted. That grants new
+capacity.
 
 - Only sends of one *row* go ahead: sends by one task, without a turn of the event loop between the
   return of one and the start of the next. A send on its own always waits.
 - The first sends of a row wait too. A program that goes on after a few sends can rely on their
   acceptance.
-- Room that is not used in the same turn expires, as other senders may have taken it.
+- Capacity that is not used in the same turn expires, as other senders may have taken it.
 
 Pure. Senders are opaque objects, compared by identity.
 """
@@ -18,7 +19,7 @@ from __future__ import annotations
 
 from typing import Any
 
-# The most messages to grant with one answer. More would save little, and the event loop does not
+# The most messages to grant with one reply. More would save little, and the event loop does not
 # turn while a sender uses them.
 AHEAD_MAX = 256
 # The number of sends of a row that wait before the first goes ahead.
@@ -57,7 +58,7 @@ class SendPipeline:
         self.ahead += 1
 
     def row(self, sender: object) -> int:
-        """Return the number of sends in the row that `sender` continues; 0 if it begins one."""
+        """Return the number of sends in the row that `sender` continues; 0 if it starts one."""
         return self._row if sender is self.sender else 0
 
     def confirm(self, ahead: int) -> None:
@@ -65,8 +66,8 @@ class SendPipeline:
         self._confirmed = max(self._confirmed, ahead)
 
     def accepted(self, sender: object, row: int, room: object) -> None:
-        """Note that `send` returns after waiting for an answer. `row` is the number of sends in the
-        row so far. `room` is the answer, which is None if the peer has no pipelines.
+        """Note that `send` returns after waiting for a reply. `row` is the number of sends in the
+        row so far. `room` is the reply, which is None if the peer has no pipelines.
         """
         self.sender = sender
         self._row = row
@@ -83,8 +84,8 @@ NEVER_USED = SendPipeline()
 
 
 def room_to_grant(capacity: int | None, depth: int) -> int:
-    """Return the room to grant to a sender, for a mailbox with `depth` unread messages. `capacity`
-    is None if `send` never waits for the mailbox.
+    """Return the capacity to grant to a sender, for a mailbox with `depth` unread messages.
+    `capacity` is None if `send` never waits for the mailbox.
 
     Half of a bounded mailbox stays free for other senders, and for a `tell` behind the last `send`.
     """

@@ -9,7 +9,7 @@ once and in order, or ends at both nodes. A session never continues with a gap.
 Rules:
 - Each end draws a nonce. A packet counts only if it carries the nonces of both ends, so packets of
   an old session cannot affect a new session. A HELLO cannot know the receiver's nonce, and
-  therefore proves nothing; an answer with the receiver's nonce does. If both ends dial at the same
+  therefore proves nothing; a reply with the receiver's nonce does. If both ends dial at the same
   time, they end up with the same pair of nonces.
 - Any packet is a sign of life. A peer is lost if it is silent for `silence_beats` heartbeats,
   starts a new session, or reports that it does not know this session (GONE).
@@ -143,7 +143,7 @@ class Session:
     # --- actions of this end ---
 
     def dial(self, now: float) -> None:
-        """Send a HELLO, and repeat it until the peer answers."""
+        """Send a HELLO, and repeat it until the peer replies."""
         if self.phase is Phase.OPENING and self._hello_at == math.inf:
             self._send_hello(now)
 
@@ -164,7 +164,7 @@ class Session:
     # --- received packets ---
 
     def hello_received(self, source: int, peer: Greeting, now: float) -> None:
-        """Answer a HELLO with a WELCOME. The HELLO may be an old one that was delayed."""
+        """Reply to a HELLO with a WELCOME. The HELLO may be an old one that was delayed."""
         if self.phase is Phase.OVER or (self.phase is Phase.UP and source != self.peer_nonce):
             return
         if self.phase is Phase.OPENING:
@@ -285,7 +285,7 @@ class Session:
 
     def control(self, now: float) -> list[bytes]:
         """Return the packets without numbers that are to be sent; lost packets of this kind are
-        produced anew. An acknowledgement is included if due and not yet carried by a DATA packet.
+        produced again. An acknowledgement is included if due and not yet carried by a DATA packet.
         """
         due = self._receive_window.due
         if due is not None and due <= now and self.phase is Phase.UP:
@@ -328,7 +328,7 @@ class Session:
     # --- time ---
 
     def tick(self, now: float, quiet_s: Callable[[], float] = _no_connection) -> None:
-        """Do what is due at `now`, and set `wake_at` anew. `quiet_s` is that of the channel that
+        """Do what is due at `now`, and set `wake_at` again. `quiet_s` is that of the channel that
         carried the peer's last packet, and is called only if the peer is silent.
         """
         if self.phase is Phase.OVER:

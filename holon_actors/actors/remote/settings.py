@@ -90,7 +90,7 @@ class LinkSettings:
 
 
 def checked_labels(argument: str, given: object) -> frozenset[str]:
-    """Return one label or several as a set. `argument` begins the text of the `ConfigError`."""
+    """Return one label or several as a set. `argument` starts the text of the `ConfigError`."""
     labels = list(given) if isinstance(given, Iterable) and not isinstance(given, str) else [given]
     if isinstance(given, dict) or not all(isinstance(label, str) and label for label in labels):
         raise ConfigError(f"{argument}={given!r}): must be a non-empty string, or several")

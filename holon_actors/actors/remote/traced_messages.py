@@ -1,6 +1,6 @@
 """Sends the trace of a message along with it, to nodes that understand that.
 
-While nobody records traces, `Conversation.tell` is the method of `Outbound`, and nothing here is
+While tracing is off, `Conversation.tell` is the method of `Outbound`, and nothing here is
 called.
 """
 

@@ -71,7 +71,7 @@ class Adapter(actors.Actor):
         self._exit_requested = False  # the instance gets no more messages of the program
         self._exiting = False  # it has got to the request, and gets no more children
         self._exited = False  # it has handled the request
-        self._reported = False  # the parent has been told of the exit
+        self._reported = False  # the parent has been notified of the exit
         if begin:
             self.begin()
 
@@ -141,7 +141,7 @@ class Adapter(actors.Actor):
 
     def _asker(self) -> ActorRef[Any] | None:
         """Return an actor that stands for the caller of an `ask`, or None if the message was told.
-        Thespian actors answer by sending a message to the sender.
+        Thespian actors reply by sending a message to the sender.
         """
         answer = opened(self._cell.current_item)[2]
         if answer is None:
@@ -261,7 +261,7 @@ class Adapter(actors.Actor):
         address: Address | None = None,
     ) -> ActorAddress:
         """Create a child. If that fails, tell the instance that the child has ended. An actor that
-        is exiting gets no more children, and is told nothing.
+        is exiting gets no more children, and is not notified.
         """
         if not self._exiting:
             try:

@@ -10,7 +10,7 @@ from holon_actors.compat.thespian.messages import PoisonMessage, is_internal
 
 
 class Asker(Actor):
-    """Stands for the caller of `ref.ask`. The first message to this actor is the answer."""
+    """Stands for the caller of `ref.ask`. The first message to this actor is the reply."""
 
     def __init__(self, reply: DeferredReply) -> None:
         self._reply = reply

@@ -2,7 +2,7 @@
 
 With "simpleSystemBase" all actors run in this thread. Thespian runs the actors in the thread that
 calls `tell`, `ask` or `listen`, until all actors are idle. Programs rely on two consequences: the
-work is done when `tell` returns, and an `ask` without an answer returns at once. `settle` therefore
+work is done when `tell` returns, and an `ask` without a reply returns at once. `settle` therefore
 waits until the actors are idle.
 """
 
@@ -151,7 +151,7 @@ class Running:
         dispatcher = system._dispatcher
         # Actors of Holon may have tasks that never end.
         tasks = () if self.shared.mixed else system._tasks
-        # No event tells that the dispatcher is idle, as that would cost each message.
+        # No event reports that the dispatcher is idle, as that would cost each message.
         while inbox.empty() and (dispatcher.awake or dispatcher.ready or tasks):  # noqa: ASYNC110
             await asyncio.sleep(0)
 
@@ -169,7 +169,7 @@ class Running:
 
 
 class Endpoint:
-    """An address to which actors can answer a thread of the program."""
+    """An address to which actors can reply to a thread of the program."""
 
     def __init__(self, running: Running, ref: ActorRef[Any], inbox: queue.SimpleQueue[Any]) -> None:
         self._running = running

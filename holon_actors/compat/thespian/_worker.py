@@ -85,7 +85,7 @@ def _handle(actor: Actor, message: Any, sender: ActorAddress) -> Exception | Non
             )
     except Exception as error:  # noqa: BLE001  # the handler's
         trace = error.__traceback__
-        # Without this function, so that the traceback begins in the program.
+        # Without this function, so that the traceback starts in the program.
         return error if trace is None else error.with_traceback(trace.tb_next)
     return None
 

@@ -68,7 +68,7 @@ INSTEAD_OF_CONVENTIONS = (
 
 @wire_named("holon_actors.compat.thespian.errors.UnsupportedByHolon")
 class UnsupportedByHolon(ActorSystemException, NotImplementedError):
-    """A feature of Thespian that this package does not have. The message says what to use
+    """A feature of Thespian that this package does not have. The message explains what to use
     instead.
     """
 

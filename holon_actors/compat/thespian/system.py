@@ -58,7 +58,7 @@ class ActorSystem:
             if not transientUnique:
                 ActorSystem._shared = shared
         self._running = shared
-        # One for all objects of a system: `ActorSystem().listen()` gets the answer to
+        # One for all objects of a system: `ActorSystem().listen()` gets the reply to
         # `ActorSystem().tell(...)`.
         self._endpoint = shared.endpoint
 

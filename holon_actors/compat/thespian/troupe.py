@@ -142,7 +142,7 @@ class _Manager:
         )
 
     def _command(self, text: str) -> str:
-        """Carry out a command in the form of a string, and return the answer."""
+        """Carry out a command in the form of a string, and return the reply."""
         name, _, value = text.removeprefix("set_").partition("=")
         if text == "status?":
             return (

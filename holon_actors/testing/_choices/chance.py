@@ -1,4 +1,4 @@
-"""Turns draws, which are whole numbers, into probabilities, times and picks.
+"""Turns draws, which are integers, into probabilities, times and picks.
 
 A draw of 0 is always the simplest outcome, as everywhere on the tape: it is never a fault, adds no
 time, and picks the first of several items.
@@ -28,7 +28,7 @@ def chance(stream: Stream, label: str, rate: float) -> bool:
 
 
 def uniform_ns(stream: Stream, label: str, low_s: float, high_s: float) -> int:
-    """Return a random time between two numbers of seconds, in nanoseconds. It is a whole number of
+    """Return a random time between two numbers of seconds, in nanoseconds. It is a multiple of
     microseconds above the lower one.
     """
     return round(low_s * S) + US * stream.draw(label, steps_between(low_s, high_s))

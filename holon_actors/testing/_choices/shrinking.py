@@ -2,7 +2,7 @@
 
 First faults are turned off one by one. Then draws are set to 0, the simplest choice, in smaller and
 smaller groups: a form of delta debugging (Zeller and Hildebrandt, 2002) on the tape. A changed tape
-may no longer fit its run. Where it does not, 0 is drawn.
+may no longer match its run. Where it does not, 0 is drawn.
 """
 
 from __future__ import annotations

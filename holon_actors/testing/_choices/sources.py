@@ -1,5 +1,5 @@
 """Further sources of draws, besides a seed and a fitting tape: a schedule, and a tape that need not
-fit the run.
+match the run.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class PrefixStream:
 
 
 class LenientStream:
-    """A recorded stream. Where the label or the bound does not fit the recorded draw, 0 is
+    """A recorded stream. Where the label or the bound does not match the recorded draw, 0 is
     drawn.
     """
 
@@ -63,7 +63,7 @@ class ScheduledChoices:
 
 
 class LenientChoices:
-    """The choices of a tape that may not fit, as the tape or the program was changed."""
+    """The choices of a tape that may not match, as the tape or the program was changed."""
 
     def __init__(self, tape: Tape) -> None:
         self._streams = {n: LenientStream(tape.streams.get(n, ())) for n in STREAMS}

@@ -1,6 +1,6 @@
 """Records the random choices of a run on a tape, and replays them.
 
-A draw is a whole number below a bound, with a label for the decision. Each purpose has its own
+A draw is an integer below a bound, with a label for the decision. Each purpose has its own
 stream of draws with a separate seed, so an additional draw in one stream does not change the
 others. A tape holds all draws of a run. Replay is strict: it fails at the first draw that does not
 fit. A seed gives the same draws on every version of Python and in every process.

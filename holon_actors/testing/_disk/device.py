@@ -67,7 +67,7 @@ class Device:
         return verb in _FAIL_BY_CHANCE and self.chance(f"{verb} error", self.profile.error)
 
     def begin_sync(self, verb: str, path: str, settle: Callable[[], None], ended: Told) -> None:
-        """Begin a sync. When it succeeds, `settle` is called. Then `ended` is called with the error
+        """Start a sync. When it succeeds, `settle` is called. Then `ended` is called with the error
         or None, in the context of the calling node.
         """
         end: Callable[[], None] = settle

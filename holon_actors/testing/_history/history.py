@@ -38,7 +38,7 @@ class Operation:
     end: float | None = None
 
     def __str__(self) -> str:
-        """Return client, call, answer and times as a line."""
+        """Return client, call, result and times as a line."""
         outcome = "pending" if self.end is None else f"-> {self.result!r}"
         span = f"[{self.start:g}, {'...' if self.end is None else format(self.end, 'g')}]"
         return f"{self.client!r}: {self.call!r} {outcome} {span}"

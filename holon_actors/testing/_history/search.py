@@ -24,7 +24,7 @@ class _Model(Protocol):
 
 
 class Search:
-    """Searches for an order of the calls in `history` that gives the recorded answers with `model`,
+    """Searches for an order of the calls in `history` that gives the recorded results with `model`,
     for the whole history or up to a return.
     """
 
@@ -41,8 +41,8 @@ class Search:
         self._whole, reached = self._run(goal)
         if self._whole is not None:
             return None
-        # The search had to match the answers of all calls, including calls still open at return
-        # `reached`. Without those answers, the returns up to `reached` may have an order. If the
+        # The search had to match the results of all calls, including calls still open at return
+        # `reached`. Without those results, the returns up to `reached` may have an order. If the
         # first n returns have no order, more returns never give them one: bisect for the least n.
         low, high = reached, goal - 1
         probe = low
@@ -60,7 +60,7 @@ class Search:
         return [self.history.operations[i] for i in self._whole]
 
     def explain_before(self, failed: int) -> tuple[list[Operation], Any]:
-        """Return an order of the calls that returned before `failed`, and the answer of `failed` in
+        """Return an order of the calls that returned before `failed`, and the result of `failed` in
         it.
         """
         order, _ = self._run(failed)

@@ -1,8 +1,8 @@
 """The pending asks of a run, and the detection of cycles among them.
 
 An actor waits in its handler if the task that runs the handler awaits an ask. The asked actor can
-answer only when its own handler is done. If that handler waits for a third actor, and so on back to
-the first one, none of the actors ever continues. A deferred answer is not part of a cycle, as any
+reply only when its own handler is done. If that handler waits for a third actor, and so on back to
+the first one, none of the actors ever continues. A deferred reply is not part of a cycle, as any
 other code may still send it.
 """
 
@@ -105,7 +105,7 @@ class Waits:
 
 
 def _needs_the_handler(wait: Wait) -> bool:
-    """Return True if the answer can come only when the handler of the asked actor is done."""
+    """Return True if the reply can come only when the handler of the asked actor is done."""
     answer = wait.envelope[2]
     if answer is None or answer.done():
         return False

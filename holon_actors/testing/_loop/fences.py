@@ -1,6 +1,6 @@
-"""Operations that an event loop refuses in a simulation, each with a replacement.
+"""Operations that an event loop rejects in a simulation, each with a replacement.
 
-Only operations of the loop are refused here. `time.sleep`, threads and other calls that bypass the
+Only operations of the loop are rejected here. `time.sleep`, threads and other calls that bypass the
 loop are handled in `_run.guard`.
 """
 

@@ -2,7 +2,7 @@
 
 The actor system of a node is created in a context of its own, so that all callbacks that it
 schedules carry the `Life` of the node in their context. The event loop drops the callbacks of a
-crashed node and holds back those of a paused node. A restart begins a new life, and callbacks of
+crashed node and holds back those of a paused node. A restart starts a new life, and callbacks of
 the old life never run again.
 """
 

@@ -2,7 +2,7 @@
 
 When no callback is ready, time jumps to the next timer. If there is no timer either, the run fails
 with a deadlock, as nothing can ever happen again. Everything in asyncio that needs only callbacks
-and timers works as usual; operations that need the world outside are refused. Errors that nothing
+and timers works as usual; operations that need the world outside are rejected. Errors that nothing
 handles fail the run.
 
 The order of callbacks is the same on every version of Python, as long as its standard library

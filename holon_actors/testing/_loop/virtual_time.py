@@ -48,7 +48,7 @@ class VirtualTimeLoop(FencedLoop):
         self._skewed = False  # True once the clock of a node has been changed
 
     def time(self) -> float:
-        """Return the virtual seconds since the begin, by the clock of the node whose code is
+        """Return the virtual seconds since the start, by the clock of the node whose code is
         running.
         """
         if self._skewed and (life := NODE.get()) is not None:
@@ -57,7 +57,7 @@ class VirtualTimeLoop(FencedLoop):
 
     @property
     def now_ns(self) -> int:
-        """The virtual nanoseconds since the begin. Skewed clocks of nodes do not matter."""
+        """The virtual nanoseconds since the start. Skewed clocks of nodes do not matter."""
         return self._now_ns
 
     def call_later(

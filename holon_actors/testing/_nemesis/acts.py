@@ -67,7 +67,7 @@ class Restart(_OnNode):
 
 
 class Pause(_OnNode):
-    """Stop the node without its notice."""
+    """Stop the node without warning."""
 
 
 class Busy(_OnNode):

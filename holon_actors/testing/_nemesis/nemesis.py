@@ -73,7 +73,7 @@ class Nemesis:
         self._timer: asyncio.TimerHandle | None = None
 
     def start(self) -> None:
-        """Begin to cause faults."""
+        """Start causing faults."""
         profile = self._plan.link_profile()
         if profile != self._network.profile:
             self._network.set_links(profile)

@@ -49,7 +49,7 @@ class SimLink(Generic[T]):
 
     def offer(self, now_ns: int, size: int, item: T) -> bool:
         """Accept an item of `size` bytes. Returns False, and changes nothing else than the count of
-        refusals, if there is no room.
+        rejections, if there is no capacity.
         """
         profile = self.profile
         if len(self._waiting) >= profile.capacity:
@@ -130,8 +130,8 @@ class SimLink(Generic[T]):
 
     @property
     def half_empty(self) -> bool:
-        """True if the link is at most half full. Senders that found no room are then told to try
-        again.
+        """True if the link is at most half full. Senders that found no capacity are then told to
+        try again.
         """
         return len(self._waiting) <= self.profile.capacity // 2
 

@@ -44,7 +44,7 @@ class Route:
         self._timer: asyncio.TimerHandle | None = None
         self._timer_ns = 0
         self.reset_ns = -1  # when the connection last broke
-        self._refused: dict[SimChannel, None] = {}  # channels that wait for room, in order
+        self._refused: dict[SimChannel, None] = {}  # channels that wait for capacity, in order
 
     def send(self, channel: SimChannel, packet: SimPacket) -> bool:
         link = self.link

@@ -1,8 +1,8 @@
 """The simulated `Transport` of a node, and its channels.
 
 A connection has two ends: the channel returned by `dial`, and the channel by which the dialled node
-answers, created when the first frames arrive. The dialling end survives restarts of the dialled
-node. The answering end belongs to a single start of its node. Frames to a node that has crashed or
+accepts, created when the first frames arrive. The dialling end survives restarts of the dialled
+node. The accepting end belongs to a single start of its node. Frames to a node that has crashed or
 closed its transport are lost without an error, and the link layer has to notice the loss.
 """
 
@@ -67,7 +67,7 @@ class SimPacket:
         self, connection: SimConnection, from_dialler: bool, frames: tuple[bytes, ...]
     ) -> None:
         self.connection = connection
-        self.from_dialler = from_dialler  # True: from the dialling end to the answering end
+        self.from_dialler = from_dialler  # True: from the dialling end to the accepting end
         self.frames = frames
 
 

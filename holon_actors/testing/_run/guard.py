@@ -8,7 +8,7 @@ standard library is restored when the last simulation of the process stops.
 
 Functions written in C, such as `datetime.now()`, cannot be replaced, and neither can functions that
 a module has imported by name before (`from time import time`). Operations of the event loop are
-refused in `_loop.fences`.
+rejected in `_loop.fences`.
 """
 
 from __future__ import annotations

@@ -34,7 +34,7 @@ class _Parked:
 
 
 class Idlers:
-    """The parked work of one store. `is_reachable` says whether a node can use it without
+    """The parked work of one store. `is_reachable` returns whether a node can use it without
     faults.
     """
 
@@ -111,7 +111,7 @@ class Idlers:
     # --- when time moves ---
 
     def before_jump(self) -> None:
-        """Wake all if a fault has begun that concerns one of them."""
+        """Wake all if a fault has started that concerns one of them."""
         if self._parked and not all(map(self._is_well, {each.life for each in self._parked})):
             self.wake_all()
 

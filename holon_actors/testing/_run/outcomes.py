@@ -1,4 +1,4 @@
-"""Keeps the exceptions that end a test, whoever catches them: those of pytest, and refusals.
+"""Keeps the exceptions that end a test, even if they are caught: those of pytest, and rejections.
 
 Supervisors, retries and the user's own code catch exceptions in many places, so these are noted
 where they are created. Their constructors stay wrapped, which has no effect outside of a test.

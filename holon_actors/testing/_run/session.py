@@ -1,4 +1,4 @@
-"""A simulated run from begin to end, with event loop, platform, nodes, network and disks.
+"""A simulated run from start to end, with event loop, platform, nodes, network and disks.
 
 `Simulation` is the public interface. A run can execute several coroutines one after the other on
 the same loop, and ends with `finish`.

@@ -72,7 +72,7 @@ def timeline_svg(point: str, cause: str, entries: Sequence[Entry]) -> str:
 
 
 def _short(text: str) -> str:
-    """Return the start of a text, with only characters that XML allows."""
+    """Return the start of a string, with only characters that XML allows."""
     line = "".join(each if each.isprintable() else " " for each in text[: _TEXT_MAX + 1])
     return line if len(line) <= _TEXT_MAX else f"{line[: _TEXT_MAX - 3]}..."
 

@@ -50,7 +50,7 @@ class EngineHistory:
         for flow in reply["flows"]:
             name, runs, failed = flow["name"], flow["runs"], flow["failed"]
             before = self.totals.get(name, (0, 0))
-            if runs < before[0] or failed < before[1]:  # it has begun to count again
+            if runs < before[0] or failed < before[1]:  # it has started to count again
                 before = 0, 0
             self.totals[name] = runs, failed
             intervals = self.flows.setdefault(name, {})
@@ -111,7 +111,7 @@ def figures_of(parts: list[Intervals], now: float, window_s: float) -> dict[str,
 def course_of(
     parts: list[Intervals], now: float, window_s: float, scale: list[Intervals] | None = None
 ) -> list[dict[str, Any]]:
-    """Return the figures over time, each with its age in seconds. The course begins with the first
+    """Return the figures over time, each with its age in seconds. The course starts with the first
     call in `scale`, so that those of several flows have the same times.
     """
     last = int(now // INTERVAL_S)
@@ -141,7 +141,7 @@ def _alert(parts: list[Intervals], now: float) -> dict[str, Any] | None:
     recent, earlier = _between(parts, end - _RECENT), _between(parts, end - _EARLIER, end - _RECENT)
     if recent.failed or earlier.failed:
         counts = recent if recent.failed else CallCounts.total((recent, earlier))
-        # A flow that has only just begun to fail has a small share in the whole minute.
+        # A flow that has only just started to fail has a small share in the whole minute.
         latest = _between(parts, end - 3)
         return {
             "kind": "failing",

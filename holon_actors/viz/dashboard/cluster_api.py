@@ -46,7 +46,7 @@ class Cluster:
         if not await self._coordinators():
             return {"cluster": None}
         found: _Json = {"failed": [], "differences": []}
-        with suppress(HolonError):  # the views say why, and so does the alert of a lost system
+        with suppress(HolonError):  # the views show why, and so does the alert of a lost system
             found["failed"] = (await self._search("", "failed", 0, _FAILED_SHOWN))["jobs"]
             found["differences"] = (await self.workers(Request()))["differences"]
         return {"cluster": found}
@@ -87,7 +87,7 @@ class Cluster:
         return {"jobs": jobs[offset:end], "has_more": len(jobs) > end, "searched": _EARLIER_MOST}
 
     async def _ask(self, name: str, *arguments: Any, **named: Any) -> Any:
-        """Return the answer to a question of `distributed.reports`. Raises `HolonError`."""
+        """Return the reply to a question of `distributed.reports`. Raises `HolonError`."""
         from holon_actors.distributed import reports  # noqa: PLC0415  # only with a coordinator
 
         question = getattr(reports, name)(*arguments, **named)
@@ -143,5 +143,5 @@ def code_differences(workers: list[_Json]) -> list[_Json]:
 def _number(query: Mapping[str, str], name: str, least: int) -> int:
     text = query.get(name) or str(least)
     if not (text.isascii() and text.isdigit() and len(text) < 10 and int(text) >= least):
-        raise ValueError(f"{name} must be a whole number from {least}, not {text!r}")
+        raise ValueError(f"{name} must be an integer from {least}, not {text!r}")
     return int(text)

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 HOST = "127.0.0.1"
-_LAST_S = 1.0  # for requests that are under way at the end
+_LAST_S = 1.0  # for requests that are in flight at the end
 
 
 class Dashboard(Lifecycle):
@@ -85,7 +85,7 @@ class Dashboard(Lifecycle):
         self._tokens = BearerTokens(tokens)
         self._server: PageServer | None = None
         self._runner: web.AppRunner | None = None
-        self._turn = asyncio.Lock()  # a stop waits for a start that is under way
+        self._turn = asyncio.Lock()  # a stop waits for a start that is running
 
     async def start(self) -> None:
         """Start listening. Raises `EndpointInUse`, an `OSError`, if the port is taken,

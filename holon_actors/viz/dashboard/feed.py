@@ -1,6 +1,6 @@
 """Decides what a page is sent: which changes, how many, and how often.
 
-A page has the news of one look at a time. A `Cursor` says what it has already; the page sends it
+A page has the news of one look at a time. A `Cursor` records what it has already; the page sends it
 back when it connects again, and then misses nothing. So the server keeps nothing for pages that are
 gone.
 """
@@ -23,7 +23,7 @@ PAUSE_MAX_S = 60.0
 # A walk over all actors takes at most this share of the system's time.
 _WALK_SHARE = 0.05
 _ROWS_PER_S = 5_000
-# The folder that Python and its packages are in.
+# The directory that Python and its packages are in.
 _LIBRARY = re.compile(r"^.*[/\\](?:site-packages|lib[/\\]python3\.\d+)[/\\]")
 _LINES_MAX = 200  # of the log, and as many events
 
@@ -60,7 +60,7 @@ class Cursor:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Look:
-    """What a system has answered at one time. None: it has not answered."""
+    """What a system has replied at one time. None: it has not replied."""
 
     actors: ActorChanges | None = None
     events: SystemEventPage | None = None

@@ -1,12 +1,12 @@
 """Decides who may read the pages, and who may change the system.
 
-The dashboard listens at loopback only, and answers the user that runs it and root, as the local
-socket of a system does. Linux tells whose a connection is; elsewhere all users of the machine are
-answered.
+The dashboard listens at loopback only, and serves the user that runs it and root, as the local
+socket of a system does. Linux reports the owner of a connection; elsewhere all users of the machine
+are served.
 
 A web page from elsewhere can still send requests there from
-the user's browser. It cannot read the answers unless it has made its own name point to loopback, so
-requests have to name loopback as their host. Changes need a token, which no other page has.
+the user's browser. It cannot read the responses unless it has made its own name point to loopback,
+so requests have to name loopback as their host. Changes need a token, which no other page has.
 """
 
 from __future__ import annotations

@@ -64,7 +64,7 @@ class PartsReader:
         self._facts: dict[str, Any] = {}
 
     async def read(self) -> dict[str, Any]:
-        """Return the parts by name. Raises `HolonError` if the system does not answer."""
+        """Return the parts by name. Raises `HolonError` if the system does not respond."""
         async with self._turn:
             if self._clock() - self._read_at >= _READ_EVERY_S:
                 self._parts = await self._read()
@@ -89,7 +89,7 @@ class PartsReader:
         return parts
 
     async def read_system(self) -> dict[str, Any]:
-        """Return who the system is. It tells so even while its event loop is blocked."""
+        """Return who the system is. That works even while its event loop is blocked."""
         identity: Identity = await self._source.ask(GetIdentity())
         return {
             "name": identity.system,
@@ -101,7 +101,7 @@ class PartsReader:
         }
 
     async def _describe(self, part: str, path: str) -> Any:
-        """Return what an actor tells of itself, or None if it has ended or does not answer now."""
+        """Return what an actor reports of itself, or None if it has ended or does not reply now."""
         module, _, name = KINDS[part][1].partition(":")
         question = getattr(import_module(module), name)(*KINDS[part][2])
         try:

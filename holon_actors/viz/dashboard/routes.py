@@ -32,7 +32,7 @@ MODULES: list[str] = [
 
 @wire_named("holon_actors.viz.dashboard.source.RequestRefused")
 class RequestRefused(HolonError):
-    """The system has refused a request; the text says why."""
+    """The system has rejected a request; the message has the reason."""
 
 
 class Source(Protocol):
@@ -40,11 +40,11 @@ class Source(Protocol):
 
     @property
     def blocked(self) -> LoopBlocked | None:
-        """What blocks the event loop of the system, if the last answer came from outside of it."""
+        """What blocks the event loop of the system, if the last reply came from outside of it."""
         ...
 
     async def ask(self, request: Any, timeout_s: float | None = None) -> Any:
-        """Send a request of the admin protocol and return its answer. Raises `HolonError`."""
+        """Send a request of the admin protocol and return its reply. Raises `HolonError`."""
         ...
 
 
@@ -54,7 +54,7 @@ class OwnSystem:
     blocked = None  # then this process cannot look, either
 
     def __init__(self, system: ActorSystem) -> None:
-        """Raises `ConfigError` if the system lets nobody attach."""
+        """Raises `ConfigError` if the system lets no client attach."""
         self._admin = admin_of(system)
 
     async def ask(self, request: Any, timeout_s: float | None = None) -> Any:

@@ -142,7 +142,7 @@ class Facts:
 
 
 class PageServer:
-    """Answers the requests of the pages, until `end`."""
+    """Handles the requests of the pages, until `end`."""
 
     def __init__(self, shown: Shown, tokens: BearerTokens) -> None:
         self._shown = shown
@@ -274,7 +274,7 @@ class PageServer:
         return web.json_response(await self._ask(request, order))
 
     async def _ask(self, request: web.Request, question: Any) -> dict[str, Any]:
-        """Return what the system says. A refusal is an answer, too: browsers log a status of
+        """Return the system's reply. A rejection is a reply, too: browsers log a status of
         400 or more as an error of the page.
         """
         try:
@@ -285,7 +285,7 @@ class PageServer:
 
 
 class _Guard:
-    """Refuses requests that name another host, and those of other users than this process has and
+    """Rejects requests that name another host, and those of other users than this process has and
     root.
     """
 
@@ -294,7 +294,7 @@ class _Guard:
         self._ours: WeakSet[asyncio.BaseTransport] = WeakSet()  # connections that were looked up
 
     async def refusal(self, request: web.Request) -> str:
-        """Return why a request is refused, or ""."""
+        """Return why a request is rejected, or ""."""
         if not names_loopback(request.headers.get("Host", "")):
             return "open the dashboard as http://127.0.0.1"
         if request.path not in self._files and not await self._is_ours(request.transport):
@@ -321,7 +321,7 @@ def _connections() -> Iterator[str]:
 
 
 def _guarded(files: Collection[str]) -> Any:
-    """Return a middleware that refuses what `_Guard` does, and adds the headers of all answers."""
+    """Return a middleware that rejects what `_Guard` does, and adds the response headers."""
     guard = _Guard(files)
 
     @web.middleware
@@ -356,7 +356,7 @@ class Watcher:
         self._parts = PartsReader(source, clock)
 
     async def look(self, cursor: Cursor, *, parts: bool = True) -> Look:
-        """Return what the system answers, or why it does not. Its parts take the longest; without
+        """Return the system's reply, or why there is none. Its parts take the longest; without
         them there is only its name.
         """
         ask = self.source.ask
@@ -370,6 +370,6 @@ class Watcher:
                 found["parts"] = await self._parts.read()
             else:
                 found["parts"] = {"system": await self._parts.read_system()}
-        except HolonError as error:  # a blocked event loop still leaves some of the answers
+        except HolonError as error:  # a blocked event loop still leaves some of the replies
             found["error"] = str(error)
         return Look(**found, blocked=self.source.blocked)

@@ -32,7 +32,7 @@ _outer_limits: ContextVar[_Limits] = ContextVar("holon_debugged_limits", default
 
 
 class PausingRunner:
-    """A `NodeRunner` for one run of a flow. `changed` is called after a pause began or was
+    """A `NodeRunner` for one run of a flow. `changed` is called after a pause started or was
     withdrawn, in any thread.
     """
 
@@ -50,7 +50,7 @@ class PausingRunner:
         self._abandoned = False
 
     def abandon(self) -> None:
-        """Cancel the run: each node that is paused, and the next that begins."""
+        """Cancel the run: each node that is paused, and the next that starts."""
         with self.lock:
             self._abandoned = True
             for pause in tuple(self._control.pauses):
@@ -151,7 +151,7 @@ class PausingRunner:
             pause = report("" if hit is None else hit[1])
         if pause is not None:
             pause.since_s = since_s
-            if self._abandoned:  # since this node began
+            if self._abandoned:  # since this node started
                 pause.waits_for.cancel()
             self._changed()
         return pause

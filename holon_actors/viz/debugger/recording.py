@@ -1,7 +1,7 @@
 """Recordings: a debugged run as JSON, to be looked at later or to become a test case.
 
 Values that have no JSON form are kept as their `repr`. The file has a format number, and files of
-later versions with another one are refused.
+later versions with another one are rejected.
 """
 
 from __future__ import annotations

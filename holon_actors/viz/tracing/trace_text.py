@@ -29,8 +29,8 @@ def waterfall(spans: Sequence[Span], width: int = WIDTH) -> dict[str, str]:
 
 
 def trace_text(spans: Iterable[SpanRecord]) -> str:
-    """Return each trace as a tree, in the order in which they began, with the milliseconds of each
-    span and a line that shows when it ran.
+    """Return each trace as a tree, in the order in which they started, with the milliseconds of
+    each span and a line that shows when it ran.
     """
     traces: defaultdict[str, list[SpanRecord]] = defaultdict(list)
     for span in sorted(spans, key=lambda span: span.start):

@@ -69,7 +69,7 @@ async def test_jobs_are_searched_and_paged_the_newest_first(
     assert await ids(cluster, q="zER") == (["Zero"], False)
     assert await ids(cluster, q="invert", status="done", page="2") == (["job-1"], False)
     assert await ids(cluster, status="failed") == (["Zero"], False)
-    with pytest.raises(ValueError, match="page must be a whole number from 1"):
+    with pytest.raises(ValueError, match="page must be an integer from 1"):
         await ids(cluster, page="0")
     with pytest.raises(HolonError, match="has no job 'other'"):
         await cluster.job(Request({"id": "other"}))

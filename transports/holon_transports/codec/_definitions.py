@@ -6,7 +6,7 @@ default. From then on its values are sent as arrays. The rules when the two clas
 - a field that the sender does not have takes the receiver's default;
 - a field that the receiver does not have is ignored if it has a default on the sender's side;
 - any other difference is a `CodecError` that names message and field, and so is a value that does
-  not fit the type hint of the receiver's field.
+  not match the type hint of the receiver's field.
 """
 
 from __future__ import annotations

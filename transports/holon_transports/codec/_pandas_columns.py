@@ -1,8 +1,8 @@
 """Converts the columns of pandas to one Arrow IPC stream and back.
 
 pyarrow's `Table.from_pandas` is not used: it rejects duplicate names, turns other names into
-strings, and changes object columns. Here each column has a *layout*, simple values that say how to
-make its dtype again. No name from a peer is passed to pandas' own lookup of dtypes.
+strings, and changes object columns. Here each column has a *layout*, simple values that describe
+how to make its dtype again. No name from a peer is passed to pandas' own lookup of dtypes.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Converts columns of Python objects to Arrow arrays and back, without changing any object.
 
 Arrow's own conversion guesses: it makes floats of integers, arrays of lists, and None of NaN. Here
-all values of a column must have one class, apart from missing values. A *layout* says which class
-that is, and which missing value each null was.
+all values of a column must have one class, apart from missing values. A *layout* records which
+class that is, and which missing value each null was.
 """
 
 from __future__ import annotations

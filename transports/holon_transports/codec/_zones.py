@@ -15,7 +15,7 @@ from typing import Any
 
 from holon_transports.errors import CodecError
 
-# Valid keys of the database. None leads out of its folder.
+# Valid keys of the database. None leads out of its directory.
 _KEY = re.compile(r"[A-Za-z0-9_+\-]{1,64}(/[A-Za-z0-9_+\-]{1,64}){0,3}", re.ASCII)
 
 _ZONES_KEPT = 128

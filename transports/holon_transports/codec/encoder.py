@@ -173,7 +173,7 @@ class Encoder:
                 packed = b"".join((*self._new.values(), packed))
             if len(packed) > self._frame_max:
                 raise CodecError(f"{len(packed)} bytes: frame_max is {self._frame_max}")
-        # Such as a text with half a surrogate pair, or an int beyond the limit.
+        # Such as a string with half a surrogate pair, or an int beyond the limit.
         except Exception as error:
             self._forget(len(self.buffers))
             raise _error_for(error, cls) from error

@@ -39,7 +39,7 @@ class Limits:
     definitions_max: int = 1024
     # Fields of one message class.
     fields_max: int = 256
-    # Bytes of an int. Python refuses to print ints of more than 4,300 digits, 1,785 bytes: beyond
+    # Bytes of an int. Python does not print ints of more than 4,300 digits, 1,785 bytes: beyond
     # that, a log line about such a value fails.
     int_max: int = 1024
     # Characters of a wire name, a field name or the text of a reference.

@@ -55,10 +55,10 @@ __all__ = [
 
 # Which of the user's classes a decoded value has. Values of other classes are mostly dicts.
 Classes = Literal[
-    "all",  # a class that is unknown or does not fit is a `CodecError`
+    "all",  # a class that is unknown or does not match is a `CodecError`
     "exact",  # as "all", and so is a stored field that its class no longer has
     "message",  # as "all", and so is a stored field that its class has replaced by another
-    "known",  # those that are known and fit
+    "known",  # those that are known and match
     "event",  # as "known", if they have not replaced a stored field by another
     "checked",  # those that are known under exactly their stored name, and accept their fields
     "given",  # as "checked", and their loaded subclasses; only the types of fields are checked
@@ -84,7 +84,7 @@ _HOLON = ("holon_actors.", "holon_transports.")
 _SEQUENCES = frozenset({list, tuple, set, frozenset})
 _TABLES = ("pandas", "polars", "pyarrow")
 _TABLE_SHRINKS_MAX = 8  # a table may take this many times more memory than it has encoded bytes
-_CLASSLESS = b"\x92\x00"  # the beginning of a value without classes
+_CLASSLESS = b"\x92\x00"  # the start of a value without classes
 # The first bytes of small integers, nil, booleans, floats and other integers in MessagePack.
 _SCALAR_CODES = frozenset({*range(0x80), *range(0xE0, 0x100), 0xC0, 0xC2, 0xC3, *range(0xCB, 0xD4)})
 _is_text = str.__instancecheck__
@@ -100,7 +100,7 @@ _idle_unframers: list[Unframer] = []
 # Most messages are flat: one dataclass with simple fields. Their class is found by the bytes of
 # its definition, which saves most of the time of decoding.
 _FLAT_BYTES = 1024
-_FIRST_CLASS = b"\x92\x01"  # the beginning of an item of the first defined class
+_FIRST_CLASS = b"\x92\x01"  # the start of an item of the first defined class
 _FLAT_MIDDLE = b"\xa1+\x90" + _FIRST_CLASS  # from the definition's last field, `NOTES`, on
 _RESTORING = ("all", "exact", "message", "known", "event")
 _CHECKING = ("checked", "given")
@@ -518,7 +518,7 @@ class _LenientDecoder(_Decoder):
     def message(self, class_id: Any, fields: Any, left: int) -> Any:
         try:
             return super().message(class_id, fields, left)
-        except Exception:  # a library is missing, say
+        except Exception:  # for example, a library is missing
             if self._classes != "text":
                 raise
             return f"<{self._defined(class_id).name.partition(' ')[0]}>"

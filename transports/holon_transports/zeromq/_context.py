@@ -44,7 +44,7 @@ class TransportContext:
 
     def socket(self, kind: int, *, measured: bool) -> zmq.Socket[bytes]:
         """Return a new socket with the limits that all sockets of the transport have. `measured`:
-        the kernel tells when its connections last received a byte.
+        the kernel reports when its connections last received a byte.
         """
         settings = self.settings
         patience_s = None if measured else settings.unmeasured_patience_s
@@ -90,7 +90,7 @@ class LimitedLog:
         self._write(logging.WARNING, kind, text)
 
     def info(self, kind: str, text: str) -> None:
-        """Log an ordinary event, which matters only when somebody looks for a problem."""
+        """Log an ordinary event, which matters only for debugging."""
         self._write(logging.INFO, kind, text)
 
     def _write(self, level: int, kind: str, text: str) -> None:

@@ -103,7 +103,7 @@ class DialledChannel:
         if descriptor is not None and self._ready:
             return traffic_of(descriptor).quiet_s if self._measured else 0.0
         # The peer checks keys on its event loop. While that is blocked, handshakes get this far,
-        # time out and begin again.
+        # time out and start again.
         now = self._transport_context.loop.time()
         if (
             self.user is not None
@@ -140,7 +140,7 @@ class DialledChannel:
         if isinstance(self._endpoint, TcpEndpoint) and ":" in self._endpoint.host:
             self._socket.ipv6 = True
         self._socket.connect(self.name)
-        self._driver.sent()  # like a send, this may hide a wake-up: there is room now
+        self._driver.sent()  # like a send, this may hide a wake-up: there is capacity now
 
     def _take(self) -> int:
         try:
@@ -188,7 +188,7 @@ class DialledChannel:
 
     def _reconnect_later(self) -> None:
         """Reconnect after a pause, unless libzmq does so by itself. After a protocol error or a
-        refusal libzmq gives up the endpoint for good. Otherwise it reports a retry, which cancels
+        rejection libzmq gives up the endpoint for good. Otherwise it reports a retry, which cancels
         this timer.
         """
         self._cancel_reconnect()

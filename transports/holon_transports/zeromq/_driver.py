@@ -4,7 +4,7 @@ The descriptor of a ZeroMQ socket is edge-triggered: it becomes readable once wh
 state changes, and is reset by any call on the socket that processes the change, even a send. Hence
 these rules:
 
-- After a wake-up, receive messages until `EVENTS` says that there are none.
+- After a wake-up, receive messages until `EVENTS` reports that there are none.
 - Check `EVENTS` again after every send, connect and disconnect, unless such a check is still to
   come.
 - When work is left over, or a callback has raised, continue by the loop and not by the descriptor.
@@ -60,7 +60,7 @@ def content(frame: zmq.Frame) -> Buffer:
 def receive_rest(
     socket: zmq.Socket[bytes], frame: zmq.Frame, frames_max: int
 ) -> tuple[list[Buffer] | None, int]:
-    """Receive the remaining frames of the message that `frame` begins. Returns the frames and their
+    """Receive the remaining frames of the message that `frame` starts. Returns the frames and their
     size in bytes. A message of more than `frames_max` frames is dropped, with None for the frames.
     """
     first = content(frame)
@@ -91,10 +91,10 @@ def send_of(socket: zmq.Socket[bytes]) -> Send:
 
 
 def send_frames(send: Send, frames: Frames, zero_copy_bytes: int) -> None:
-    """Send one message. Raises `zmq.Again` if there is no room for its first frame.
+    """Send one message. Raises `zmq.Again` if there is no capacity for its first frame.
 
-    Room for the first frame is room for the whole message. If the connection ends in between,
-    libzmq refuses or drops the remaining frames and discards the message, as on any broken
+    Capacity for the first frame is capacity for the whole message. If the connection ends in
+    between, libzmq rejects or drops the remaining frames and discards the message, as on any broken
     connection.
     """
     last = len(frames) - 1
@@ -114,7 +114,7 @@ class Driver:
     socket can send.
 
     `take` receives one message, if there is one, and returns its size in bytes. `room` returns
-    whether it could use the room: a ROUTER reports room when any of its peers has some.
+    whether it could use the capacity: a ROUTER reports capacity when any of its peers has some.
     """
 
     def __init__(
@@ -158,7 +158,7 @@ class Driver:
             self.wake_later()
 
     def wake_later(self) -> None:
-        """Schedule a wake-up in a later turn of the loop, whatever the descriptor says."""
+        """Schedule a wake-up in a later turn of the loop, whatever the descriptor reports."""
         if not self._scheduled:
             self._scheduled = True
             self._loop.call_soon(self._wake_by_loop, context=self._context)

@@ -1,6 +1,6 @@
 """The identities of peers at a ROUTER socket.
 
-An identity begins with a prefix that marks the transports of this package. The rest is random:
+An identity starts with a prefix that marks the transports of this package. The rest is random:
 without keys, a peer that can guess the identity of another connection can take its place.
 """
 

@@ -59,8 +59,8 @@ _SOURCE = int(zmq.SRCFD)
 class AcceptedChannel:
     """A connection that the peer opened.
 
-    A ROUTER does not report when a peer has room again. So the channel keeps the first send that
-    finds no room, and refuses further sends until the kept frames have been sent.
+    A ROUTER does not report when a peer has capacity again. So the channel keeps the first send
+    that finds no capacity, and rejects further sends until the kept frames have been sent.
     """
 
     copies_frames = True  # received frames share no memory with the sender
@@ -127,7 +127,7 @@ class ConnectionCount:
         self._most = most
         self._open: set[int] = set()
         self._explained: set[int] = set()  # ended by the listener, which logged the reason
-        self._refused = 0  # failed handshakes; libzmq does not say of which connection
+        self._refused = 0  # failed handshakes; libzmq does not report their connections
         self._ended: set[int] = set()
 
     def opened(self, descriptor: int) -> bool:
@@ -288,7 +288,7 @@ class Listener:
             _wait_until_free(endpoint)
 
     def send(self, identity: bytes, frames: Frames) -> bool:
-        """Send frames to a peer. Returns False if there is no room for them."""
+        """Send frames to a peer. Returns False if there is no capacity for them."""
         try:
             self._send(identity, NOW_AND_MORE)
             send_frames(self._send, frames, self._settings.zero_copy_bytes)
@@ -303,7 +303,7 @@ class Listener:
         return True
 
     def wait_room(self, channel: AcceptedChannel) -> None:
-        """Send the frames that a channel keeps as soon as its peer has room."""
+        """Send the frames that a channel keeps as soon as its peer has capacity."""
         self._without_room[channel] = None
         self._driver.wants_room = True
         self._probe_later()
@@ -420,7 +420,8 @@ class Listener:
             if self._connection_count.has_ended(event.value):
                 self._log_ended()  # before the descriptor's number is counted again
             if not self._connection_count.opened(event.value):
-                # Unbinding is no way to refuse: libzmq would also drop all accepted connections.
+                # Unbinding is no way to reject peers: libzmq would also drop all accepted
+                # connections.
                 self._hang_up(event.value)
                 self._warn("connections", "disconnected a caller: there are too many connections")
         elif event.kind == zmq.EVENT_DISCONNECTED:

@@ -1,10 +1,10 @@
 """Inspects and ends single connections, and finds out whether the process at the other end runs.
 
-libzmq's thread sends ZMTP pings and answers them without the GIL. It reports nothing about them but
-a timeout, which ends the connection, and only a whole frame resets that timeout. A short timeout
-would therefore break a healthy connection during a large frame. So the timeout is long, and the
-kernel is asked when the last byte arrived. Only Linux tells that, and only for TCP. Elsewhere the
-timeout is short, and an open connection is the sign of life.
+libzmq's thread sends ZMTP pings and replies to them without the GIL. It reports nothing about them
+but a timeout, which ends the connection, and only a whole frame resets that timeout. A short
+timeout would therefore break a healthy connection during a large frame. So the timeout is long, and
+the kernel is asked when the last byte arrived. Only Linux reports that, and only for TCP. Elsewhere
+the timeout is short, and an open connection is the sign of life.
 """
 
 from __future__ import annotations

@@ -52,9 +52,9 @@ class Monitor:
         address = f"inproc://monitor-{transport_context.number()}"
         socket.monitor(address, _WATCHED)
         self._pair = transport_context.context.socket(zmq.PAIR)
-        # No limit on the queue. With one, libzmq's thread would wait for room, and `close` for that
-        # thread. Events are a few bytes each, and their number is bounded by connections that come
-        # and go.
+        # No limit on the queue. With one, libzmq's thread would wait for capacity, and `close` for
+        # that thread. Events are a few bytes each, and their number is bounded by connections that
+        # come and go.
         self._pair.rcvhwm = 0
         self._pair.connect(address)
         self._driver = Driver(

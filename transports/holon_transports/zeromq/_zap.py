@@ -16,12 +16,12 @@ _QUESTION_FRAMES = 9  # two of the envelope, then version, id, domain, address, 
 
 
 class Gatekeeper:
-    """Answers the authentication requests of one ZeroMQ context from a folder of keys."""
+    """Handles the authentication requests of one ZeroMQ context from a directory of keys."""
 
     def __init__(self, transport_context: TransportContext, folder: KeyFolder) -> None:
         self._transport_context = transport_context
         self._folder = folder
-        # A ROUTER and not a REP: several connections ask at once, and some end before the answer.
+        # A ROUTER and not a REP: several connections ask at once, and some end before the reply.
         self._socket = transport_context.context.socket(zmq.ROUTER)
         self._socket.bind(_ENDPOINT)
         self._driver = Driver(

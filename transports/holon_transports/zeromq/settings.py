@@ -19,7 +19,7 @@ class ZmqSettings:
     sends_queued_max: int = 1_000
 
     # The same for the receiving end alone. None: `sends_queued_max`. A connection whose queue is
-    # full reads nothing more, and so answers no pings.
+    # full reads nothing more, and so replies to no pings.
     receives_queued_max: int | None = None
 
     # Bytes of one frame; must exceed the largest message or buffer. libzmq allocates the size that
@@ -29,11 +29,11 @@ class ZmqSettings:
     # Frames in one send. libzmq collects all of them before it delivers any.
     frames_max: int = 1_025
 
-    # Accepted connections. Further ones are refused until some have ended. Each takes a file
+    # Accepted connections. Further ones are rejected until some have ended. Each takes a file
     # descriptor, of which a process often has 1,024.
     connections_max: int = 500
 
-    # Seconds after which a silent accepted peer is forgotten; must exceed the patience of the link
+    # Seconds after which a silent accepted peer is forgotten; must exceed the timeout of the link
     # layer. A higher value takes more memory for peers that come and go.
     accepted_idle_s: float = 60.0
 
@@ -55,7 +55,7 @@ class ZmqSettings:
     probe_s: float = 5.0
     probe_patience_s: float = 10.0
 
-    # Replaces `probe_patience_s` where the kernel does not tell when the last byte arrived: for
+    # Replaces `probe_patience_s` where the kernel does not report when the last byte arrived: for
     # ipc://, and outside of Linux. `quiet_s` notices a stopped peer there only after this
     # time. None: `probe_patience_s`.
     unmeasured_patience_s: float | None = None
