@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from holon_transports.codec import wire_name
-from holon_transports.codec._shapes import can_travel
+from holon_transports.codec._shapes import is_serializable
 from holon_transports.codec.registry import REGISTRY, Registry
 
 import holon_actors
@@ -59,7 +59,7 @@ def test_every_error_that_a_release_has_sent_arrives_as_its_class():
 def test_every_value_that_a_release_has_sent_is_found_once_its_class_is_allowed(classes):
     registry = Registry()
     for cls in classes:
-        if can_travel(cls) and (wire_name(cls) or has_fixed_name(cls)):
+        if is_serializable(cls) and (wire_name(cls) or has_fixed_name(cls)):
             # `add` would mark the class as a message, for all later tests.
             registry._put(wire_name(cls) or stable_name(cls), cls)
             registry._aliases |= dict.fromkeys(vars(cls).get("__wire_aliases__", ()), cls)
@@ -80,7 +80,7 @@ def test_no_message_of_holon_takes_its_name_from_its_module():
 
 def test_every_public_class_that_users_can_send_has_a_fixed_name():
     values = [getattr(holon_actors, name) for name in holon_actors.__all__]
-    sendable = [value for value in values if isinstance(value, type) and can_travel(value)]
+    sendable = [value for value in values if isinstance(value, type) and is_serializable(value)]
     assert Ok in sendable
     assert [cls for cls in sendable if not (wire_name(cls) or has_fixed_name(cls))] == []
 

@@ -40,7 +40,7 @@ class ShutdownReport:
     abandoned: tuple[str, ...]
 
 
-def begin_shutdown(system: ActorSystem, timeout_s: float) -> asyncio.Future[ShutdownReport]:
+def start_shutdown(system: ActorSystem, timeout_s: float) -> asyncio.Future[ShutdownReport]:
     """Shut a system down in a new task. Return a future for the report.
 
     Callers wait for the future, not for the task, because the tasks of a simulated node never end
@@ -77,9 +77,9 @@ async def _shut_down(system: ActorSystem, timeout_s: float) -> ShutdownReport:
 async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
     late: set[str] = set()
     if system._placed is not None:
-        began = system.clock()
+        started = system.clock()
         late.update(await system._placed.leave(timeout_s))
-        timeout_s = max(timeout_s - (system.clock() - began), min(timeout_s, _AFTER_GUESTS_S))
+        timeout_s = max(timeout_s - (system.clock() - started), min(timeout_s, _AFTER_GUESTS_S))
     await system.cluster._depart(timeout_s)
     before = [snapshot.path for snapshot in take_snapshot(system._user, 0.0)]
     user = system._user

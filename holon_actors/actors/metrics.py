@@ -50,7 +50,7 @@ DEAD_LETTERS = Metric(
     "Dead letters: messages that no actor has handled.",
     ("reason",),
 )
-LATE_ANSWERS = Metric(
+LATE_REPLIES = Metric(
     "holon_late_answers_total",
     "counter",
     "Replies that arrived after their ask had timed out or been cancelled.",
@@ -97,7 +97,7 @@ METRICS = (
     FAILURES,
     RESTARTS,
     DEAD_LETTERS,
-    LATE_ANSWERS,
+    LATE_REPLIES,
     LINK_UP,
     LINK_BUSY,
     LINK_WAITING,
@@ -159,7 +159,7 @@ def _read_counts(system: ActorSystem, readings: Readings) -> None:
     counted = system.statistics()
     readings.add(SPAWNED, counted.spawned)
     readings.add(FAILURES, counted.failures)
-    readings.add(LATE_ANSWERS, counted.late_answers)
+    readings.add(LATE_REPLIES, counted.late_answers)
     for cls, count in system._restarts.items():
         readings.add(RESTARTS, count, cls.__name__)
     for reason in _REASONS:  # from the start, or a rate would miss the first of its kind

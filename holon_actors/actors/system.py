@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from holon_actors.actors._platform import Platform, platform_of
-from holon_actors.actors._shutdown import ShutdownReport, begin_shutdown
+from holon_actors.actors._shutdown import ShutdownReport, start_shutdown
 from holon_actors.actors.cluster.cluster import Cluster
 from holon_actors.actors.kernel import _spawn, _steps
 from holon_actors.actors.kernel._asks import AskDeadlines
@@ -351,7 +351,7 @@ class ActorSystem(SystemBase):
             ending = asyncio.run_coroutine_threadsafe(self.shutdown(timeout), self._loop)
             return await asyncio.wrap_future(ending)
         if self._shutdown is None:
-            self._shutdown = begin_shutdown(self, timeout)
+            self._shutdown = start_shutdown(self, timeout)
         return await quiet_shield(self._shutdown)
 
     async def __aenter__(self) -> Self:

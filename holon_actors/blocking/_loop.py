@@ -187,10 +187,10 @@ class Loop:
             release_loop()
             self._is_closed = True
             with suppress(RuntimeError):  # another thread has just closed it
-                self._loop.call_soon_threadsafe(self._begin_to_end)
+                self._loop.call_soon_threadsafe(self._start_closing)
             self._thread.join()
 
-    def _begin_to_end(self) -> None:
+    def _start_closing(self) -> None:
         if self._last_task is None:
             self._last_task = self._loop.create_task(_end_tasks())
             self._last_task.add_done_callback(lambda _: self._loop.stop())

@@ -59,7 +59,7 @@ class FrameReader:
         self._frames: list[bytearray] = []
         self._filled = 0
 
-    def room(self) -> memoryview | None:
+    def free_space(self) -> memoryview | None:
         """Return the rest of an incomplete frame, to receive the next bytes into, or None if no
         frame is incomplete. Call `filled` afterwards.
         """
@@ -68,7 +68,7 @@ class FrameReader:
         return None
 
     def filled(self, count: int) -> list[list[_Frame]]:
-        """Note that `count` bytes were received into `room`, and return the complete messages."""
+        """Note that `count` bytes were received into `free_space`. Returns complete messages."""
         self._filled += count
         return self._messages()
 

@@ -25,7 +25,7 @@ from holon_actors.actors import (
     SystemNotRunning,
 )
 from holon_actors.actors.remote.error_codec import rebuild
-from holon_actors.actors.remote.flow_control import has_room, tell_always, wait_room
+from holon_actors.actors.remote.flow_control import has_capacity, tell_always, wait_capacity
 from holon_actors.actors.remote.proxies import is_undelivered, mark_undelivered
 from holon_actors.actors.system import is_simulated
 from holon_actors.errors import ConfigError
@@ -401,7 +401,7 @@ class Caller:
     ) -> tuple[Answered | None, AttemptResult]:
         """Ask a node to run the flow. If the caller stops waiting, the node is notified."""
         ref = node.ref
-        if not has_room(ref):
+        if not has_capacity(ref):
             deadline = self._time() + left_s
             unsent = await _wait_for_link(ref, left_s)
             if unsent is not None:
@@ -517,7 +517,7 @@ async def _wait_for_link(ref: ActorRef[Any], left_s: float) -> AttemptResult | N
     """Wait for space on the link to a node. Returns the attempt's result if there is none."""
     try:
         async with asyncio.timeout(None if left_s == math.inf else left_s):
-            is_up = await wait_room(ref)
+            is_up = await wait_capacity(ref)
     except TimeoutError:
         return AttemptResult("timed out", "the link was full", HealthOutcome.IGNORED)
     return (

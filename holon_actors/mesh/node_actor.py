@@ -13,7 +13,12 @@ from holon_transports import CodecError
 
 from holon_actors.actors import Actor, ActorRef, AlreadyReplied, DeferredReply, Terminated
 from holon_actors.actors.remote.error_codec import describe
-from holon_actors.actors.remote.flow_control import has_room, tell_always, tell_copy, wait_room
+from holon_actors.actors.remote.flow_control import (
+    has_capacity,
+    tell_always,
+    tell_copy,
+    wait_capacity,
+)
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.mesh.messages import (
     Answered,
@@ -73,8 +78,8 @@ class StreamSender:
         while len(self._unread) >= self._ahead or 0 < self._ahead_bytes <= self._unread_bytes:
             self._read.clear()
             await self._read.wait()
-        if not has_room(self._reader):
-            await wait_room(self._reader)
+        if not has_capacity(self._reader):
+            await wait_capacity(self._reader)
         value = without_classes(item) if self._plain else item
         try:
             # A copy, as a generator may fill the same array again.
@@ -217,7 +222,7 @@ class NodeActor(Actor):
                 self._callers.add(sender)
                 self.watch(sender)
         is_simple = message.key is None and not (message.ahead or message.route or message.plain)
-        if is_simple and (sender is None or has_room(sender)):
+        if is_simple and (sender is None or has_capacity(sender)):
             return self._start_simple(message, sender)
         key = self._key(message, sender)
         task = self.system.loop.create_task(self._run(message, sender, self.defer_reply()))
@@ -312,11 +317,11 @@ class NodeActor(Actor):
         that receives them more slowly than it calls.
         """
         call = call_of(message)
-        if sender is not None and not has_room(sender):
+        if sender is not None and not has_capacity(sender):
             began = self.system.clock()
             try:
                 async with asyncio.timeout(call.timeout):
-                    await wait_room(sender)
+                    await wait_capacity(sender)
             except TimeoutError as error:
                 self._server.count_error(call.flow, Code.TIMED_OUT)
                 return Answer(Code.TIMED_OUT, error=error)

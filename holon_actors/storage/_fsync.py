@@ -105,7 +105,7 @@ class KernelFlusher:
             taken = 0
         if not taken:
             del self._running[self._last_id]
-            self._begin_in_thread(fd, names, ended)
+            self._start_in_thread(fd, names, ended)
 
     def close(self) -> None:
         """Accept no more flushes, and release the kernel's queue once the last one has ended."""
@@ -114,7 +114,7 @@ class KernelFlusher:
             self._threads.close()
         self._release()
 
-    def _begin_in_thread(self, fd: int, names: bool, ended: Ended) -> None:
+    def _start_in_thread(self, fd: int, names: bool, ended: Ended) -> None:
         if self._threads is None:
             self._threads = ThreadFlusher(self.loop)
         self._threads.begin(fd, names, ended)

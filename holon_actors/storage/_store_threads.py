@@ -297,7 +297,7 @@ class _Worker:
                 halt_if_forked(self._pid)
 
     def _serve(self, request: _Request) -> None:
-        began = time.monotonic()
+        started = time.monotonic()
         with self.in_use:
             self._taken = request.number + 1
             complete, self._complete_sent = self._complete_sent, None
@@ -308,7 +308,7 @@ class _Worker:
             except Exception as error:  # noqa: BLE001 - raised in the caller
                 self.disconnect()
                 _respond(request.future, None, error)
-                if isinstance(error, StoreFailure) and time.monotonic() - began > TIMEOUT_S / 4:
+                if isinstance(error, StoreFailure) and time.monotonic() - started > TIMEOUT_S / 4:
                     self._fail_queued(str(error))
                 return
         _respond(request.future, result, None)  # only now can its caller use the connection

@@ -136,7 +136,7 @@ def write(fd: int, offset: int, data: memoryview) -> None:
 # process, nor a process that uses `flock`, as older versions do.
 
 
-class FolderLock:
+class DirectoryLock:
     """The lock of a directory, until `release` is called or this process ends. Raises `DiskLocked`
     if the directory is locked already, and `OSError`.
     """
@@ -169,7 +169,7 @@ class FolderLock:
 
 
 # The locks of this process. Only forked processes read this.
-_held: set[FolderLock] = set()
+_held: set[DirectoryLock] = set()
 
 
 def _leave_all() -> None:
@@ -184,7 +184,7 @@ os.register_at_fork(after_in_child=_leave_all)
 # is in.
 
 
-def make_folder(folder: Path) -> list[Path]:
+def make_directory(folder: Path) -> list[Path]:
     """Create a directory and its missing parents. Returns the directories whose sync makes all of
     them durable. Raises `OSError`, but not if there is a file in place of the directory.
     """
@@ -205,9 +205,9 @@ def sync_all(folders: list[Path], last: int, sync: _Sync, told: Told) -> None:
     """
     opened: list[int] = []
     try:
-        for folder in folders:
+        for directory in folders:
             with suppress(PermissionError):  # it may allow new names, and forbid reading
-                opened.append(os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC))
+                opened.append(os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC))
     except OSError:
         _close(opened)
         raise
@@ -250,17 +250,17 @@ class OsDisk:
         self._background_thread = background_thread("holon-background")
         self._work_thread = ThreadPoolExecutor(1, thread_name_prefix="holon-work")
         self._writer = DirectWriter()
-        self._names = SharedSync(self._begin_names_sync, self._names_synced)
+        self._names = SharedSync(self._start_names_sync, self._names_synced)
         with _storage_errors(str(self.folder), "open"):
-            self._changed = make_folder(self.folder)  # other directories for `sync_names` to sync
-            self._folder_fd = os.open(self.folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        self._lock: FolderLock | None = None
+            self._changed = make_directory(self.folder)  # others that `sync_names` has to sync
+            self._directory_fd = os.open(self.folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        self._lock: DirectoryLock | None = None
         if lock:
             try:
                 with _storage_errors(str(self.folder), "lock"):
-                    self._lock = FolderLock(self.folder)
+                    self._lock = DirectoryLock(self.folder)
             except OSError:
-                os.close(self._folder_fd)
+                os.close(self._directory_fd)
                 raise
 
     def open(self, name: str, *, create: bool = False) -> OsFile:
@@ -296,7 +296,7 @@ class OsDisk:
 
     def sync_names(self) -> asyncio.Future[None]:
         self._check_open("sync_names")
-        if self._names.lost or _identity(os.fstat(self._folder_fd)) in self._poisoned:
+        if self._names.lost or _identity(os.fstat(self._directory_fd)) in self._poisoned:
             raise _poisoned(str(self.folder), "sync_names")
         return self._names.wait()
 
@@ -323,7 +323,7 @@ class OsDisk:
         if self._lock is not None:
             self._lock.release()
         if not self._names.busy:
-            os.close(self._folder_fd)
+            os.close(self._directory_fd)
 
     # Within
 
@@ -345,21 +345,21 @@ class OsDisk:
                 if file.identity == gone:
                     file.poisoned = True
 
-    def _begin_names_sync(self, ended: Told) -> None:
+    def _start_names_sync(self, ended: Told) -> None:
         self._check_open("sync_names")
         with _storage_errors(str(self.folder), "sync_names"):
-            sync_all(self._changed, self._folder_fd, self._flush_folder, ended)
+            sync_all(self._changed, self._directory_fd, self._flush_directory, ended)
 
-    def _flush_folder(self, fd: int, ended: Told) -> None:
+    def _flush_directory(self, fd: int, ended: Told) -> None:
         self._flush(fd, str(self.folder), "sync_names", ended)
 
     def _names_synced(self, error: BaseException | None) -> None:
         if error is not None:
-            self._poisoned.add(_identity(os.fstat(self._folder_fd)))
+            self._poisoned.add(_identity(os.fstat(self._directory_fd)))
         else:
             self._changed = []
         if self._closed:
-            os.close(self._folder_fd)
+            os.close(self._directory_fd)
 
     def _flush(self, fd: int, path: str, operation: str, ended: Told) -> None:
         loop = asyncio.get_running_loop()
@@ -380,7 +380,7 @@ class OsFile:
         self._path = str(disk.folder / name)
         self.identity = _identity(os.fstat(fd))
         self.poisoned = False  # see `OsDisk._unlinked`
-        self._sync = SharedSync(self._begin_sync, self._synced)
+        self._sync = SharedSync(self._start_sync, self._synced)
         self._jobs = 0  # stores and fetches that have not ended
 
     @property
@@ -488,7 +488,7 @@ class OsFile:
         with _storage_errors(self._path, operation):
             yield
 
-    def _begin_sync(self, ended: Told) -> None:
+    def _start_sync(self, ended: Told) -> None:
         if self._closed:
             raise StorageClosed(self._path, "sync")
         self._disk._flush(self._fd, self._path, "sync", ended)

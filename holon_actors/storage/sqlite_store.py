@@ -400,9 +400,9 @@ class _Connection:
         if self._lock_fd is None:
             # Not the database: closing any descriptor of that file would release SQLite's locks.
             self._lock_fd = os.open(f"{self._path}-lock", os.O_RDONLY | os.O_CREAT, 0o666)
-        began = time.monotonic()
+        started = time.monotonic()
         while not _try_lock(self._lock_fd):
-            waited_s = time.monotonic() - began
+            waited_s = time.monotonic() - started
             if waited_s > timeout_s or (waited_s > 0.2 and self._is_closing()):
                 raise StoreFailure(
                     f"it is locked: another process has not finished its commit in {waited_s:.0f} s"
@@ -457,10 +457,10 @@ class _Connection:
         if free_pages <= _FREE_PAGES_MAX and not is_wal_large:
             return None
         with self._write_lock(_MAINTAIN_WAIT_S):
-            began = time.monotonic()
+            started = time.monotonic()
             self._db.executescript(f"PRAGMA incremental_vacuum({_VACUUM_PAGES})")
             if free_pages - _VACUUM_PAGES > _FREE_PAGES_MAX and not is_wal_large:
-                return 2 * (time.monotonic() - began)  # commits get most of the time
+                return 2 * (time.monotonic() - started)  # commits get most of the time
             self._value(f"PRAGMA busy_timeout = {round(_MAINTAIN_WAIT_S * 1000)}")
             try:
                 is_blocked = self._value("PRAGMA wal_checkpoint(TRUNCATE)")  # as by a backup

@@ -121,7 +121,7 @@ class Tracer:
         """
         if self.sample >= 1:
             return TraceContext.begin(self.rng)
-        if not self._has_room():
+        if not self._has_capacity():
             self.left = _PAUSE
             return None
         # `random` may return 0, but not 1.
@@ -135,12 +135,12 @@ class Tracer:
         """
         if self.sample >= 1:
             return True
-        if not self._has_room():
+        if not self._has_capacity():
             return False
         count = self._messages[trace.trace_id] = self._messages.get(trace.trace_id, 0) + 1
         return count <= MESSAGES_PER_TRACE
 
-    def _has_room(self) -> bool:
+    def _has_capacity(self) -> bool:
         now = self.clock()
         if now >= self._period_ends:
             self._period_ends = now + 1.0
@@ -151,9 +151,9 @@ class Tracer:
 
     def draw(self) -> TraceContext:
         """Return a new trace, which is recorded or not."""
-        begun = TraceContext.begin(self.rng)
-        begun.sampled = self._is_in_sample(begun.trace_id)
-        return begun
+        started = TraceContext.begin(self.rng)
+        started.sampled = self._is_in_sample(started.trace_id)
+        return started
 
     def join(self, caller: TraceContext) -> TraceContext:
         """Return the span of a call that has come in with a trace."""
@@ -229,7 +229,7 @@ _NO_HOP = nullcontext()
 def _hop(name: str, attributes: Attributes, above: TraceContext, tracer: Tracer) -> Iterator[None]:
     own = above.child(tracer.rng)
     token = current_trace.set(own)
-    began = tracer.clock()
+    started = tracer.clock()
     error: BaseException | None = None
     try:
         yield
@@ -238,4 +238,4 @@ def _hop(name: str, attributes: Attributes, above: TraceContext, tracer: Tracer)
         raise
     finally:
         current_trace.reset(token)
-        tracer.record(own, above.span_id, name, "call", began, error, attributes)
+        tracer.record(own, above.span_id, name, "call", started, error, attributes)

@@ -56,7 +56,7 @@ class SimDisk:
         self._trace = trace
         self._state = DiskState()
         self._device = Device(loop, stream, node, profile or DiskProfile(), self._report)
-        self._names_sync = SharedSync(self._begin_names_sync, self._names_synced)
+        self._names_sync = SharedSync(self._start_names_sync, self._names_synced)
         self._names_poisoned = False
         self._closed = False
         self._session = 0  # increased by `close` and `crash`: files of earlier sessions are closed
@@ -105,7 +105,7 @@ class SimDisk:
         self._must_be_open("sync_names")
         if self._names_poisoned:
             reason = "an earlier sync of it failed"
-            raise SyncFailed(self._folder, "sync_names", errno.EIO, reason)
+            raise SyncFailed(self._directory, "sync_names", errno.EIO, reason)
         return self._names_sync.wait()
 
     def offload(self, work: Callable[[], T], *, background: bool = False) -> asyncio.Future[T]:
@@ -160,7 +160,7 @@ class SimDisk:
         lost = self._state.crash(keep, lambda _: self._device.chance("name survives", survival))
         self._session += 1
         self._device.abort()
-        self._names_sync = SharedSync(self._begin_names_sync, self._names_synced)
+        self._names_sync = SharedSync(self._start_names_sync, self._names_synced)
         self._names_poisoned = self._closed = False
         if lost:
             self._report("lost", f"unsynced changes: {lost}")
@@ -187,16 +187,16 @@ class SimDisk:
     # Internal
 
     @property
-    def _folder(self) -> str:
+    def _directory(self) -> str:
         return f"{self.node}:/"
 
     def _path(self, name: str, operation: str) -> str:
         self._must_be_open(operation)
-        return f"{self._folder}{checked_name(name)}"
+        return f"{self._directory}{checked_name(name)}"
 
     def _must_be_open(self, operation: str) -> None:
         if self._closed:
-            raise StorageClosed(self._folder, operation)
+            raise StorageClosed(self._directory, operation)
 
     def _existing(self, name: str, path: str, operation: str) -> Inode:
         inode = self._state.names.get(name)
@@ -204,11 +204,11 @@ class SimDisk:
             raise FileMissing(path, operation, errno.ENOENT)
         return inode
 
-    def _begin_names_sync(self, ended: Told) -> None:
+    def _start_names_sync(self, ended: Told) -> None:
         self._must_be_open("sync_names")
         state, number = self._state, self._state.number
         self._device.begin_sync(
-            "sync_names", self._folder, lambda: state.settle_names(number), ended
+            "sync_names", self._directory, lambda: state.settle_names(number), ended
         )
 
     def _names_synced(self, error: BaseException | None) -> None:

@@ -31,7 +31,7 @@ from holon_actors.testing.faults import FaultPlan
 from holon_actors.testing.simulation import (
     Scenario,
     Simulation,
-    refuse_running_loop,
+    reject_running_loop,
     warn_of_unused_faults,
 )
 from holon_actors.util.wire_names import wire_named
@@ -103,7 +103,7 @@ def explore(
     Raises `ConfigError` for invalid options, and if an event loop is running in this thread.
     Warns of faults in a `FaultPlan` that no run had.
     """
-    refuse_running_loop()
+    reject_running_loop()
     name = getattr(scenario, "__name__", "scenario")
     if liveness is not None:
         check = getattr(liveness, "__name__", "liveness")

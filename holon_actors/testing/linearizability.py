@@ -126,10 +126,10 @@ def _merged(orders: list[list[Operation]]) -> tuple[Operation, ...]:
 
 
 def _refuted(operation: Operation, failed: int, search: Search) -> Verdict:
-    order, answer = search.explain_before(failed)
+    order, result = search.explain_before(failed)
     text = (
         f"no order of calls explains {operation}: the {failed} calls that finished before it in "
-        f"its partition can be explained, and in one such order it returns {answer!r}"
+        f"its partition can be explained, and in one such order it returns {result!r}"
     )
     if order:
         text += "; that order ends with " + ", ".join(str(op) for op in order[-5:])

@@ -296,7 +296,7 @@ class SimNetwork:
         ended.
         """
         connection = channel.connection
-        other = connection.answering if connection.dialled is channel else connection.dialled
+        other = connection.accepting if connection.dialled is channel else connection.dialled
         if other is None:
             return self._bound.get(connection.endpoint)
         return other.transport if other.transport.alive and not other.closed else None

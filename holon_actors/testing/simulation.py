@@ -158,7 +158,7 @@ class Simulation:
         Raises `ConfigError` if the simulation has run before, or if an event loop is running in
         this thread.
         """
-        refuse_running_loop()
+        reject_running_loop()
         if self._session is not None:
             raise ConfigError("a Simulation can run only once: create a new one with the same seed")
         if isinstance(self._given_faults, Swarm):
@@ -397,7 +397,7 @@ def warn_of_unused_faults(subject: str, needs: dict[str, str]) -> None:
         warnings.warn(text, stacklevel=3)
 
 
-def refuse_running_loop() -> None:
+def reject_running_loop() -> None:
     """Raise `ConfigError` if an event loop is running in this thread, as a simulation needs its
     own.
     """

@@ -40,7 +40,7 @@ class _StoreCall:
     kind: str  # "read" or "commit"
     run: Callable[[], Any]
     future: asyncio.Future[Any]
-    began_ns: int
+    started_ns: int
 
 
 class SimStore:
@@ -182,7 +182,7 @@ class SimStore:
             self._lose(call, "cut off")
         elif self._network._route(from_, to).passable:
             return True
-        elif now_ns - call.began_ns < _HELD_MAX_NS:
+        elif now_ns - call.started_ns < _HELD_MAX_NS:
             self._after(_HELD_RETRY_NS, again, call, *args)
         return False
 

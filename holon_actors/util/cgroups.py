@@ -25,10 +25,10 @@ def available_cores(root: Path = _ROOT) -> float:
 def cpu_quota(root: Path = _ROOT) -> float | None:
     """Return the processor seconds per second that the process may use, or None without a limit."""
     quotas = []
-    for folder in _folders(root, "cpu"):
-        limit, _, period = _read(folder / "cpu.max").partition(" ")
-        limit = limit or _read(folder / "cpu.cfs_quota_us")
-        period = period or _read(folder / "cpu.cfs_period_us")
+    for directory in _directories(root, "cpu"):
+        limit, _, period = _read(directory / "cpu.max").partition(" ")
+        limit = limit or _read(directory / "cpu.cfs_quota_us")
+        period = period or _read(directory / "cpu.cfs_period_us")
         if limit.isdecimal() and period.isdecimal() and int(limit) and int(period):
             quotas.append(int(limit) / int(period))
     return min(quotas, default=None)
@@ -37,13 +37,15 @@ def cpu_quota(root: Path = _ROOT) -> float | None:
 def memory_quota(root: Path = _ROOT) -> int | None:
     """Return the bytes of memory that the control group may use, or None without a limit."""
     names = "memory.max", "memory.limit_in_bytes"
-    found = [_read(folder / name) for folder in _folders(root, "memory") for name in names]
+    found = [
+        _read(directory / name) for directory in _directories(root, "memory") for name in names
+    ]
     # Version 1 has a number that is larger than any memory instead of no limit.
     limits = [int(text) for text in found if text.isdecimal()]
     return min((limit for limit in limits if limit < _NO_LIMIT_BYTES), default=None)
 
 
-def _folders(root: Path, controller: str) -> Iterator[Path]:
+def _directories(root: Path, controller: str) -> Iterator[Path]:
     """Yield the directories of the process's groups that limit `controller`."""
     for line in _read(root / "proc/self/cgroup").splitlines():
         _, _, rest = line.partition(":")

@@ -94,10 +94,10 @@ class _Artist:
             items.append(Box(f"{name}if", ("true?",), "decision"))
             self.arrows.append(Arrow(asked, f"{name}if"))
             asked = f"{name}if"
-        for part, answer in zip(parts[1:], ("yes", "no"), strict=False):
+        for part, reply in zip(parts[1:], ("yes", "no"), strict=False):
             item, (begins, ends) = self.place(part)
             items.append(item)
-            self.arrows.append(Arrow(asked, begins, answer))
+            self.arrows.append(Arrow(asked, begins, reply))
             self.arrows.append(Arrow(ends, enters if node.kind == "loop" else join.id))
         if node.kind == "loop":
             self.arrows.append(Arrow(asked, join.id, "no"))

@@ -28,7 +28,7 @@ def test_messages_come_out_as_they_went_in_however_the_bytes_are_cut(
     reader, found, rest = FrameReader(), list[Any](), stream(messages)
     while rest:
         cut = data.draw(st.integers(1, len(rest)))
-        room = reader.room()
+        room = reader.free_space()
         if room is not None and data.draw(st.booleans()):
             cut = min(cut, len(room))
             room[:cut] = rest[:cut]

@@ -158,7 +158,9 @@ def test_messages_in_flight_that_are_sent_again_are_found(wrap):
 
 
 def test_a_large_window_behind_a_slow_handler_is_found(monkeypatch):
-    monkeypatch.setattr(Window, "room", property(lambda self: WINDOW_MAX - len(self.in_flight)))
+    monkeypatch.setattr(
+        Window, "free_slots", property(lambda self: WINDOW_MAX - len(self.in_flight))
+    )
     assert_reported("too many in flight", "host_is_lost")
 
 
@@ -180,7 +182,7 @@ def test_a_shutdown_that_is_a_failure_is_found(monkeypatch):
 
 def test_unread_messages_that_a_shutdown_loses_are_found(wrap):
     def give_up_first(host_leaves, stay):
-        stay._give_up(stay.cell.unanswered_error(), "stopped")
+        stay._give_up(stay.cell.no_reply_error(), "stopped")
         host_leaves(stay)
 
     wrap(Stay, "host_leaves", give_up_first)

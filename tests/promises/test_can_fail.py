@@ -11,7 +11,7 @@ import pytest
 from holon_actors.actors.kernel import _handling, _lifecycle, _termination
 from holon_actors.actors.kernel._asks import AskDeadlines
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._gate import BUSY
+from holon_actors.actors.kernel._flags import BUSY
 from holon_actors.testing import SimulationFailure, explore
 from tests.promises.test_local import scenario
 
@@ -39,7 +39,7 @@ def test_asks_that_overtake_tells_are_noticed(monkeypatch: pytest.MonkeyPatch) -
 def test_two_messages_at_a_time_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     def conclude(cell: Any, item: Any, result: Any) -> None:
         concluded(cell, item, result)
-        cell._gate &= ~BUSY
+        cell._flags &= ~BUSY
 
     concluded = _handling.conclude
     monkeypatch.setattr(_handling, "conclude", conclude)

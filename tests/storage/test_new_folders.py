@@ -10,7 +10,7 @@ import pytest
 
 from holon_actors.distributed.consensus.storage import LogStore
 from holon_actors.storage import OsDisk, SyncFailed, _fsync
-from holon_actors.storage.os_disk import make_folder
+from holon_actors.storage.os_disk import make_directory
 
 
 class Device:
@@ -75,8 +75,8 @@ async def test_folders_that_were_there_are_not_synced(device: Device) -> None:
 
 
 def test_the_folders_to_sync_are_those_that_have_a_new_one_in_them(tmp_path: Path) -> None:
-    assert make_folder(tmp_path / "a" / "b") == [tmp_path / "a", tmp_path]
-    assert make_folder(tmp_path / "a" / "b") == []
+    assert make_directory(tmp_path / "a" / "b") == [tmp_path / "a", tmp_path]
+    assert make_directory(tmp_path / "a" / "b") == []
     assert (tmp_path / "a" / "b").stat().st_mode & 0o777 == 0o700
 
 

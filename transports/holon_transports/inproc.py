@@ -106,11 +106,11 @@ class InprocTransport:
         self._channels[channel] = None
         return channel
 
-    def _report_room_soon(self, channel: InprocChannel) -> None:
+    def _report_capacity_soon(self, channel: InprocChannel) -> None:
         if self._loop is not None and self._receiver is not None:
-            self._loop.call_soon(self._report_room, channel, context=self._context)
+            self._loop.call_soon(self._report_capacity, channel, context=self._context)
 
-    def _report_room(self, channel: InprocChannel) -> None:
+    def _report_capacity(self, channel: InprocChannel) -> None:
         if self._receiver is not None and not channel._closed:
             self._receiver.drained(channel)
 
@@ -172,12 +172,12 @@ class _Pump:
     def __init__(self, sender: InprocChannel) -> None:
         self._sender = sender
         self._queue: deque[list[Buffer]] = deque()
-        self._room = sender._transport._hub.room
+        self._capacity = sender._transport._hub.room
         self._scheduled = False
         self._refused = False
 
     def put(self, frames: Frames) -> bool:
-        if len(self._queue) >= self._room:
+        if len(self._queue) >= self._capacity:
             self._refused = True
             return False
         self._queue.append([_read_only(frame) for frame in frames])
@@ -193,7 +193,7 @@ class _Pump:
     def clear(self) -> None:
         self._queue.clear()
         self._scheduled = False
-        self._check_room()
+        self._check_capacity()
 
     def run(self, other: InprocChannel) -> None:
         """Deliver up to `_DELIVERED_PER_TURN` sends to `other`, in its loop turn and context."""
@@ -208,12 +208,12 @@ class _Pump:
                 receiver.received(other, self._queue.popleft())
         finally:
             self.wake()
-            self._check_room()
+            self._check_capacity()
 
-    def _check_room(self) -> None:
-        if self._refused and len(self._queue) <= self._room // 2:
+    def _check_capacity(self) -> None:
+        if self._refused and len(self._queue) <= self._capacity // 2:
             self._refused = False
-            self._sender._transport._report_room_soon(self._sender)
+            self._sender._transport._report_capacity_soon(self._sender)
 
 
 def _read_only(frame: Buffer) -> Buffer:

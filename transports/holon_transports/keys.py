@@ -81,7 +81,7 @@ def read_key_pair(path: str | os.PathLike[str]) -> KeyPair:
     if "secret" not in keys:  # checked before the mode: others may read a public key
         raise KeyFileError(str(path), "has no secret key: pass the .key_secret file")
     if mode != _MOUNTED_FOR_GROUP:
-        _refuse_access(path, mode, forbidden=_ANY_ACCESS_BY_OTHERS, remedy="chmod 600")
+        _reject_access(path, mode, forbidden=_ANY_ACCESS_BY_OTHERS, remedy="chmod 600")
     import zmq  # noqa: PLC0415 - as above
 
     if zmq.curve_public(keys["secret"]) != keys["public"]:
@@ -159,7 +159,7 @@ class KeyFolder:
 
     def _add_file(self, path: Path) -> None:
         keys, mode = _read(path)
-        _refuse_access(path, mode, forbidden=_WRITABLE_BY_OTHERS, remedy="chmod o-w")
+        _reject_access(path, mode, forbidden=_WRITABLE_BY_OTHERS, remedy="chmod o-w")
         key = keys["public"]
         other = self._by_key.get(key)
         if other is not None:
@@ -170,9 +170,9 @@ class KeyFolder:
         self._by_key[key] = path.stem
 
 
-def _is_read_only(folder: Path) -> bool:
+def _is_read_only(directory: Path) -> bool:
     """Return whether the file system of a directory takes no changes, whatever the modes allow."""
-    return bool(os.statvfs(folder).f_flag & os.ST_RDONLY)
+    return bool(os.statvfs(directory).f_flag & os.ST_RDONLY)
 
 
 def _write(path: Path, mode: int, text: str) -> None:
@@ -191,7 +191,7 @@ def _text(public: bytes, secret: bytes | None) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _refuse_access(path: str | os.PathLike[str], mode: int, *, forbidden: int, remedy: str) -> None:
+def _reject_access(path: str | os.PathLike[str], mode: int, *, forbidden: int, remedy: str) -> None:
     if mode & forbidden:
         raise KeyFileError(
             str(path), f"other users have too much access (mode {mode:04o}): {remedy} {path}"

@@ -49,7 +49,7 @@ class ActorWatch:
         self._tables = 0
         self._total = 0
         self._walks = 0
-        self._began = 0.0  # the last walk
+        self._started_at = 0.0  # the last walk
         self._took_s = 0.0
         self._asked = 0.0
         self._timer: asyncio.TimerHandle | None = None
@@ -63,7 +63,7 @@ class ActorWatch:
             table = self._table or self._open()
             if self._walks == walks:  # else one has started since the request came
                 self._walks += 1
-                self._began = clock()
+                self._started_at = clock()
                 await self._look(table)
             known = request.revision if request.table == self._name else 0
             return self._answer(table, self._name, known)
@@ -74,7 +74,7 @@ class ActorWatch:
         for _ in self._slices(table, []):
             pass
         table.end()
-        self._began = self._system.clock()
+        self._started_at = self._system.clock()
         return self._answer(table, f"{self._prefix}.blocked", 0)
 
     def _answer(self, table: ChangeTable, name: str, known: int) -> ActorChanges:
@@ -83,7 +83,7 @@ class ActorWatch:
             table=name,
             revision=found.revision,
             whole=found.whole,
-            now=round(self._began, 3),
+            now=round(self._started_at, 3),
             took_s=self._took_s,
             total=self._total,
             counts=asdict(self._system.statistics()),

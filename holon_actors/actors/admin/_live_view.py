@@ -171,14 +171,14 @@ class LiveView:
             case AskActor():
                 return await self._ask(request)
 
-    def answer_blocked(self, request: Any) -> LoopBlocked:
+    def respond_blocked(self, request: Any) -> LoopBlocked:
         """Handle any request from another thread while the event loop is blocked."""
-        blocked = self._queries.answer_blocked(request)
+        blocked = self._queries.respond_blocked(request)
         if blocked.answer is not None:
             return blocked
-        return replace(blocked, answer=attempt(self._answer_now, request))
+        return replace(blocked, answer=attempt(self._respond_now, request))
 
-    def _answer_now(self, request: Any) -> Any:
+    def _respond_now(self, request: Any) -> Any:
         """A client that has the actors already keeps them as they are."""
         match request:
             case GetActorChanges(table=""):

@@ -45,7 +45,7 @@ class LocalServer:
     `OSError` and `RuntimeFolderRefused`.
 
     `answer(request)` handles a request on the event loop. While the loop is blocked,
-    `answer_blocked(request)` replies on any thread, as far as possible.
+    `respond_blocked(request)` replies on any thread, as far as possible.
     """
 
     def __init__(
@@ -53,14 +53,14 @@ class LocalServer:
         name: str,
         endpoint: str | None,
         loop: asyncio.AbstractEventLoop,
-        answer: Callable[[Any], Coroutine[Any, Any, Any]],
-        answer_blocked: Callable[[Any], Any],
+        reply: Callable[[Any], Coroutine[Any, Any, Any]],
+        respond_blocked: Callable[[Any], Any],
     ) -> None:
         self._name = name
         self._endpoint = endpoint
         self._loop = loop
-        self._answer = answer
-        self._answer_blocked = answer_blocked
+        self._answer = reply
+        self._respond_blocked = respond_blocked
         self._closing = False
         self._lock = threading.Lock()
         self._connections: dict[socket.socket, None] = {}
@@ -194,11 +194,11 @@ class LocalServer:
             connection.settimeout(_IDLE_S)
             patience_s = BLOCKED_S
             while True:
-                answer, patience_s = self._safe_answer(read_blocking(connection), patience_s)
-                self._send(connection, answer)
+                reply, patience_s = self._safe_respond(read_blocking(connection), patience_s)
+                self._send(connection, reply)
         except CodecError as error:  # the rest of the stream cannot be trusted
             with contextlib.suppress(OSError):
-                write_blocking(connection, _refusal(error))
+                write_blocking(connection, _rejection(error))
         except (OSError, EOFError, RuntimeError, CancelledError):
             pass  # the client has disconnected, or the loop has closed: no reply is possible
         finally:
@@ -206,21 +206,21 @@ class LocalServer:
                 self._connections.pop(connection, None)
             connection.close()
 
-    def _send(self, connection: socket.socket, answer: Any) -> None:
+    def _send(self, connection: socket.socket, reply: Any) -> None:
         try:
-            write_blocking(connection, answer)
+            write_blocking(connection, reply)
         except CodecError as error:  # no part of the reply was sent
-            write_blocking(connection, _refusal(error))
+            write_blocking(connection, _rejection(error))
 
-    def _safe_answer(self, request: Any, patience_s: float) -> tuple[Any, float]:
+    def _safe_respond(self, request: Any, patience_s: float) -> tuple[Any, float]:
         try:
-            return self._answer_within(request, patience_s)
+            return self._respond_within(request, patience_s)
         except (CancelledError, RuntimeError):
             raise
         except Exception as error:  # noqa: BLE001  # a bug here, reported to the client
-            return _refusal(error), patience_s
+            return _rejection(error), patience_s
 
-    def _answer_within(self, request: Any, patience_s: float) -> tuple[Any, float]:
+    def _respond_within(self, request: Any, patience_s: float) -> tuple[Any, float]:
         """Return the reply, and the time limit for the loop at the next request."""
         pending: Future[Any] = Future()
         self._loop.call_soon_threadsafe(self._begin, request, pending)
@@ -230,7 +230,7 @@ class LocalServer:
             wait((pending,), patience_s)
             if not pending.done() and not alive.is_set():
                 pending.cancel()  # a request that was not started must not be carried out later
-                return self._answer_blocked(request), _STILL_BLOCKED_S
+                return self._respond_blocked(request), _STILL_BLOCKED_S
         return pending.result(), BLOCKED_S
 
     # --- on the loop ---
@@ -252,7 +252,7 @@ class LocalServer:
             pending.set_result(task.result())
 
 
-def _refusal(error: Exception) -> Refused:
+def _rejection(error: Exception) -> Refused:
     return Refused("failed", type(error).__name__, str(error))
 
 

@@ -151,8 +151,8 @@ def _unread(item: Any, with_content: bool) -> UnreadMessage:
     if is_marker(item):
         found, sender, verb = item[0], item[1], "signal"
     else:
-        found, sender, answer = opened(item)
-        verb = "tell" if answer is None else "ask"
+        found, sender, reply = opened(item)
+        verb = "tell" if reply is None else "ask"
     return UnreadMessage(
         verb=verb,
         sender="-" if sender is None else sender.path,

@@ -47,8 +47,8 @@ def plain(value: Any, audience: Audience = "caller") -> Any:
     return _plain(value, (), iter(range(_ITEMS_MAX)), audience)
 
 
-def _plain(value: Any, above: _Above, room: Iterator[int], to: Audience) -> Any:
-    if next(room, None) is None:
+def _plain(value: Any, above: _Above, budget: Iterator[int], to: Audience) -> Any:
+    if next(budget, None) is None:
         raise _too_large(f"has more than {_ITEMS_MAX:,} parts")
     if value is None or isinstance(value, (str, bool, int)):
         return value
@@ -60,29 +60,32 @@ def _plain(value: Any, above: _Above, room: Iterator[int], to: Audience) -> Any:
         raise _too_large(f"has more than {_DEPTH_MAX} levels")
     above = (*above, id(value))
     if isinstance(value, Mapping):
-        return _object(value, above, room, to)
+        return _object(value, above, budget, to)
     if isinstance(value, (list, tuple, set, frozenset, deque, range, KeysView, ValuesView)):
-        return [_plain(item, above, room, to) for item in value]
-    return _rich(value, above, room, to)
+        return [_plain(item, above, budget, to) for item in value]
+    return _rich(value, above, budget, to)
 
 
 def _too_large(reason: str) -> TooLarge:
     return TooLarge(f"the value cannot be shown whole, as it {reason}")
 
 
-def _object(value: Mapping[Any, Any], above: _Above, room: Iterator[int], to: Audience) -> Any:
+def _object(value: Mapping[Any, Any], above: _Above, budget: Iterator[int], to: Audience) -> Any:
     """Return a dict with strings as keys, or pairs if two keys would be the same."""
     pairs = [
-        [key if type(key) is str else _plain(key, above, room, to), _plain(item, above, room, to)]
+        [
+            key if type(key) is str else _plain(key, above, budget, to),
+            _plain(item, above, budget, to),
+        ]
         for key, item in value.items()
     ]
     named = {json.dumps(k) if type(k) in (list, dict) else str(k): item for k, item in pairs}
     return named if len(named) == len(pairs) else pairs
 
 
-def _rich(value: Any, above: _Above, room: Iterator[int], to: Audience) -> Any:
+def _rich(value: Any, above: _Above, budget: Iterator[int], to: Audience) -> Any:
     if isinstance(value, Enum):
-        return _plain(value.value, above, room, to)
+        return _plain(value.value, above, budget, to)
     if isinstance(value, (date, time)):
         return value.isoformat()
     if isinstance(value, timedelta):
@@ -100,11 +103,11 @@ def _rich(value: Any, above: _Above, room: Iterator[int], to: Audience) -> Any:
     if hasattr(value, "tolist"):  # numpy's
         if getattr(value, "size", 1) > _ITEMS_MAX:
             raise _too_large(f"has more than {_ITEMS_MAX:,} parts")
-        return _plain(value.tolist(), above, room, to)
+        return _plain(value.tolist(), above, budget, to)
     named = _fields(value, to)
     if named is None:
         return _label(value)
-    form = {name: _plain(item, above, room, to) for name, item in named.items()}
+    form = {name: _plain(item, above, budget, to) for name, item in named.items()}
     kind = wire_name(type(value))
     return form if kind is None else {"type": kind, **form}
 

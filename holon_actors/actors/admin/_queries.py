@@ -120,7 +120,7 @@ class QueryHandler:
         cell: Any = self.tops(path)[0]
         return replace(detail, stack=stack_from(await cell.process_stacks(), detail.pid))
 
-    def answer_blocked(self, request: Any) -> LoopBlocked:
+    def respond_blocked(self, request: Any) -> LoopBlocked:
         """Reply from another thread while the event loop is blocked."""
         system = self._system
         dispatcher = system._dispatcher
@@ -184,13 +184,13 @@ class QueryHandler:
         return detail_of(cell, self._system.clock(), self._history.last_failure(cell.path))
 
 
-def attempt(answer: Callable[[Any], Any], request: Any) -> Any:
+def attempt(reply: Callable[[Any], Any], request: Any) -> Any:
     """Reply while other threads may change the data. Retries a few times after errors. Returns
     None if that does not help.
     """
     for _ in range(3):
         try:
-            return answer(request)
+            return reply(request)
         except (RuntimeError, AttributeError, LookupError, TypeError, ValueError):
             continue
     return None

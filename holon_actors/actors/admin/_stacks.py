@@ -31,7 +31,7 @@ from holon_actors.actors.kernel import (
 )
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._dispatcher import Dispatcher
-from holon_actors.actors.kernel._tasks import BeginsFirst, steps_in
+from holon_actors.actors.kernel._tasks import StartsFirst, steps_in
 from holon_actors.actors.kernel.ref import ActorRef
 
 _FRAMES_MAX = 200
@@ -149,7 +149,7 @@ def _of_ident(ident: int | None, where: str) -> Stack:
 def _chain(awaitable: Any) -> Iterator[Any]:
     """Yield the chain of awaitables, outermost first. The last may be no coroutine."""
     for _ in range(_FRAMES_MAX):
-        if isinstance(awaitable, BeginsFirst):
+        if isinstance(awaitable, StartsFirst):
             awaitable = awaitable.work
         if awaitable is None:
             return

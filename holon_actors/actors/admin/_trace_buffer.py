@@ -1,7 +1,7 @@
 """The unread records of a trace. Pure: the time is an argument.
 
-At most `_ROOM` records wait to be read, and at most `_PER_SECOND` are accepted per second. Further
-records are only counted. A trace that no client reads for `LEASE_S` seconds ends.
+At most `_CAPACITY` records wait to be read, and at most `_PER_SECOND` are accepted per second.
+Further records are only counted. A trace that no client reads for `LEASE_S` seconds ends.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from holon_actors.actors.admin.messages import TraceBatch, TraceRecord
 from holon_actors.util.throttle import Throttle
 
 LEASE_S = 10.0
-_ROOM = 5_000
+_CAPACITY = 5_000
 _PER_SECOND = 2_000
 
 
@@ -57,7 +57,7 @@ class TraceBuffer:
 
         Called before a record is made, as making a record costs more than rejecting it.
         """
-        if self._throttle.admit(now) and len(self._unread) < _ROOM:
+        if self._throttle.admit(now) and len(self._unread) < _CAPACITY:
             return True
         self._dropped += 1
         return False

@@ -52,7 +52,7 @@ class ActiveTraces:
         if len(self.traces) == 1:
             self._system._instruments = (*self._system._instruments, self._attach)
         if self._letters is None:
-            self._letters = self._system.events.subscribe(DeadLetter, self._on_letter)
+            self._letters = self._system.events.subscribe(DeadLetter, self._on_dead_letter)
         for top in tops:
             for cell in walk(top):
                 self._attach(cell)
@@ -90,7 +90,7 @@ class ActiveTraces:
     def handle(self, cell: Cell, handler: Handler, message: Any, sender: Any) -> Any:
         """Call the handler of a traced actor, and record the outcome."""
         clock = cell.system.clock
-        began = clock()
+        started = clock()
         asked = cell.current_item is not None and opened(cell.current_item)[2] is not None
         verb = "signal" if isinstance(message, Signal) else "ask" if asked else "tell"
 
@@ -100,7 +100,7 @@ class ActiveTraces:
                 outcome = f"failed {type(error).__name__}"
             elif verb == "ask" and not cell.has_replied:
                 outcome = f"answered {in_words(result)}"
-            self.note(sender, cell, verb, message, outcome, clock() - began)
+            self.note(sender, cell, verb, message, outcome, clock() - started)
 
         try:
             result = handler(message, sender)
@@ -142,9 +142,9 @@ class ActiveTraces:
                     seen = seen or Seen(now, here, there, verb, in_words(message), outcome, took_s)
                     trace.put(seen)
 
-    def _on_letter(self, letter: DeadLetter) -> None:
-        outcome = f"dead-letter {letter.reason}"
-        self.note(letter.sender, letter.recipient, "tell", letter.message, outcome)
+    def _on_dead_letter(self, dead_letter: DeadLetter) -> None:
+        outcome = f"dead-letter {dead_letter.reason}"
+        self.note(dead_letter.sender, dead_letter.recipient, "tell", dead_letter.message, outcome)
 
 
 def _label(ref: ActorRef[Any] | None) -> str:

@@ -74,7 +74,11 @@ class Admin(Actor):
     def _open(self) -> None:
         system = self.system
         self._server = LocalServer(
-            system.name, system.endpoint, system.loop, self._answer_local, self._live.answer_blocked
+            system.name,
+            system.endpoint,
+            system.loop,
+            self._respond_local,
+            self._live.respond_blocked,
         )
 
     async def stopped(self) -> None:
@@ -116,16 +120,16 @@ class Admin(Actor):
                 return self._with_trace(number, end=isinstance(message, StopTrace))
             case _Sweep():
                 return self._sweep()
-        answer = self._queries.answer(message)
-        if answer is None:
+        reply = self._queries.answer(message)
+        if reply is None:
             # `unhandled` would fail the ask, but clients expect rejections.
             self.system.dead_letter(message, sender, self.ref, UNHANDLED)
             return Refused(
                 "rejected", "TypeError", f"not an admin request: {type(message).__name__}"
             )
-        return answer
+        return reply
 
-    async def _answer_local(self, request: Any) -> Any:
+    async def _respond_local(self, request: Any) -> Any:
         """Handle a request from the socket, through the mailbox like any other request."""
         return await self.ref.ask(request, float("inf"))
 

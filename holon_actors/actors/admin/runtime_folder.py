@@ -52,19 +52,19 @@ def runtime_folder(*, create: bool = False, short: bool = False) -> Path:
     """
     runtime = os.environ.get("XDG_RUNTIME_DIR")
     if short:
-        folder = Path(f"/tmp/holon-{os.getuid()}")  # noqa: S108  # checked below
+        directory = Path(f"/tmp/holon-{os.getuid()}")  # noqa: S108  # checked below
     elif runtime and _is_our_own(runtime):
-        folder = Path(runtime) / "holon"
+        directory = Path(runtime) / "holon"
     else:
-        folder = Path(tempfile.gettempdir()) / f"holon-{os.getuid()}"
+        directory = Path(tempfile.gettempdir()) / f"holon-{os.getuid()}"
     if create:
         try:
-            folder.mkdir(mode=0o700, exist_ok=True)
+            directory.mkdir(mode=0o700, exist_ok=True)
         except OSError as error:
-            raise RuntimeFolderRefused(str(folder), error.strerror or str(error)) from error
-    if folder.exists() or folder.is_symlink():
-        _check(folder)
-    return folder
+            raise RuntimeFolderRefused(str(directory), error.strerror or str(error)) from error
+    if directory.exists() or directory.is_symlink():
+        _check(directory)
+    return directory
 
 
 def _is_our_own(runtime: str) -> bool:
@@ -80,16 +80,18 @@ def _is_our_own(runtime: str) -> bool:
     return stat.S_ISDIR(status.st_mode) and status.st_uid == os.getuid()
 
 
-def _check(folder: Path) -> None:
-    status = folder.lstat()
+def _check(directory: Path) -> None:
+    status = directory.lstat()
     if not stat.S_ISDIR(status.st_mode):
-        raise RuntimeFolderRefused(str(folder), "is not a directory")
+        raise RuntimeFolderRefused(str(directory), "is not a directory")
     if status.st_uid != os.getuid():
         raise RuntimeFolderRefused(
-            str(folder), f"belongs to user {status.st_uid}, not to this user"
+            str(directory), f"belongs to user {status.st_uid}, not to this user"
         )
     if stat.S_IMODE(status.st_mode) & 0o077:
-        raise RuntimeFolderRefused(str(folder), "is accessible to other users: run chmod 700 on it")
+        raise RuntimeFolderRefused(
+            str(directory), "is accessible to other users: run chmod 700 on it"
+        )
 
 
 class Place:
@@ -97,14 +99,14 @@ class Place:
 
     def __init__(self, pid: int) -> None:
         """Raises `RuntimeFolderRefused` if the directory cannot be used."""
-        folder = runtime_folder(create=True)
-        _sweep(folder)
+        directory = runtime_folder(create=True)
+        _sweep(directory)
         # A process may start many systems, even within a millisecond.
         stem = f"{pid}-{secrets.token_hex(4)}"
-        self.socket = folder / f"{stem}.sock"
-        self._entry = folder / f"{stem}.json"
+        self.socket = directory / f"{stem}.sock"
+        self._entry = directory / f"{stem}.json"
         if len(os.fsencode(self.socket)) > _SOCKET_PATH_MAX:
-            raise RuntimeFolderRefused(str(folder), "its path is too long for a socket")
+            raise RuntimeFolderRefused(str(directory), "its path is too long for a socket")
 
     def announce(self, name: str, pid: int, endpoint: str | None) -> None:
         """Write the entry atomically. The socket must listen already."""
@@ -134,49 +136,49 @@ def local_systems() -> list[LocalSystem]:
 def systems_elsewhere() -> list[LocalSystem]:
     """Like `local_systems`, for the systems of this user that have another runtime directory."""
     found = []
-    for folder in folders_elsewhere():
+    for directory in folders_elsewhere():
         with suppress(OSError):  # it may be read-only
-            found += _systems_in(folder)
+            found += _systems_in(directory)
     return found
 
 
 def folders_elsewhere() -> list[Path]:
     """Return the runtime directories that this user's processes have with another environment."""
     uid = os.getuid()
-    folders = {Path(f"/run/user/{uid}/holon"), Path(tempfile.gettempdir()) / f"holon-{uid}"}
+    directories = {Path(f"/run/user/{uid}/holon"), Path(tempfile.gettempdir()) / f"holon-{uid}"}
     found = []
-    for folder in sorted(folders - {runtime_folder()}):
+    for directory in sorted(directories - {runtime_folder()}):
         with suppress(OSError, RuntimeFolderRefused):  # it is missing, or not this user's
-            _check(folder)
-            found.append(folder)
+            _check(directory)
+            found.append(directory)
     return found
 
 
-def _systems_in(folder: Path) -> list[LocalSystem]:
-    if not folder.is_dir():
+def _systems_in(directory: Path) -> list[LocalSystem]:
+    if not directory.is_dir():
         return []
     found = []
-    for path in sorted(folder.glob("*.json")):
+    for path in sorted(directory.glob("*.json")):
         entry = _read(path)
         if entry is None:
             continue
-        if _answers(entry):
+        if _responds(entry):
             found.append(entry)
         else:
             _remove(path)
     return sorted(found, key=lambda entry: (entry.name, entry.pid, entry.socket))
 
 
-def _sweep(folder: Path) -> None:
+def _sweep(directory: Path) -> None:
     """Remove the files of processes that were killed.
 
     Without this they would pile up on machines where no client calls `local_systems`.
     """
-    for path in islice(folder.glob("*.json"), _SWEPT_MAX):
+    for path in islice(directory.glob("*.json"), _SWEPT_MAX):
         entry = _read(path)
         # The process number alone is no proof: another container may share the directory but have
         # its own process numbers.
-        if entry is not None and not _runs(entry.pid) and not _answers(entry):
+        if entry is not None and not _runs(entry.pid) and not _responds(entry):
             _remove(path)
 
 
@@ -209,7 +211,7 @@ def _read(path: Path) -> LocalSystem | None:
         return None
 
 
-def _answers(entry: LocalSystem) -> bool:
+def _responds(entry: LocalSystem) -> bool:
     """Return True if a process listens at the socket.
 
     The operating system closes the socket of a process that has ended, while the number of the

@@ -27,7 +27,7 @@ from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Signal, Terminated
 from holon_actors.actors.kernel.watchers import Watcher
-from holon_actors.actors.remote.flow_control import has_room, tell_always
+from holon_actors.actors.remote.flow_control import has_capacity, tell_always
 from holon_actors.actors.remote.packets import GROUPS
 from holon_actors.actors.remote.remote_ref import RemoteRef
 
@@ -116,7 +116,7 @@ class GroupStreams:
 
     def _open(self, address: str) -> None:
         agent = self._receivers.refs.get(address)
-        if agent is not None and _takes_groups(agent) and has_room(agent):
+        if agent is not None and _takes_groups(agent) and has_capacity(agent):
             effects = self.table.open(address)
             self._apply(effects)
             if effects.send:
@@ -161,7 +161,7 @@ class GroupStreams:
                     asked.tell(outgoing, own)
             return
         agent = self._receivers.refs.get(address)
-        if agent is not None and has_room(agent):
+        if agent is not None and has_capacity(agent):
             tell_always(agent, outgoing, own)
         else:
             self._receiver_lost(address)  # one snapshot replaces the changes that would pile up

@@ -66,7 +66,7 @@ class MemberTable:
         """
         entry = self._entries.get(record.address)
         if entry is None:
-            if len(self._entries) >= self._members_max and not self._make_room(record):
+            if len(self._entries) >= self._members_max and not self._free_slot(record):
                 return None
             self._entries[record.address] = MemberEntry(record, now)
             self._changed()
@@ -78,7 +78,7 @@ class MemberTable:
         self.replace(after, now)
         return before
 
-    def _make_room(self, record: MemberRecord) -> bool:
+    def _free_slot(self, record: MemberRecord) -> bool:
         gone = [(e.since, a) for a, e in self._entries.items() if not e.record.present]
         if not gone or not record.present:
             return False

@@ -285,7 +285,7 @@ class Swim:
 
     def seed_responded(self, endpoint: str, found: SeedIdentity, now: float) -> MembershipEffects:
         """Handle the response from an endpoint that was in `MembershipEffects.contact`."""
-        self._notice_pause(now)
+        self._detect_pause(now)
         if self._seeds.should_invite(endpoint, found, now):
             self._post(found.address, Invite(self._seeds.names(), (self.me,)))
         return self._effects(now)
@@ -320,7 +320,7 @@ class Swim:
 
     def tick(self, now: float) -> MembershipEffects:
         """Carry out all work that is due."""
-        self._notice_pause(now)
+        self._detect_pause(now)
         if not self.me.present:
             self._announce_leave(now)
             return self._effects(now)
@@ -336,7 +336,7 @@ class Swim:
         """Handle a message from the node at `source`."""
         if source == self.me.address:
             return MembershipEffects()
-        self._notice_pause(now)
+        self._detect_pause(now)
         if not self.me.present:
             self._receive_after_leaving(source, message)
             return self._effects(now)
@@ -401,7 +401,7 @@ class Swim:
 
     # --- time ---
 
-    def _notice_pause(self, now: float) -> None:
+    def _detect_pause(self, now: float) -> None:
         """Detect a pause of this node, and do not count the silence against other members."""
         late = now - self._due
         if late > self._settings.probe_interval_s:

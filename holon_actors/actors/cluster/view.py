@@ -274,8 +274,8 @@ class View:
     ) -> float:
         if entry.quorum_since is None:
             entry.quorum_since = now
-        patience = suspicion_time(accusers, needed, able, self._settings)
-        due = max(entry.since + patience, entry.quorum_since + self._settings.quorum_grace_s)
+        timeout = suspicion_time(accusers, needed, able, self._settings)
+        due = max(entry.since + timeout, entry.quorum_since + self._settings.quorum_grace_s)
         # All accusers get here at about the same time. They take turns, so that mostly only the
         # first has to poll.
         turn = sum(vote.accuser < self.address for vote in entry.record.votes)

@@ -46,19 +46,19 @@ class _Bucket:
         self._timer: asyncio.TimerHandle | None = None
         self.pending: dict[asyncio.Future[Any], tuple[float, Any, Any]] = {}
 
-    def add(self, answer: asyncio.Future[Any], ref: Any, message: Any) -> float:
+    def add(self, reply: asyncio.Future[Any], ref: Any, message: Any) -> float:
         """Add an ask, and return its deadline by the loop's clock."""
         # NaN counts as 0: the event loop's heap of timers would lose its order by it.
         deadline = self._loop.time() + (self._timeout_s if self._timeout_s > 0 else 0.0)
-        self.pending[answer] = (deadline, ref, message)
+        self.pending[reply] = (deadline, ref, message)
         if self._timer is None:
             self._timer = self._loop.call_at(deadline, self._expire)
         return deadline
 
-    def discard(self, answer: asyncio.Future[Any]) -> None:
+    def discard(self, reply: asyncio.Future[Any]) -> None:
         """Remove an ask that has ended."""
         pending = self.pending
-        pending.pop(answer, None)
+        pending.pop(reply, None)
         if not self._kept and not pending:
             self.cancel()
             self._drop(self._timeout_s)
@@ -67,16 +67,16 @@ class _Bucket:
         self._timer = None
         now = self._loop.time()
         expired = []
-        for answer, (deadline, ref, message) in self.pending.items():
+        for reply, (deadline, ref, message) in self.pending.items():
             # A timer may fire one clock tick early, so asks due within the tick expire too.
             if deadline > now + 1e-6:
                 self._timer = self._loop.call_at(deadline, self._expire)
                 break
-            expired.append((answer, ref, message))
-        for answer, ref, message in expired:
-            del self.pending[answer]
-            if not answer.done():
-                answer.set_exception(self._error_of(ref, message, self._timeout_s))
+            expired.append((reply, ref, message))
+        for reply, ref, message in expired:
+            del self.pending[reply]
+            if not reply.done():
+                reply.set_exception(self._error_of(ref, message, self._timeout_s))
         if not self.pending:
             self._drop(self._timeout_s)
 

@@ -25,14 +25,14 @@ from typing import Any
 from holon_actors.actors.errors import AskDeadlock
 from holon_actors.actors.kernel import _lifecycle
 from holon_actors.actors.kernel._cell_base import CellBase, first_queue, refuse, spill
-from holon_actors.actors.kernel._gate import BUSY, CLOSED, CONTROL, SIGNALS, WAITING
+from holon_actors.actors.kernel._flags import BUSY, CLOSED, CONTROL, SIGNALS, WAITING
 from holon_actors.actors.kernel._handling import deliver
 from holon_actors.actors.kernel._inspect import doing, note_backlog, watch_depth
 from holon_actors.actors.kernel._ordering import note_request
 from holon_actors.actors.kernel._running import is_of_holon
 from holon_actors.actors.kernel._state import ENDED, State
 from holon_actors.actors.kernel._termination import reject_late
-from holon_actors.actors.kernel._thread_asks import AskFuture, limit_ask, post_ask, wait_for_answer
+from holon_actors.actors.kernel._thread_asks import AskFuture, limit_ask, post_ask, wait_for_reply
 from holon_actors.actors.kernel.construction import release_loop
 from holon_actors.actors.kernel.events import ActorFailed
 from holon_actors.actors.kernel.mailbox import (
@@ -51,7 +51,7 @@ from holon_actors.actors.kernel.supervision import FailureDecision
 # Backpressure: `send` waits here for space in a bounded mailbox.
 
 
-async def wait_for_room(cell: Cell, sender: object) -> None:
+async def wait_for_space(cell: Cell, sender: object) -> None:
     """Wait until a bounded mailbox has space, or until its actor starts to stop."""
     senders = cell._uncommon().senders
     cell._attended = True
@@ -60,7 +60,7 @@ async def wait_for_room(cell: Cell, sender: object) -> None:
     newcomer = True
     caller = cell._dispatcher.current
     while cell.is_alive and ((newcomer and senders) or _is_full(cell)):
-        if cell._gate & WAITING:
+        if cell._flags & WAITING:
             note_request(cell, sender)
         turn: asyncio.Future[None] = cell.system.loop.create_future()
         senders.insert(len(senders) if newcomer else 0, turn)
@@ -89,12 +89,12 @@ def admit_senders(cell: Cell) -> None:
     capacity = capacity_of(queue)
     if rare is None or queue is None or capacity is None:
         return
-    room = capacity - len(queue)
-    while rare.senders and room > 0:
+    free_slots = capacity - len(queue)
+    while rare.senders and free_slots > 0:
         turn = rare.senders.pop(0)
         if not turn.done():
             turn.set_result(None)
-            room -= 1
+            free_slots -= 1
 
 
 class Cell(CellBase):
@@ -118,9 +118,9 @@ class Cell(CellBase):
             queue = first_queue(self, item)
             if queue is None:
                 return
-        refused = queue.append(item)
-        if refused is not None:
-            refuse(self, refused)
+        rejected = queue.append(item)
+        if rejected is not None:
+            refuse(self, rejected)
         if self._queue is not queue:  # the actor has ended since, on the event loop's thread
             reject_late(self, queue)
         elif not self._scheduled:
@@ -140,69 +140,69 @@ class Cell(CellBase):
             if sender is self:
                 self._check_deadlock(message)
             return await asyncio.wrap_future(self.ask_future(message, timeout, sender=sender))
-        if self._gate:
+        if self._flags:
             self._check_ask(message, sender)
-        answer: asyncio.Future[Any] = asyncio.Future(loop=loop)
-        envelope = (message, sender, answer)
+        reply: asyncio.Future[Any] = asyncio.Future(loop=loop)
+        envelope = (message, sender, reply)
         dispatcher = self._dispatcher
-        idle = not (self._gate or self._queue or self._scheduled or self._current is not None)
+        idle = not (self._flags or self._queue or self._scheduled or self._current is not None)
         if idle and dispatcher.may_run_now():
             dispatcher.run_now(self, envelope)
-            if answer.done():
-                return answer.result()
+            if reply.done():
+                return reply.result()
         else:
             self._post(envelope)
         limit = system.ask_timeout if timeout is None else timeout
         bucket = None
         if limit != math.inf:
             bucket = system._asks.bucket(limit)
-            bucket.add(answer, self, message)
+            bucket.add(reply, self, message)
         asker = dispatcher.current
         if asker is not None:
             asker._awaited = self
         try:
-            return await answer
+            return await reply
         finally:
             if asker is not None:
                 asker._awaited = None
             if bucket is not None:
-                bucket.discard(answer)
+                bucket.discard(reply)
 
     def _check_ask(self, message: Any, sender: ActorRef[Any] | None) -> None:
         """Raise the error of an ask that could never get its reply."""
         if self._state in ENDED:
             raise self._ended_error()
-        if self._gate & BUSY and self._awaits_itself(sender):
+        if self._flags & BUSY and self._awaits_itself(sender):
             raise AskDeadlock(self.address, type(message).__name__)
-        if self._gate & WAITING:
+        if self._flags & WAITING:
             note_request(self, sender)
 
     def ask_future(
         self, message: Any, timeout: float | None = None, *, sender: ActorRef[Any] | None = None
     ) -> Future[Any]:
         system = self.system
-        answer = AskFuture()
-        post_ask(self, message, sender, answer)
+        reply = AskFuture()
+        post_ask(self, message, sender, reply)
         limit = system.ask_timeout if timeout is None else timeout
         if limit != math.inf:
-            system._on_loop(limit_ask, self, message, answer, limit)
-        return answer
+            system._on_loop(limit_ask, self, message, reply, limit)
+        return reply
 
     def _ask_blocking(
         self, message: Any, timeout: float | None, sender: ActorRef[Any] | None
     ) -> Any:
         if sender is self:
             self._check_deadlock(message)
-        if self._gate & WAITING:
+        if self._flags & WAITING:
             note_request(self, sender)
         limit = self.system.ask_timeout if timeout is None else timeout
         if not limit > 0:  # the event loop lets an idle actor reply all the same
             return super()._ask_blocking(message, timeout, sender)
-        return wait_for_answer(self, message, sender, limit)
+        return wait_for_reply(self, message, sender, limit)
 
     def _check_deadlock(self, message: Any) -> None:
         """Raise `AskDeadlock` if the actor, which asks itself, waits in its handler."""
-        if self._gate & BUSY:
+        if self._flags & BUSY:
             raise AskDeadlock(self.address, type(message).__name__)
 
     async def send(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
@@ -210,7 +210,7 @@ class Cell(CellBase):
             return await self.system._across(self, self.send, message, sender)
         queue = self._queue
         while isinstance(queue, QueueBase) and queue.waits and self.is_alive:
-            await wait_for_room(self, sender)
+            await wait_for_space(self, sender)
             queue = self._queue  # None if the actor has ended
             # Another thread may have taken the slot since then, so `append` can still fail.
             if queue is not None and queue.append(self._envelope(message, sender)) is None:
@@ -252,9 +252,9 @@ class Cell(CellBase):
             queue = first_queue(self, envelope)
             if queue is None:
                 return
-        refused = queue.append(envelope)
-        if refused is not None:
-            refuse(self, refused)
+        rejected = queue.append(envelope)
+        if rejected is not None:
+            refuse(self, rejected)
         if self._queue is not queue:  # as in `tell`
             reject_late(self, queue)
         else:
@@ -326,7 +326,7 @@ class Cell(CellBase):
     @property
     def _idle(self) -> bool:
         """True if the actor could handle a message now. `ask` has a copy of this."""
-        return not (self._gate or self._queue or self._scheduled or self._current is not None)
+        return not (self._flags or self._queue or self._scheduled or self._current is not None)
 
     def _signal(self, signal: Signal, sender: ActorRef[Any] | None = None) -> None:
         """Queue a kernel signal: `Terminated` behind the unread messages, as some of them may be of
@@ -346,9 +346,9 @@ class Cell(CellBase):
                     return
                 queue = spill(self)
         marker = (signal, sender, None, None)
-        refused = put_marker(queue, marker, last=isinstance(signal, Drained))
-        if refused is not None:
-            refuse(self, refused)
+        rejected = put_marker(queue, marker, last=isinstance(signal, Drained))
+        if rejected is not None:
+            refuse(self, rejected)
         if self._queue is not queue:
             reject_late(self, queue)
         else:
@@ -370,7 +370,7 @@ class Cell(CellBase):
         if rare.signals is None:
             rare.signals = deque()
         rare.signals.append((signal, sender, None))
-        self._gate |= SIGNALS
+        self._flags |= SIGNALS
         self._schedule()
 
     def _schedule(self) -> None:
@@ -386,14 +386,14 @@ class Cell(CellBase):
         if self._first is not None:
             with self._dispatcher.lock:
                 spill(self)
-        if self._gate & BUSY:
+        if self._flags & BUSY:
             if self._queue:
                 note_backlog(self, self._queue)
             return
-        if self._gate & CONTROL:
-            self._gate &= ~CONTROL
+        if self._flags & CONTROL:
+            self._flags &= ~CONTROL
             _lifecycle.advance(self)
-        if self._gate & SIGNALS and not self._gate & (BUSY | CONTROL | CLOSED):
+        if self._flags & SIGNALS and not self._flags & (BUSY | CONTROL | CLOSED):
             self._handle_signal()
         elif self._queue:
             note_backlog(self, self._queue)
@@ -404,7 +404,7 @@ class Cell(CellBase):
         assert rare.signals is not None
         envelope = rare.signals.popleft()
         if not rare.signals:
-            self._gate &= ~SIGNALS
+            self._flags &= ~SIGNALS
         return envelope if rare.expects(envelope[0]) else None
 
     def _handle_signal(self) -> None:
@@ -422,13 +422,13 @@ class Cell(CellBase):
     def after_batch(self) -> None:
         """End a turn after which there may be more to do than to handle messages."""
         self._scheduled = False
-        if self._gate & BUSY:
+        if self._flags & BUSY:
             if self._queue:
                 note_backlog(self, self._queue)
         else:
             self._after_messages()
-            if self._gate & CONTROL:
-                self._gate &= ~CONTROL
+            if self._flags & CONTROL:
+                self._flags &= ~CONTROL
                 _lifecycle.advance(self)
         self._reschedule()
 
@@ -446,16 +446,16 @@ class Cell(CellBase):
 
     def _reschedule(self) -> None:
         """Restore the invariant: schedule the cell if it can take a step."""
-        gate = self._gate
-        if gate & BUSY:
+        flags = self._flags
+        if flags & BUSY:
             return
-        if gate & CONTROL or (not gate & CLOSED and (gate & SIGNALS or self._queue)):
+        if flags & CONTROL or (not flags & CLOSED and (flags & SIGNALS or self._queue)):
             self._schedule()
 
     def end_batch(self) -> None:
         """End the running turn, as the handler has changed."""
         if self._dispatcher.current is self:
-            self._gate |= CONTROL  # no step is due, so this only ends the batch
+            self._flags |= CONTROL  # no step is due, so this only ends the batch
 
     # --- other actors ---
 

@@ -14,7 +14,7 @@ from contextvars import Context, ContextVar
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from holon_actors.actors.errors import ActorStopped, MailboxFull
-from holon_actors.actors.kernel._gate import BUSY, PAUSED, WAITING
+from holon_actors.actors.kernel._flags import BUSY, PAUSED, WAITING
 from holon_actors.actors.kernel._rare import LifecycleRecord, LimitRecord, OrderRecord, Phase, Rare
 from holon_actors.actors.kernel._state import ENDED, TRANSITIONS, State
 from holon_actors.actors.kernel._thread_asks import reject_anywhere
@@ -51,14 +51,13 @@ class CellBase(ActorRef[Any]):
         "_args",
         "_attended",
         "_awaited",
-        "_began",
         "_children",
         "_cls",
         "_context",
         "_current",
         "_dispatcher",
         "_first",
-        "_gate",
+        "_flags",
         "_handler",
         "_kwargs",
         "_mailbox",
@@ -72,6 +71,7 @@ class CellBase(ActorRef[Any]):
         "_reason",
         "_replied",
         "_scheduled",
+        "_started_at",
         "_state",
         "_task",
         "_uid",
@@ -109,11 +109,11 @@ class CellBase(ActorRef[Any]):
             self._queue = make_queue(mailbox, self._key_failed)
         self._dispatcher: Dispatcher = system._dispatcher
         self._scheduled = False
-        self._gate = 0
+        self._flags = 0
         self._state = State.RUNNING
         self._processed = 0
         self._current: Any = None  # the message that is being handled, as the queue held it
-        self._began = 0.0  # when the current message of a BUSY actor started
+        self._started_at = 0.0  # when the current message of a BUSY actor started
         # Whether `after_batch` must run after each turn, for a waiting `send` or a receive timer.
         self._attended = False
         self._replied = False  # the current ask has got its reply, or will get it later
@@ -213,9 +213,9 @@ class CellBase(ActorRef[Any]):
         assert state in TRANSITIONS[self._state], f"{self.path}: {self._state} -> {state}"
         self._state = state
         if state is State.RUNNING:
-            self._gate &= ~PAUSED
+            self._flags &= ~PAUSED
         else:
-            self._gate |= PAUSED
+            self._flags |= PAUSED
         if self._rare is not None and self._rare.order.observers:
             self._rare.order.notify_observers()
 
@@ -341,12 +341,12 @@ class CellBase(ActorRef[Any]):
     @property
     def is_busy(self) -> bool:
         """True while a handler or hook waits, or runs in a thread."""
-        return bool(self._gate & BUSY)
+        return bool(self._flags & BUSY)
 
     @property
     def awaits_restart(self) -> bool:
         """True while the actor waits for its turn in an ordered start or restart."""
-        return bool(self._gate & WAITING)
+        return bool(self._flags & WAITING)
 
     @property
     def task(self) -> Any:
@@ -413,7 +413,7 @@ class CellBase(ActorRef[Any]):
     @property
     def load(self) -> int:
         """The number of unread messages, and the one that is being handled."""
-        return self.depth + (1 if self._gate & BUSY else 0)
+        return self.depth + (1 if self._flags & BUSY else 0)
 
     @property
     def has_work(self) -> bool:
@@ -436,16 +436,16 @@ def first_queue(cell: Cell, item: Any) -> Queue | None:
     with cell._dispatcher.lock:  # against other threads in here, and the end of the actor
         ended = cell._state is State.STOPPED
         if not ended:
-            first = cell._first is None and not (cell._gate or cell._processed)
+            first = cell._first is None and not (cell._flags or cell._processed)
             if cell._queue is not None or not first:
                 return spill(cell)
             cell._first = item
     if ended:
-        message, sender, answer = opened(item)
-        if answer is None:
+        message, sender, reply = opened(item)
+        if reply is None:
             cell.system.dead_letter(message, sender, cell, cell._reason or STOPPED)
         else:
-            reject_anywhere(cell.system, answer, cell._ended_error())
+            reject_anywhere(cell.system, reply, cell._ended_error())
     else:
         cell._schedule()
     return None
@@ -485,9 +485,9 @@ def refuse(cell: Cell, item: Any) -> None:
     if is_marker(item):
         cell.system._on_loop(cell._reach, item)
         return
-    message, sender, answer = opened(item)
-    if answer is None:
+    message, sender, reply = opened(item)
+    if reply is None:
         cell.system.dead_letter(message, sender, cell, MAILBOX_FULL)
     else:
         full = MailboxFull(cell.address, capacity_of(cell._queue) or 0)
-        reject_anywhere(cell.system, answer, full)
+        reject_anywhere(cell.system, reply, full)

@@ -23,7 +23,7 @@ from itertools import cycle
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from holon_actors.actors.kernel._cell_base import take_first
-from holon_actors.actors.kernel._gate import BATCH, BUSY, EXITS
+from holon_actors.actors.kernel._flags import BATCH, BUSY, EXITS
 from holon_actors.actors.kernel._handling import conclude, deliver, failed
 from holon_actors.actors.kernel.mailbox import Envelope, opened
 
@@ -269,7 +269,7 @@ class Dispatcher:
         end = now + TURN_S
         while ready:
             self.current = cell = ready.popleft()
-            if cell._gate:
+            if cell._flags:
                 messages = run(cell)
             else:
                 context = cell._context
@@ -278,7 +278,7 @@ class Dispatcher:
             self.now = now = clock()
             if now - then > slow_s and self._reported_at < then:
                 self._report_slow(cell, now - then, messages)
-            if not cell._gate & BUSY:
+            if not cell._flags & BUSY:
                 cell._current = None
             if now > end:
                 break
@@ -289,7 +289,7 @@ class Dispatcher:
         This is the hot path: call no function without need.
         """
         queue = cell._queue
-        if cell._gate != 0:
+        if cell._flags != 0:
             cell.gated_turn()
             return 0
         if not queue:
@@ -305,19 +305,19 @@ class Dispatcher:
                 except BaseException as error:  # noqa: BLE001  # the handler's, see `failed`
                     return _end_with_failure(cell, item, error, count)
             elif len(item) == 3:
-                message, sender, answer = item
+                message, sender, reply = item
                 try:
                     result = receive(message, sender)
-                    if result is not None or answer is not None:
+                    if result is not None or reply is not None:
                         conclude(cell, item, result)
                 except BaseException as error:  # noqa: BLE001  # as above
                     return _end_with_failure(cell, item, error, count)
             else:
                 return _end_with(cell, item, count)
-            if not queue or cell._gate:
+            if not queue or cell._flags:
                 break
         cell._processed += count
-        if queue or cell._gate or cell._attended:
+        if queue or cell._flags or cell._attended:
             cell.after_batch()
         else:
             cell._scheduled = False
@@ -347,7 +347,7 @@ class Dispatcher:
         error: BaseException | None = None
         while True:
             before, self.current = self.current, cell
-            began = self.now = clock()
+            started = self.now = clock()
             if self._watchdog.parked:
                 self._watchdog.unpark(self)
             try:
@@ -358,8 +358,8 @@ class Dispatcher:
             finally:
                 self.current = before
                 self.now = now = clock()
-                if now - began > self._slow_s:
-                    self._report_step(cell, now - began)
+                if now - started > self._slow_s:
+                    self._report_step(cell, now - started)
             error = None
             try:
                 yield wanted
@@ -382,16 +382,16 @@ class Dispatcher:
         that is to be reported, else 0. The actor whose turn this is is not reported then.
         """
         outer, self.listener = self.listener, listener
-        began = self.clock()
+        started = self.clock()
         try:
             listener(event)
         finally:
             self.listener = outer
             now = self.clock()
-            slow = now - began > self._slow_s and self._reported_at < began
+            slow = now - started > self._slow_s and self._reported_at < started
             if slow:
                 self._reported_at = now
-        return now - began if slow else 0.0
+        return now - started if slow else 0.0
 
     # --- asks handled without a turn ---
 
@@ -411,7 +411,7 @@ class Dispatcher:
         cell._current = envelope
         cell._processed += 1
         before, self.current = self.current, cell
-        began = self.now = self.clock()
+        started = self.now = self.clock()
         if self._watchdog.parked:
             self._watchdog.unpark(self)
         try:
@@ -426,11 +426,11 @@ class Dispatcher:
         finally:
             self.current = before
             self.now = now = self.clock()
-            if now - began > self._slow_s:
-                self._report_step(cell, now - began)
-            if not cell._gate & BUSY:
+            if now - started > self._slow_s:
+                self._report_step(cell, now - started)
+            if not cell._flags & BUSY:
                 cell._current = None
-        if cell._gate or cell._attended:
+        if cell._flags or cell._attended:
             cell.after_batch()
 
 
@@ -520,7 +520,7 @@ class MeteredDispatcher(Dispatcher):
         end = now + TURN_S
         while ready:
             self.current = cell = ready.popleft()
-            if cell._gate:
+            if cell._flags:
                 messages = run(cell)
             else:
                 context = cell._context
@@ -529,7 +529,7 @@ class MeteredDispatcher(Dispatcher):
             self.now = now = clock()
             if now - then > slow_s and self._reported_at < then:
                 self._report_slow(cell, now - then, messages)
-            if cell._gate & BUSY:
+            if cell._flags & BUSY:
                 messages -= 1  # the last handler still waits, and is counted by `watched`
             else:
                 cell._current = None
@@ -546,17 +546,17 @@ class MeteredDispatcher(Dispatcher):
 
     def run_now(self, cell: Cell, envelope: Envelope) -> None:
         """Handle one message of an idle actor now."""
-        began, before = self.clock(), cell._processed
+        started, before = self.clock(), cell._processed
         super().run_now(cell, envelope)
-        if cell._processed > before and not cell._gate & BUSY:
-            self._times.note(cell._cls, 1, self.now - began)
+        if cell._processed > before and not cell._flags & BUSY:
+            self._times.note(cell._cls, 1, self.now - started)
 
     @types.coroutine
     def watched(self, cell: Cell, awaitable: Awaitable[T]) -> Generator[Any, Any, T]:
         """Await on behalf of `cell`, and count the handler when it has ended."""
-        began = cell._began
+        started = cell._started_at
         try:
             result: T = yield from super().watched(cell, awaitable)
             return result
         finally:
-            self._times.note(cell._cls, 1, self.clock() - began)
+            self._times.note(cell._cls, 1, self.clock() - started)

@@ -15,7 +15,7 @@ from typing import Any
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel import _lifecycle, _steps
 from holon_actors.actors.kernel._cell_base import CellBase, spill
-from holon_actors.actors.kernel._gate import BUSY, CLOSED, CONTROL, ELSEWHERE, SIGNALS
+from holon_actors.actors.kernel._flags import BUSY, CLOSED, CONTROL, ELSEWHERE, SIGNALS
 from holon_actors.actors.kernel._proxy_cell import ProxyCell
 from holon_actors.actors.kernel._rare import Phase
 from holon_actors.actors.kernel._shutdown_limit import mark_abandoned
@@ -27,13 +27,13 @@ from holon_actors.actors.kernel.supervision import Directive
 
 
 class ForwardingCell(ProxyCell):
-    """Passes messages on while there is `room`. A subclass adds the connection."""
+    """Passes messages on while there are `free_slots`. A subclass adds the connection."""
 
     runs_on_loop = False  # no trace starts here
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
-        self._gate = ELSEWHERE
+        self._flags = ELSEWHERE
         self._starter: asyncio.Task[Any] | None = None  # waits for the real instance
 
     def __eq__(self, other: object) -> bool:
@@ -45,7 +45,7 @@ class ForwardingCell(ProxyCell):
     # --- for the subclass to define ---
 
     @property
-    def room(self) -> int:
+    def free_slots(self) -> int:
         """The number of messages that may be passed on now."""
         raise NotImplementedError
 
@@ -74,11 +74,11 @@ class ForwardingCell(ProxyCell):
     def _post(self, envelope: Envelope) -> None:
         dispatcher = self._dispatcher
         if (
-            self._gate == ELSEWHERE
+            self._flags == ELSEWHERE
             and not self._queue
             and dispatcher.on_loop
             and self.system._tracer is None
-            and self.room > 0
+            and self.free_slots > 0
             and dispatcher.may_run_now()
         ):
             self._processed += 1
@@ -87,13 +87,13 @@ class ForwardingCell(ProxyCell):
             super()._post(envelope)
 
     def gated_turn(self) -> None:
-        if self._gate != ELSEWHERE:
+        if self._flags != ELSEWHERE:
             super().gated_turn()
             return
         self._scheduled = False
-        if self._queue and (room := self.room) > 0:
+        if self._queue and (free_slots := self.free_slots) > 0:
             markers: list[Any] = []
-            self._pass_on(self._next_items(room, markers))
+            self._pass_on(self._next_items(free_slots, markers))
             for marker in markers:
                 self._reach(marker)
         self._after_messages()
@@ -103,7 +103,7 @@ class ForwardingCell(ProxyCell):
         """Take messages out of the mailbox, up to the first marker, which goes to `markers`."""
         queue = self._queue
         for _ in range(most):
-            if not queue or self._gate != ELSEWHERE:
+            if not queue or self._flags != ELSEWHERE:
                 return
             item = queue.popleft()
             if type(item) is tuple and is_marker(item):
@@ -119,16 +119,16 @@ class ForwardingCell(ProxyCell):
             super()._reach(marker)
 
     def _reschedule(self) -> None:
-        gate = self._gate
-        if gate & BUSY:
+        flags = self._flags
+        if flags & BUSY:
             return
-        if gate & CONTROL or (
-            not gate & CLOSED and (gate & SIGNALS or (self._queue and self.room > 0))
+        if flags & CONTROL or (
+            not flags & CLOSED and (flags & SIGNALS or (self._queue and self.free_slots > 0))
         ):
             self._schedule()
 
-    def note_room(self) -> None:
-        """Continue with the mailbox, as `room` may have grown."""
+    def note_capacity(self) -> None:
+        """Continue with the mailbox, as `free_slots` may have grown."""
         if self._queue and not self._scheduled:
             self._reschedule()
 
@@ -190,7 +190,7 @@ class ForwardingCell(ProxyCell):
         """Fail for the real instance. `message` is the one that it has failed at, if any."""
         if not self._is_active:
             self.report_error(error, message)
-        elif self._gate & BUSY:
+        elif self._flags & BUSY:
             _lifecycle.due(self, partial(self._fail_at, error, message))
         else:
             self._fail_at(error, message)
@@ -224,7 +224,7 @@ class ForwardingCell(ProxyCell):
         if self._is_active and self._order.restart is None:
             _lifecycle._restart_failed(self, error, None, 0.0)
 
-    def unanswered_error(self) -> ActorStopped:
+    def no_reply_error(self) -> ActorStopped:
         """Return the error for an ask whose instance has ended without a reply."""
         return self._restarted_error() if self._reason is None else self._ended_error()
 

@@ -18,7 +18,7 @@ from typing import Any, Protocol, cast
 
 from holon_actors.actors.kernel import _lifecycle
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._gate import BUSY
+from holon_actors.actors.kernel._flags import BUSY
 from holon_actors.actors.kernel._overdue import start_limit
 from holon_actors.actors.kernel._rare import Phase
 from holon_actors.actors.kernel._shutdown_limit import set_shutdown, set_timer
@@ -255,7 +255,7 @@ class GuestCell(Cell):
         """Return whether the reply to an ask is the result of a handler that has just returned on
         the event loop. Its message is then not noted as handled, as the reply reports that.
         """
-        is_on_loop = self._dispatcher.current is self and not self._gate & BUSY
+        is_on_loop = self._dispatcher.current is self and not self._flags & BUSY
         if is_on_loop and self.inbox.current == number and not self._replied:
             self.inbox.current = 0
             return True
@@ -281,7 +281,7 @@ class GuestCell(Cell):
 
     def _after_messages(self) -> None:
         super()._after_messages()
-        if self.inbox.current and not self._gate & BUSY:
+        if self.inbox.current and not self._flags & BUSY:
             self.inbox.finish()
         self.home.progressed()
 
@@ -361,7 +361,7 @@ class GuestCell(Cell):
         """Limit the time that is left for the present stop or restart."""
         if self.is_ending and not self.has_stopped:
             set_shutdown(self, seconds)
-            if self._gate & BUSY:
+            if self._flags & BUSY:
                 set_timer(self, math.inf, start_limit)  # cancels the present timer
                 start_limit(self)
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import ActorStopped, HandlerCancelled, HandlerExited
 from holon_actors.actors.kernel import _lifecycle
-from holon_actors.actors.kernel._gate import BUSY, CONTROL, EXITS
+from holon_actors.actors.kernel._flags import BUSY, CONTROL, EXITS
 from holon_actors.actors.kernel._reject import reject
 from holon_actors.actors.kernel._tasks import cancelled_from_outside
 from holon_actors.actors.kernel.mailbox import (
@@ -63,10 +63,10 @@ def call_handler(
     cell: Cell, envelope: Envelope, handler: Callable[[Any, Any], Any] | None = None
 ) -> bool:
     """Call the actor's handler, or one that wraps it. Returns False if it has failed."""
-    message, sender, answer = envelope
+    message, sender, reply = envelope
     try:
         result = (handler or cell.handler())(message, sender)
-        if result is not None or answer is not None:
+        if result is not None or reply is not None:
             conclude(cell, envelope, result)
     except BaseException as error:  # noqa: BLE001  # the handler's, see `failed`
         cell._scheduled = False
@@ -78,13 +78,13 @@ def call_handler(
 def conclude(cell: Cell, item: Any, result: Any) -> None:
     """Deal with a handler that has returned an awaitable, or whose message was an ask."""
     if result is not None and hasattr(result, "__await__"):
-        cell._gate |= BUSY
-        cell._began = cell._dispatcher.clock()
+        cell._flags |= BUSY
+        cell._started_at = cell._dispatcher.clock()
         # The task clears the cell's fields itself when it ends, so it needs no callback.
         task = cell.system._handlers.start(_drive(cell, item, result), cell._next_context())
         if task is not None:
             cell._task = task
-            if cell._gate & CONTROL:
+            if cell._flags & CONTROL:
                 _lifecycle.limit_if_ending(cell)
         elif cell._queue:
             cell.end_batch()  # the turn runs in a context that the task's copy has replaced
@@ -96,16 +96,16 @@ def reply(cell: Cell, envelope: Envelope, result: Any) -> None:
     """Reply to an ask with the handler's result, unless it gets a reply in another way (`reply`,
     `defer_reply`).
     """
-    answer = envelope[2]
+    reply = envelope[2]
     if cell._replied:
         cell._replied = False
-    elif answer is not None:
-        if answer.done():
-            cell.system._late_answer(cell, envelope[0])
+    elif reply is not None:
+        if reply.done():
+            cell.system._late_reply(cell, envelope[0])
         else:
-            answer.set_result(result)
+            reply.set_result(result)
             if type(result) is type and "__wire_name__" in vars(result):
-                cell.system._log.class_answered(cell, result, envelope[0])
+                cell.system._log.class_as_reply(cell, result, envelope[0])
 
 
 async def _drive(cell: Cell, item: Any, awaitable: Awaitable[Any]) -> None:
@@ -122,11 +122,11 @@ async def _drive(cell: Cell, item: Any, awaitable: Awaitable[Any]) -> None:
         reply(cell, envelope, result)
         queue = cell._queue
         for _ in range(dispatcher.batch):
-            if cell._gate != BUSY or not queue:
+            if cell._flags != BUSY or not queue:
                 break
             cell._current = item = queue.popleft()
             envelope = enveloped(item)
-            cell._began = dispatcher.clock()
+            cell._started_at = dispatcher.clock()
             cell._processed += 1
             if type(item) is tuple and len(item) != 3:
                 uncommon = item
@@ -138,7 +138,7 @@ async def _drive(cell: Cell, item: Any, awaitable: Awaitable[Any]) -> None:
                 if cell._task is not task:
                     return
             elif dispatcher.times is not None:
-                dispatcher.times.note(cell._cls, 1, dispatcher.clock() - cell._began)
+                dispatcher.times.note(cell._cls, 1, dispatcher.clock() - cell._started_at)
             if answer is not None:
                 reply(cell, envelope, result)
     except BaseException as raised:  # noqa: BLE001  # the handler's, see `failed`
@@ -151,7 +151,7 @@ async def _drive(cell: Cell, item: Any, awaitable: Awaitable[Any]) -> None:
 
 def _after_task(cell: Cell, envelope: Envelope, error: BaseException | None, uncommon: Any) -> None:
     cell._task = None
-    cell._gate &= ~BUSY
+    cell._flags &= ~BUSY
     try:
         if error is not None and not isinstance(error, asyncio.CancelledError):
             failed(cell, envelope, error)
@@ -159,7 +159,7 @@ def _after_task(cell: Cell, envelope: Envelope, error: BaseException | None, unc
         if uncommon is not None and not deliver(cell, uncommon):
             return
     finally:
-        if not cell._gate & BUSY:  # else the handler of `uncommon` has started to wait
+        if not cell._flags & BUSY:  # else the handler of `uncommon` has started to wait
             cell._current = None
     cell._after_messages()
     cell._reschedule()
@@ -191,7 +191,7 @@ def _leaked(cell: Cell, message: Any, cancelled: BaseException) -> HandlerCancel
 
 def failed(cell: Cell, item: Any, error: BaseException) -> None:
     """Reject the ask with the handler's exception, then let the supervisor decide."""
-    message, _, answer = enveloped(item)
+    message, _, reply = enveloped(item)
     exits = isinstance(error, EXITS)
     if isinstance(error, asyncio.CancelledError):
         error = _leaked(cell, message, error)
@@ -199,9 +199,9 @@ def failed(cell: Cell, item: Any, error: BaseException) -> None:
         error = exited(cell, message, error)
     cell._replied = False
     if _lifecycle.own_strategy(cell) is None or cell.is_guest:
-        reject(answer, error)
+        reject(reply, error)
     else:  # of a `Component`, whose callers expect only documented errors
-        reject(answer, ActorStopped(cell.address, "restarted", error))
+        reject(reply, ActorStopped(cell.address, "restarted", error))
     _unstash_failing(cell)
     _lifecycle.fail(cell, error, message)
     cell._after_messages()

@@ -12,7 +12,7 @@ from typing import Any
 
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._cell_base import spill
-from holon_actors.actors.kernel._gate import BUSY, CONTROL, HELD, PAUSED, SIGNALS, WAITING
+from holon_actors.actors.kernel._flags import BUSY, CONTROL, HELD, PAUSED, SIGNALS, WAITING
 from holon_actors.actors.kernel._threads import ThreadCell
 from holon_actors.actors.kernel.mailbox import is_marker, is_own_message, is_pooled, opened
 from holon_actors.actors.kernel.pools import PoolRef
@@ -20,19 +20,19 @@ from holon_actors.actors.kernel.pools import PoolRef
 
 def is_held(cell: Cell) -> bool:
     """Return whether the actor is held."""
-    return bool(cell._gate & HELD)
+    return bool(cell._flags & HELD)
 
 
 def hold(cell: Cell) -> None:
     """Let the actor start no further message. The one that it is at goes on."""
     for each in {cell, *mailboxes_of(cell)}:
-        each._gate |= HELD
+        each._flags |= HELD
 
 
 def let_go(cell: Cell) -> None:
     """Let the actor handle its messages again."""
     for each in dict.fromkeys((cell, *mailboxes_of(cell))):
-        each._gate &= ~HELD
+        each._flags &= ~HELD
         each._reschedule()
 
 
@@ -49,7 +49,7 @@ def can_step(cell: Cell) -> bool:
     """Return whether a held actor is at no message and at no step of its lifecycle."""
     if isinstance(cell, PoolRef) and cell.depth:
         return False  # no worker could take the message
-    return not cell._gate & (BUSY | CONTROL | PAUSED | WAITING)
+    return not cell._flags & (BUSY | CONTROL | PAUSED | WAITING)
 
 
 def handle_next(cell: Cell) -> Any:
@@ -57,7 +57,7 @@ def handle_next(cell: Cell) -> Any:
     none. Call it only after `can_step`.
     """
     while True:
-        if cell._gate & SIGNALS:
+        if cell._flags & SIGNALS:
             envelope = cell._next_signal()
             if envelope is None:  # no longer wanted
                 continue

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Sized
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holon_actors.actors.kernel._gate import BUSY
+from holon_actors.actors.kernel._flags import BUSY
 from holon_actors.actors.kernel._rare import Rare
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.mailbox import QueueBase, Unbounded, opened
@@ -87,7 +87,7 @@ def doing(cell: Cell) -> str:
 
 def since(cell: Cell) -> float:
     """Return when the handling of the current message started."""
-    return cell._began if cell._gate & BUSY else cell._dispatcher.now
+    return cell._started_at if cell._flags & BUSY else cell._dispatcher.now
 
 
 def unread_items(cell: Cell) -> tuple[Any, ...]:

@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.kernel._gate import BUSY, CONTROL, WAITING
+from holon_actors.actors.kernel._flags import BUSY, CONTROL, WAITING
 from holon_actors.actors.kernel._ordering import (
     OrderedRestart,
     leave_order,
@@ -104,7 +104,7 @@ async def _first_hook(cell: Cell, hook: Callable[..., Any], *args: Any) -> None:
 def defer(cell: Cell) -> None:
     """Leave a new actor without an instance, until `restart` gives it one."""
     cell._become(State.STARTING)
-    cell._gate |= WAITING
+    cell._flags |= WAITING
     lifecycle = cell._lifecycle
     lifecycle.is_new = True
     lifecycle.phase = Phase.RETIRED
@@ -129,8 +129,8 @@ def due(cell: Cell, step: Callable[[], None] | None = None) -> None:
     """Have `advance` called when the cell is free, to take a step or to stop."""
     if step is not None:
         cell._lifecycle.steps += (step,)
-    cell._gate |= CONTROL
-    if not cell._gate & BUSY:
+    cell._flags |= CONTROL
+    if not cell._flags & BUSY:
         cell._schedule()
 
 
@@ -138,15 +138,18 @@ def advance(cell: Cell) -> None:
     """Take the steps that are due, until one has to wait. A requested stop replaces them."""
     rare = cell._rare
     while (
-        cell._reason is None and rare is not None and rare.lifecycle.steps and not cell._gate & BUSY
+        cell._reason is None
+        and rare is not None
+        and rare.lifecycle.steps
+        and not cell._flags & BUSY
     ):
         step, rare.lifecycle.steps = rare.lifecycle.steps[0], rare.lifecycle.steps[1:]
         step()
-    if cell._gate & BUSY:
+    if cell._flags & BUSY:
         if cell._reason is not None or (rare is not None and rare.lifecycle.steps):
-            cell._gate |= CONTROL
+            cell._flags |= CONTROL
     elif cell._reason is not None and cell.is_alive:
-        _begin_stop(cell)
+        _start_stop(cell)
 
 
 def discard(cell: Cell) -> None:
@@ -158,7 +161,7 @@ def discard(cell: Cell) -> None:
         assert siblings is not None
         siblings[cell._uid] = siblings.pop(cell._name)
         cell._name = None
-    _begin_stop(cell)
+    _start_stop(cell)
 
 
 # --- failure ---
@@ -181,7 +184,7 @@ def fail(cell: Cell, error: BaseException, message: Any = None) -> None:
     if cell._pass_failure(error, message):
         return
     if cell._order.restart is not None:  # it restarts anyway, with a sibling
-        cell._gate |= WAITING
+        cell._flags |= WAITING
         _report(cell, error, message, Directive.STOP if lifecycle.temporary else Directive.RESTART)
         return
     decision = _decide(cell, parent, error)
@@ -300,7 +303,7 @@ def _escalate(cell: Cell, parent: Cell, error: BaseException) -> None:
     if parent._lifecycle.phase is not Phase.ACTIVE:
         return  # the parent restarts anyway
     parent._lifecycle.escalated_children += (cell,)
-    if parent._gate & BUSY:
+    if parent._flags & BUSY:
         due(parent, partial(_fail_for, parent, cell, error))
         enforce_limit(parent)
         start_limit(parent)  # its handler may wait for this child
@@ -387,7 +390,7 @@ def _retire(cell: Cell) -> None:
         stop(cell, STOPPED)
     elif lifecycle.phase is Phase.ACTIVE:
         lifecycle.phase = Phase.RETIRING
-        cell._gate |= WAITING
+        cell._flags |= WAITING
         due(cell, partial(_call_restarting, cell))
         limit_if_ending(cell)
 
@@ -492,7 +495,7 @@ def request_stop(cell: Cell) -> None:
     """
     if cell._reason is not None:
         return
-    has_code_left = cell._gate & BUSY or cell._current is not None or cell._cls._has_stopped_hook
+    has_code_left = cell._flags & BUSY or cell._current is not None or cell._cls._has_stopped_hook
     if has_code_left or cell._children:
         lift_limit(cell)
     stop(cell, STOPPED)
@@ -508,7 +511,7 @@ def _note_stop(cell: Cell) -> None:
     due(cell)
     if cell._parent is not None:
         cell._parent._child_stops(cell)
-    if cell._gate & BUSY:
+    if cell._flags & BUSY:
         limit_if_ending(cell)
 
 
@@ -530,7 +533,7 @@ def kill(cell: Cell) -> None:
         _note_stop(cell)
 
 
-def _begin_stop(cell: Cell) -> None:
+def _start_stop(cell: Cell) -> None:
     cell._become(State.STOPPING)
     if cell._rare is not None:
         cell._rare.lifecycle.steps = ()

@@ -68,24 +68,27 @@ class KernelLog:
         # The number of unread messages at the last warning, by uid of the actor.
         self.deep: dict[int, int] = {}
 
-    def dead_letter(self, letter: DeadLetter) -> None:
+    def dead_letter(self, dead_letter: DeadLetter) -> None:
         """Log a dead letter."""
-        if letter.reason == FORKED:
-            self._forked(letter)
-        elif letter.reason == UNHANDLED and isinstance(letter.message, type):
-            self._class_sent(letter.message, letter)
-        elif not is_own(letter.recipient.path) and self._admit("dead letters", logging.INFO):
-            kind = type(letter.message).__name__
+        if dead_letter.reason == FORKED:
+            self._forked(dead_letter)
+        elif dead_letter.reason == UNHANDLED and isinstance(dead_letter.message, type):
+            self._class_sent(dead_letter.message, dead_letter)
+        elif not is_own(dead_letter.recipient.path) and self._admit("dead letters", logging.INFO):
+            kind = type(dead_letter.message).__name__
             _logger.info(
-                "dead letter: %s to %s (%s)", kind, letter.recipient.address, letter.reason
+                "dead letter: %s to %s (%s)",
+                kind,
+                dead_letter.recipient.address,
+                dead_letter.reason,
             )
 
-    def _class_sent(self, cls: type, letter: DeadLetter) -> None:
+    def _class_sent(self, cls: type, dead_letter: DeadLetter) -> None:
         if self._admit("classes sent as messages", logging.WARNING):
-            address, advice = letter.recipient.address, instance_advice(cls)
+            address, advice = dead_letter.recipient.address, instance_advice(cls)
             _logger.warning("dead letter: type to %s (unhandled): %s", address, advice)
 
-    def class_answered(self, cell: Cell, cls: type, message: object) -> None:
+    def class_as_reply(self, cell: Cell, cls: type, message: object) -> None:
         """Log a reply that is a message class, in place of an instance."""
         if self._admit("classes sent as replies", logging.WARNING):
             _logger.warning(
@@ -96,13 +99,13 @@ class KernelLog:
                 cls.__name__,
             )
 
-    def _forked(self, letter: DeadLetter) -> None:
+    def _forked(self, dead_letter: DeadLetter) -> None:
         if self._admit("messages to another process", logging.WARNING):
             _logger.warning(
                 "dead letter: %s to %s (forked): the actor lives in the process that this one was "
                 "forked from; create an ActorSystem in each worker",
-                type(letter.message).__name__,
-                letter.recipient.address,
+                type(dead_letter.message).__name__,
+                dead_letter.recipient.address,
             )
 
     def failure(self, failed: ActorFailed) -> None:

@@ -23,10 +23,10 @@ from typing import Any, Protocol
 
 from holon_actors.actors.errors import NodeUnreachable
 from holon_actors.actors.kernel import _lifecycle, _steps
-from holon_actors.actors.kernel._cell import Cell, admit_senders, wait_for_room
+from holon_actors.actors.kernel._cell import Cell, admit_senders, wait_for_space
 from holon_actors.actors.kernel._cell_base import spill
+from holon_actors.actors.kernel._flags import BUSY, CLOSED, CONTROL, ELSEWHERE, SIGNALS
 from holon_actors.actors.kernel._forwarding_cell import ForwardingCell
-from holon_actors.actors.kernel._gate import BUSY, CLOSED, CONTROL, ELSEWHERE, SIGNALS
 from holon_actors.actors.kernel._thread_asks import AskFuture, gathered, reject_anywhere
 from holon_actors.actors.kernel.events import ActorFailed
 from holon_actors.actors.kernel.mailbox import (
@@ -151,7 +151,7 @@ class NodePoolCell(PoolCell):
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
-        self._gate = ELSEWHERE
+        self._flags = ELSEWHERE
         self._arrivals = itertools.count()
         self._places: dict[Cell, tuple[Host, int]] = {}  # of all workers, until they have ended
         self._staffed: dict[Host, None] = {}  # the hosts that have got their workers
@@ -183,8 +183,8 @@ class NodePoolCell(PoolCell):
         """Return at once, as the constructor has run."""
 
     def _reschedule(self) -> None:
-        gate = self._gate
-        if not gate & BUSY and (gate & CONTROL or (gate & SIGNALS and not gate & CLOSED)):
+        flags = self._flags
+        if not flags & BUSY and (flags & CONTROL or (flags & SIGNALS and not flags & CLOSED)):
             self._schedule()
 
     @property
@@ -223,9 +223,9 @@ class NodePoolCell(PoolCell):
         return envelope + (sampled, next(self._arrivals))  # noqa: RUF005  # for speed
 
     def _give_up(self, item: Any, recipient: Cell, reason: str, error: BaseException) -> None:
-        message, sender, answer = opened(item)
-        if answer is not None:
-            reject_anywhere(self.system, answer, error)
+        message, sender, reply = opened(item)
+        if reply is not None:
+            reject_anywhere(self.system, reply, error)
         elif not isinstance(message, Signal):
             self.system.dead_letter(message, sender, recipient, reason)
 
@@ -271,7 +271,7 @@ class NodePoolCell(PoolCell):
             Cell._post(cell, self._pooled(envelope))
             return True
         while True:
-            await wait_for_room(cell, envelope[1])
+            await wait_for_space(cell, envelope[1])
             queue = cell._queue
             if queue is None or not cell.is_alive:
                 await _lifecycle.until_gone(cell)  # by key, it would be chosen again until then
@@ -459,26 +459,26 @@ def _has_pooled(cell: Cell) -> bool:
 
 def _broadcast(workers: tuple[Worker, ...], item: Any) -> None:
     """Give each worker a pooled item. An ask gets the list of their replies, or the first error."""
-    message, sender, answer, *rest = item
-    if answer is None:
+    message, sender, reply, *rest = item
+    if reply is None:
         for worker in workers:
             worker.cell._post(item)
         return
     parts = [AskFuture() for _ in workers]
     whole = gathered(parts)
     system = workers[0].cell.system
-    whole.add_done_callback(partial(system._on_loop, _pass_outcome, answer))
+    whole.add_done_callback(partial(system._on_loop, _pass_outcome, reply))
     for worker, part in zip(workers, parts, strict=True):
         copy: Any = (message, sender, part, *rest)
         worker.cell._post(copy)
-    system._on_loop(answer.add_done_callback, lambda _: whole.cancel())
+    system._on_loop(reply.add_done_callback, lambda _: whole.cancel())
 
 
-def _pass_outcome(answer: Any, whole: Future[Any]) -> None:
-    if whole.cancelled() or answer.done():
+def _pass_outcome(reply: Any, whole: Future[Any]) -> None:
+    if whole.cancelled() or reply.done():
         return
     error = whole.exception()
     if error is None:
-        answer.set_result(whole.result())
+        reply.set_result(whole.result())
     else:
-        answer.set_exception(error)
+        reply.set_exception(error)

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Generator
 from typing import TYPE_CHECKING, Any, TypeGuard, TypeVar
 
 from holon_actors.actors.kernel._dispatcher import Dispatcher, HandlerTimes, MeteredDispatcher
-from holon_actors.actors.kernel._gate import BATCH
+from holon_actors.actors.kernel._flags import BATCH
 from holon_actors.actors.kernel._traced import TracedCell
 from holon_actors.actors.kernel.mailbox import Envelope
 from holon_actors.telemetry.tracer import Tracer
@@ -25,7 +25,7 @@ T = TypeVar("T")
 _run = Dispatcher._run
 
 
-def _begins_traces(cell: Cell) -> TypeGuard[TracedCell]:
+def _starts_traces(cell: Cell) -> TypeGuard[TracedCell]:
     return isinstance(cell, TracedCell) and cell.runs_on_loop
 
 
@@ -38,25 +38,25 @@ class _TracingDispatcher(Dispatcher):
 
     def _run(self, cell: Cell) -> int:
         tracer = self.tracer
-        if tracer.left <= 0 and _begins_traces(cell):
-            begun = cell.begin_traces(tracer)
-            if begun == BATCH:
+        if tracer.left <= 0 and _starts_traces(cell):
+            started = cell.start_traces(tracer)
+            if started == BATCH:
                 cell.after_batch()
-                return begun
-            return begun + _run(self, cell)
+                return started
+            return started + _run(self, cell)
         handled = _run(self, cell)
         tracer.left -= handled
         return handled
 
     def run_now(self, cell: Cell, envelope: Envelope) -> None:
         """Handle one message of an idle actor now. If it belongs to a trace, it takes a turn."""
-        if not _begins_traces(cell) or not cell.run_traced(envelope, self.tracer):
+        if not _starts_traces(cell) or not cell.run_traced(envelope, self.tracer):
             super().run_now(cell, envelope)
 
     @types.coroutine
     def watched(self, cell: Cell, awaitable: Awaitable[T]) -> Generator[Any, Any, T]:
         """Await on behalf of `cell`, in a trace if one starts with the message."""
-        if _begins_traces(cell):
+        if _starts_traces(cell):
             awaitable = cell.traced(awaitable, self.tracer)
         result: T = yield from super().watched(cell, awaitable)
         return result

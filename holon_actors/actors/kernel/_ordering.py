@@ -17,7 +17,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel._cell_base import CellBase
-from holon_actors.actors.kernel._gate import BUSY, WAITING
+from holon_actors.actors.kernel._flags import BUSY, WAITING
 from holon_actors.actors.kernel._rare import Phase
 from holon_actors.actors.kernel._running import running_cell
 from holon_actors.actors.kernel._state import State
@@ -59,8 +59,8 @@ class OrderedRestart:
             order.restart = self
             order.notify_observers()
             if may_pause or cell._state is not State.RUNNING:
-                cell._gate |= WAITING
-            may_pause = may_pause and not cell._gate & BUSY
+                cell._flags |= WAITING
+            may_pause = may_pause and not cell._flags & BUSY
 
     def _owns(self, cell: Cell) -> bool:
         return cell._order.restart is self and cell._state is not State.STOPPED
@@ -163,7 +163,7 @@ def leave_order(cell: Cell) -> None:
     """Take an actor out of its ordered restart, as it starts or has ended."""
     cell._order.restart = None
     cell._order.is_start_overdue = False
-    cell._gate &= ~WAITING
+    cell._flags &= ~WAITING
 
 
 def next_change(cell: Cell) -> asyncio.Future[None]:
@@ -176,7 +176,7 @@ def next_change(cell: Cell) -> asyncio.Future[None]:
 def _may_start(cell: Cell) -> bool:
     """Return False for an actor that stops, or that an ancestor is about to stop."""
     for each in _line(cell):
-        if each._gate & BUSY and each._current is not None:
+        if each._flags & BUSY and each._current is not None:
             return True  # this ancestor first finishes its handler, which may need the actor
         if each._reason or each._lifecycle.stops_children:
             return False
@@ -271,7 +271,7 @@ def _note_request_of(caller: Cell, target: Cell) -> None:
 
 def _continue(cell: Cell) -> None:
     if cell._lifecycle.phase is Phase.ACTIVE:
-        cell._gate &= ~WAITING
+        cell._flags &= ~WAITING
         cell._reschedule()
 
 

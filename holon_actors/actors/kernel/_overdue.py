@@ -9,7 +9,7 @@ import math
 from typing import TYPE_CHECKING
 
 from holon_actors.actors.errors import ActorStopped
-from holon_actors.actors.kernel._gate import BUSY
+from holon_actors.actors.kernel._flags import BUSY
 from holon_actors.actors.kernel._ordering import (
     continue_awaited,
     waits_in_vain,
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 def limit_if_ending(cell: Cell) -> None:
     """Limit the time of the current handler or hook, if a stop or a restart waits for it."""
-    if cell.is_ending and cell._gate & BUSY:
+    if cell.is_ending and cell._flags & BUSY:
         start_limit(cell)
         continue_awaited(cell)
         cell._reject_vain_requests()
@@ -48,7 +48,7 @@ def enforce_limit(cell: Cell) -> None:
     """Limit a requested stop from now on, as more than the request waits for it."""
     if not restore_limit(cell):
         return
-    if cell._gate & BUSY:
+    if cell._flags & BUSY:
         set_timer(cell, shutdown_s(cell), _overdue)
     if cell._keeps_children():
         for child in youngest_first(cell):

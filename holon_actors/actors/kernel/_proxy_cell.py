@@ -16,7 +16,7 @@ from typing import Any
 from holon_actors.actors.kernel import _lifecycle, _steps
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._cell_base import refuse, spill
-from holon_actors.actors.kernel._gate import BUSY, SIGNALS, WAITING
+from holon_actors.actors.kernel._flags import BUSY, SIGNALS, WAITING
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.mailbox import Envelope, is_own_message, opened
 from holon_actors.actors.kernel.supervision import Strategy
@@ -45,7 +45,7 @@ class ProxyCell(Cell):
 
     def fail_aside(self, error: BaseException) -> None:
         """Fail the actor with an error that the present message, if any, has not caused."""
-        if self._gate & BUSY:
+        if self._flags & BUSY:
             _lifecycle.due(self, partial(_lifecycle.fail, self, error))
         else:
             _lifecycle.fail(self, error)
@@ -92,7 +92,7 @@ class HostedCell(Cell):
     @property
     def has_unread(self) -> bool:
         """True if a message or a signal has not been started."""
-        return bool(self._queue or self._first is not None or self._gate & SIGNALS)
+        return bool(self._queue or self._first is not None or self._flags & SIGNALS)
 
     def drop_unread(self, envelope: Envelope | None) -> None:
         """Drop the unread message, which is a signal if it is not in the mailbox."""
@@ -103,7 +103,7 @@ class HostedCell(Cell):
         if rare.signals and envelope is not None:
             rare.signals = deque(other for other in rare.signals if other[0] is not envelope[0])
             if not rare.signals:
-                self._gate &= ~SIGNALS
+                self._flags &= ~SIGNALS
 
     def take_stashed(self, message: Any) -> bool:
         """Take a message out of the stash, if it was stashed last. Returns whether it was."""
@@ -115,7 +115,7 @@ class HostedCell(Cell):
 
     def await_restart(self) -> None:
         """Start no further message, as the instance is to be replaced."""
-        self._gate |= WAITING
+        self._flags |= WAITING
 
     def _has_pipes(self) -> bool:
         return not all(pipe.done() for pipe in self._uncommon().pipes)

@@ -8,12 +8,12 @@ from typing import Any
 from holon_actors.util.user_errors import safe_repr
 
 
-def reject(answer: asyncio.Future[Any] | None, error: BaseException) -> None:
-    """End an ask with an error, unless the ask has ended. `answer` is None if the message was no
+def reject(reply: asyncio.Future[Any] | None, error: BaseException) -> None:
+    """End an ask with an error, unless the ask has ended. `reply` is None if the message was no
     ask.
     """
-    if answer is not None and not answer.done():
-        answer.set_exception(for_future(error))
+    if reply is not None and not reply.done():
+        reply.set_exception(for_future(error))
 
 
 def for_future(error: BaseException) -> BaseException:

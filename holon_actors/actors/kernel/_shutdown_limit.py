@@ -17,7 +17,7 @@ import math
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from holon_actors.actors.kernel._gate import BUSY
+from holon_actors.actors.kernel._flags import BUSY
 from holon_actors.actors.kernel._rare import Phase
 from holon_actors.actors.kernel._reject import reject
 from holon_actors.actors.kernel._state import State
@@ -136,7 +136,7 @@ def abandon_task(cell: Cell) -> None:
     cell._task = None
     cell._awaited = None
     cell._replied = False
-    cell._gate &= ~BUSY
+    cell._flags &= ~BUSY
     cell._reschedule()
 
 

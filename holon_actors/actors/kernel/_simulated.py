@@ -7,7 +7,7 @@ from typing import Any
 
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._cell_base import take_first
-from holon_actors.actors.kernel._gate import BUSY
+from holon_actors.actors.kernel._flags import BUSY
 from holon_actors.actors.kernel._handling import call_handler, open_item
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.mailbox import Envelope
@@ -21,12 +21,12 @@ _LOOK_EVERY = 64
 def single_turn(cell: Cell, record: Callable[[Cell, Envelope], None]) -> None:
     """Let an actor handle one message, which `record` gets first, or do a step that is due."""
     try:
-        if cell._gate:
+        if cell._flags:
             cell.gated_turn()
         else:
             cell._next_context().run(_handle_one, cell, record)
     finally:
-        if not cell._gate & BUSY:
+        if not cell._flags & BUSY:
             cell._current = None
 
 
@@ -41,7 +41,7 @@ def _handle_one(cell: Cell, record: Callable[[Cell, Envelope], None]) -> None:
     record(cell, envelope)
     if not call_handler(cell, envelope):
         return
-    if cell._gate or cell._processed % _LOOK_EVERY == 0 or _reports_turns(cell):
+    if cell._flags or cell._processed % _LOOK_EVERY == 0 or _reports_turns(cell):
         cell.after_batch()
     elif cell._queue:
         cell._dispatcher.ready.append(cell)

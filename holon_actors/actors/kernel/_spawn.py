@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.actors.errors import ActorLimitReached, ActorStopped, NameTaken
 from holon_actors.actors.kernel import _lifecycle, _steps
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._gate import ELSEWHERE
+from holon_actors.actors.kernel._flags import ELSEWHERE
 from holon_actors.actors.kernel._state import ENDED
 from holon_actors.actors.kernel.address import check_name
 from holon_actors.actors.kernel.mailbox import Mailbox, Unbounded
@@ -91,7 +91,7 @@ def spawn(
     if options.is_deferred:
         _lifecycle.defer(cell)
         return cell
-    if cell._gate & ELSEWHERE:
+    if cell._flags & ELSEWHERE:
         cell._construct()
         return cell
     try:
@@ -115,7 +115,7 @@ def constructed(cell: Cell) -> Cell:
     """Return an actor that was spawned. Wait for its constructor first, if that runs in a thread,
     and raise what it raises.
     """
-    if cell._gate & ELSEWHERE:
+    if cell._flags & ELSEWHERE:
         cell._wait_constructed()
     return cell
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Coroutine
 from contextvars import copy_context
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.kernel._gate import BUSY
+from holon_actors.actors.kernel._flags import BUSY
 from holon_actors.actors.kernel._running import call_as
 from holon_actors.actors.kernel._shutdown_limit import detach
 from holon_actors.actors.kernel._tasks import cancelled_from_outside
@@ -43,7 +43,7 @@ def build(cell: Cell) -> Actor:
 
 def run_step(cell: Cell, step: Coroutine[Any, Any, None]) -> None:
     """Keep the cell BUSY with a step, in the context of its instance."""
-    cell._gate |= BUSY
+    cell._flags |= BUSY
     task = cell.system._start_task(_as_step(cell, step), cell._next_context())
     if not task.done():  # the event loop may start tasks eagerly
         cell._task = task
@@ -60,7 +60,7 @@ async def _as_step(cell: Cell, step: Coroutine[Any, Any, None]) -> None:
     finally:
         if cells.pop(task, None) is not None:
             cell._task = None
-            cell._gate &= ~BUSY
+            cell._flags &= ~BUSY
             cell._reschedule()
 
 

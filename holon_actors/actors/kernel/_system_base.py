@@ -19,7 +19,7 @@ from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._dispatcher import Dispatcher
 from holon_actors.actors.kernel._inspect import current_message
 from holon_actors.actors.kernel._log import KernelLog, is_own
-from holon_actors.actors.kernel._tasks import BeginsFirst, HandlerTasks
+from holon_actors.actors.kernel._tasks import HandlerTasks, StartsFirst
 from holon_actors.actors.kernel._thread_asks import AskFuture
 from holon_actors.actors.kernel.construction import release_loop
 from holon_actors.actors.kernel.events import (
@@ -121,7 +121,7 @@ class SystemBase:
         cancellation where it waits.
         """
         context = self._context.copy() if context is None else context
-        task = self.loop.create_task(BeginsFirst(coroutine), context=context)
+        task = self.loop.create_task(StartsFirst(coroutine), context=context)
         self._tasks[task] = None
         task.add_done_callback(self._task_done)
         return task
@@ -251,13 +251,13 @@ class SystemBase:
             return
         self._counts["dead_letters"] += 1
         self._letters[reason] += 1
-        letter = DeadLetter(message, sender, recipient, reason)
-        self._log.dead_letter(letter)
+        dead_letter = DeadLetter(message, sender, recipient, reason)
+        self._log.dead_letter(dead_letter)
         # Otherwise a subscriber with a full mailbox would make dead letters for ever.
         if not isinstance(message, ActorEvent):
-            self.events.publish(letter)
+            self.events.publish(dead_letter)
 
-    def _late_answer(self, cell: Cell, message: Any) -> None:
+    def _late_reply(self, cell: Cell, message: Any) -> None:
         self._counts["late_answers"] += 1
         self.events.publish(LateAnswer(cell, message))
 

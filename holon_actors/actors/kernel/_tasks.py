@@ -211,25 +211,25 @@ class SpareTasks:
 TaskStarter = EagerTasks if sys.version_info >= (3, 12) else SpareTasks
 
 
-class BeginsFirst(Coroutine[Any, Any, T]):
+class StartsFirst(Coroutine[Any, Any, T]):
     """A coroutine that takes its first step even if its task is cancelled before.
 
     asyncio ends such a task without running it, and then not even `finally` and `except` blocks
-    run. `BeginsFirst` delivers the cancellation at the first wait of `work`.
+    run. `StartsFirst` delivers the cancellation at the first wait of `work`.
     """
 
-    __slots__ = ("_begun", "work")
+    __slots__ = ("_started", "work")
 
     def __init__(self, work: Coroutine[Any, Any, T]) -> None:
         self.work = work
-        self._begun = False
+        self._started = False
 
     def send(self, value: Any) -> Any:
-        self._begun = True
+        self._started = True
         return self.work.send(value)
 
     def throw(self, *error: Any) -> Any:
-        if not self._begun:
+        if not self._started:
             wanted = self.send(None)
             if _cancel_awaited(wanted):  # as asyncio does for any task
                 return wanted

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel._cell_base import take_unread
-from holon_actors.actors.kernel._gate import ELSEWHERE, SIGNALS
+from holon_actors.actors.kernel._flags import ELSEWHERE, SIGNALS
 from holon_actors.actors.kernel._ordering import leave_order
 from holon_actors.actors.kernel._shutdown_limit import clear_limit
 from holon_actors.actors.kernel._state import State
@@ -40,7 +40,7 @@ def finish(cell: Cell) -> None:
     cell._actor = None
     cell._context = None
     cell._handler = None
-    if cell._gate & ELSEWHERE:
+    if cell._flags & ELSEWHERE:
         cell._release_dispatcher()
     _leave_parent(cell)
     system._forget(cell)
@@ -112,9 +112,9 @@ def reject_late(cell: Cell, queue: Queue) -> None:
 def _reject(cell: Cell, envelope: Envelope, ended: ActorStopped) -> None:
     if is_marker(envelope):
         return
-    message, sender, answer = envelope
-    if answer is not None:
-        reject_anywhere(cell.system, answer, ended)
+    message, sender, reply = envelope
+    if reply is not None:
+        reject_anywhere(cell.system, reply, ended)
     elif not isinstance(message, Signal):
         cell.system.dead_letter(message, sender, cell, ended.reason)
 
@@ -143,7 +143,7 @@ def leave_instance(cell: Cell) -> None:
     if rare.signals:
         rare.signals = deque(each for each in rare.signals if isinstance(each[0], Terminated))
         if not rare.signals:
-            cell._gate &= ~SIGNALS
+            cell._flags &= ~SIGNALS
 
 
 def _cancel_work(cell: Cell, rare: Rare) -> None:
@@ -173,8 +173,8 @@ def release_callers(cell: Cell) -> None:
     ended = cell._ended_error()
     rare = cell._uncommon()
     for item in (*rare.stash, *(cell._queue or ())):
-        if (answer := opened(item)[2]) is not None:
-            reject_anywhere(cell.system, answer, ended)
+        if (reply := opened(item)[2]) is not None:
+            reject_anywhere(cell.system, reply, ended)
     for turn in rare.senders:
         _resolve(turn)
 

@@ -115,28 +115,28 @@ class BlockedAsk:
             del error  # its traceback has this frame
 
 
-def reject_anywhere(system: SystemBase, answer: Any, error: BaseException) -> None:
+def reject_anywhere(system: SystemBase, reply: Any, error: BaseException) -> None:
     """End an ask with an error, from any thread. An ask from a thread ends even if the event loop
     has closed.
     """
-    if isinstance(answer, AskFuture | BlockedAsk):
-        reject(answer, error)  # type: ignore[arg-type]  # has the methods of a future
+    if isinstance(reply, AskFuture | BlockedAsk):
+        reject(reply, error)  # type: ignore[arg-type]  # has the methods of a future
     else:
-        system._on_loop(reject, answer, error)
+        system._on_loop(reject, reply, error)
 
 
 def post_ask(
-    cell: Cell, message: Any, sender: ActorRef[Any] | None, answer: AskFuture | BlockedAsk
+    cell: Cell, message: Any, sender: ActorRef[Any] | None, reply: AskFuture | BlockedAsk
 ) -> None:
     """Put an ask into the mailbox, or end it if the event loop is closed and no reply can come."""
     if cell.system.loop.is_closed():
         error = ActorStopped(cell.address, cell._reason or "shutdown", cell._failure)
-        answer.set_exception(error)
+        reply.set_exception(error)
     else:
-        cell._post((message, sender, answer))
+        cell._post((message, sender, reply))
 
 
-def wait_for_answer(cell: Cell, message: Any, sender: ActorRef[Any] | None, limit_s: float) -> Any:
+def wait_for_reply(cell: Cell, message: Any, sender: ActorRef[Any] | None, limit_s: float) -> Any:
     """Ask an actor of this system, and block the thread until the reply arrives."""
     release_loop()
     asking = BlockedAsk()
@@ -156,63 +156,63 @@ def wait_for_answer(cell: Cell, message: Any, sender: ActorRef[Any] | None, limi
             cell.system._on_loop(asking.give_up)
 
 
-def wait_for_future(answer: Future[Any]) -> Any:
+def wait_for_future(reply: Future[Any]) -> Any:
     """Block the thread until an ask has ended, and return its reply."""
     release_loop()
     try:
-        return answer.result()
+        return reply.result()
     finally:
-        answer.cancel()  # after a Ctrl-C no caller waits for the reply
+        reply.cancel()  # after a Ctrl-C no caller waits for the reply
 
 
-def limit_ask(cell: Cell, message: Any, answer: AskFuture, limit_s: float) -> None:
+def limit_ask(cell: Cell, message: Any, reply: AskFuture, limit_s: float) -> None:
     """End an ask when its time is over. Only for the event loop's thread."""
-    if answer.done():
+    if reply.done():
         return
     system = cell.system
     bucket = system._asks.bucket(limit_s)
-    bucket.add(answer, cell, message)  # type: ignore[arg-type]  # has the methods of a future
-    answer.add_done_callback(lambda ended: system._on_loop(bucket.discard, ended))
+    bucket.add(reply, cell, message)  # type: ignore[arg-type]  # has the methods of a future
+    reply.add_done_callback(lambda ended: system._on_loop(bucket.discard, ended))
 
 
 def ask_in_task(ref: ActorRef[Any], asking: Coroutine[Any, Any, Any]) -> AskFuture:
     """Run `asking`, an ask of `ref`, on the event loop. It sends its message there in the order in
     which the calling thread has sent its other messages.
     """
-    answer = AskFuture()
+    reply = AskFuture()
     system = ref.system
     loop = system.loop
 
     def begin() -> None:
-        task = system._start_now(_resolve(answer, asking))
+        task = system._start_now(_resolve(reply, asking))
         if task is not None:
-            answer.add_done_callback(lambda ended: system._on_loop(_cancel, ended, task))
+            reply.add_done_callback(lambda ended: system._on_loop(_cancel, ended, task))
 
     if system._dispatcher.on_loop:
         begin()
-        return answer
+        return reply
     try:
         loop.call_soon_threadsafe(begin)
     except RuntimeError:
         asking.close()
         if not loop.is_closed():
             raise
-        answer.set_exception(ActorStopped(ref.address, "shutdown"))
-    return answer
+        reply.set_exception(ActorStopped(ref.address, "shutdown"))
+    return reply
 
 
-async def _resolve(answer: AskFuture, asking: Coroutine[Any, Any, Any]) -> None:
+async def _resolve(reply: AskFuture, asking: Coroutine[Any, Any, Any]) -> None:
     try:
-        answer.set_result(await asking)
+        reply.set_result(await asking)
     except asyncio.CancelledError:
-        answer.cancel()
+        reply.cancel()
         raise
     except Exception as error:  # noqa: BLE001  # raised again for the asker
-        answer.set_exception(error)
+        reply.set_exception(error)
 
 
-def _cancel(answer: Future[Any], task: asyncio.Task[None]) -> None:
-    if answer.cancelled():
+def _cancel(reply: Future[Any], task: asyncio.Task[None]) -> None:
+    if reply.cancelled():
         task.cancel()
 
 

@@ -22,7 +22,7 @@ import pykka
 
 from holon_actors.actors.kernel import _lifecycle, _steps
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._gate import BATCH, BUSY, CLOSED, CONTROL, ELSEWHERE, SIGNALS
+from holon_actors.actors.kernel._flags import BATCH, BUSY, CLOSED, CONTROL, ELSEWHERE, SIGNALS
 from holon_actors.actors.kernel._handling import conclude, deliver, exited, failed
 from holon_actors.actors.kernel._ordering import is_in_vain
 from holon_actors.actors.kernel._reject import for_future, reject
@@ -48,7 +48,7 @@ class _Worker(pykka.ThreadingActor):
     def on_start(self) -> None:
         thread = threading.current_thread()
         thread.name = f"holon-actor {self._path}"
-        self._threads._began(thread, self._path)
+        self._threads._started_at(thread, self._path)
 
     def on_receive(self, message: Callable[[], None]) -> None:
         message()
@@ -79,7 +79,7 @@ class Threads:
             for ref in pykka.ActorRegistry.get_by_class(_Worker):
                 pykka.ActorRegistry.unregister(ref)
 
-    def _began(self, thread: threading.Thread, path: str) -> None:
+    def _started_at(self, thread: threading.Thread, path: str) -> None:
         self._alive[thread] = path
 
     def _ended(self, thread: threading.Thread) -> None:
@@ -149,7 +149,7 @@ class ThreadCell(Cell):
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
-        self._gate = ELSEWHERE
+        self._flags = ELSEWHERE
         self._construction: Construction | None = None
         self._worker: Any = self.system._threads.start(self.path)
 
@@ -171,7 +171,7 @@ class ThreadCell(Cell):
     def gated_turn(self) -> None:
         """Let the thread handle messages from the mailbox, and be BUSY until it is done."""
         super().gated_turn()
-        if self._queue and not self._gate & (BUSY | SIGNALS | CONTROL | CLOSED):
+        if self._queue and not self._flags & (BUSY | SIGNALS | CONTROL | CLOSED):
             self._scheduled = False
             self._run_in_thread(self._handle_batch, self._batch_done)
 
@@ -183,7 +183,7 @@ class ThreadCell(Cell):
         """
         loop = self.system.loop
         running = _ThreadWork(self._abandon_thread)
-        self._gate |= BUSY
+        self._flags |= BUSY
         self._task = running
         context = self._next_context()
 
@@ -222,7 +222,7 @@ class ThreadCell(Cell):
         if item is not None:
             reject(opened(item)[2], self._interruption())
         self._task = None
-        self._gate &= ~BUSY
+        self._flags &= ~BUSY
         self._replied = False
         mark_abandoned(self)
         if self._construction is not None:
@@ -259,7 +259,7 @@ class ThreadCell(Cell):
         if construction.settled:
             return  # by a `spawn` that has waited on the event loop
         self._task = None
-        self._gate &= ~BUSY
+        self._flags &= ~BUSY
         if construction.error is None:
             self._become(State.RUNNING)
             if self._cls._has_started_hook:
@@ -303,7 +303,12 @@ class ThreadCell(Cell):
         queue = self._queue
         for _ in range(BATCH):
             with running.lock:
-                if running.abandoned or running.last or self._gate != BUSY | ELSEWHERE or not queue:
+                if (
+                    running.abandoned
+                    or running.last
+                    or self._flags != BUSY | ELSEWHERE
+                    or not queue
+                ):
                     return None
                 self._current = item = queue.popleft()
                 if is_own_message(item):
@@ -319,8 +324,8 @@ class ThreadCell(Cell):
         return None
 
     def _handle(self, item: Any, running: _ThreadWork) -> tuple[Any, Any] | None:
-        self._began = self.system.clock()
-        message, sender, answer = envelope = opened(item)
+        self._started_at = self.system.clock()
+        message, sender, reply = envelope = opened(item)
         try:
             result = self.handler()(message, sender)
             if result is not None and hasattr(result, "__await__"):
@@ -331,27 +336,27 @@ class ThreadCell(Cell):
             # Pykka would end all threads for this exception, and asyncio the loop. Here it ends one
             # actor.
             return envelope, exited(self, message, error)
-        if answer is not None and not running.abandoned:
+        if reply is not None and not running.abandoned:
             replied, self._replied = self._replied, False
             if not replied:
                 # Not `reply`: when it ran on the loop, `_replied` would already belong to a later
                 # message.
-                self.system._on_loop(self._answer, message, answer, result)
+                self.system._on_loop(self._answer, message, reply, result)
         return None
 
     # --- back on the loop ---
 
-    def _answer(self, message: Any, answer: asyncio.Future[Any], result: Any) -> None:
-        if answer.done():
-            self.system._late_answer(self, message)
+    def _answer(self, message: Any, reply: asyncio.Future[Any], result: Any) -> None:
+        if reply.done():
+            self.system._late_reply(self, message)
         else:
-            answer.set_result(result)
+            reply.set_result(result)
             if type(result) is type and "__wire_name__" in vars(result):
-                self.system._log.class_answered(self, result, message)
+                self.system._log.class_as_reply(self, result, message)
 
     def _batch_done(self, outcome: tuple[Any, Any] | None) -> None:
         self._task = None
-        self._gate &= ~BUSY
+        self._flags &= ~BUSY
         item, result = outcome or (None, None)
         if is_marker(item):
             deliver(self, item)
@@ -359,7 +364,7 @@ class ThreadCell(Cell):
             failed(self, item, result)
         elif result is not None:
             conclude(self, item, result)
-        if not self._gate & BUSY:
+        if not self._flags & BUSY:
             self._current = None
             self._after_messages()
         self._reschedule()

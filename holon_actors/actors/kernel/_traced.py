@@ -17,7 +17,7 @@ from typing import Any, ClassVar, TypeVar
 
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._cell_base import first_queue, refuse, spill
-from holon_actors.actors.kernel._gate import BATCH
+from holon_actors.actors.kernel._flags import BATCH
 from holon_actors.actors.kernel._handling import call_handler, open_item
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._termination import reject_late
@@ -59,9 +59,9 @@ class TracedCell(Cell):
             queue = first_queue(self, item)
             if queue is None:
                 return
-        refused = queue.append(item)
-        if refused is not None:
-            refuse(self, refused)
+        rejected = queue.append(item)
+        if rejected is not None:
+            refuse(self, rejected)
         if self._queue is not queue:
             reject_late(self, queue)
         elif not self._scheduled:
@@ -101,12 +101,12 @@ class TracedCell(Cell):
         super()._post((*envelope, trace))  # type: ignore[arg-type]  # see the module
         return True
 
-    def begin_traces(self, tracer: Tracer) -> int:
+    def start_traces(self, tracer: Tracer) -> int:
         """Handle the next messages, and let a trace start with each that is in none, as long as the
         tracer wants more. Returns how many it were. Called ahead of a turn, which does the rest.
         """
         for count in range(BATCH):
-            if tracer.left > 0 or self._gate or not self._has_queue() or not self._queue:
+            if tracer.left > 0 or self._flags or not self._has_queue() or not self._queue:
                 return count
             item: Any = self._queue.popleft()
             if is_marker(item):
@@ -133,10 +133,10 @@ class TracedCell(Cell):
         if tracer.left >= 0:
             return awaitable
         message_type = type(opened(self._current)[0])
-        begun = tracer.begin()
-        if begun is None:
+        started = tracer.begin()
+        if started is None:
             return awaitable
-        return _Wait(self, message_type, tracer, begun, "", self._began, awaitable)
+        return _Wait(self, message_type, tracer, started, "", self._started_at, awaitable)
 
     def _has_queue(self) -> bool:
         """Make the queue, as an actor's very first message has no place for a trace. Returns False
@@ -171,19 +171,19 @@ def _traced(
     cell: Cell, tracer: Tracer, own: TraceContext, parent_id: str, message: Any, sender: Any
 ) -> Any:
     """Call the handler within a trace, and return what it returns."""
-    began = tracer.clock()
+    started = tracer.clock()
     before = _trace_here()
     _set_trace(own)
     try:
         result = cell.handler()(message, sender)
     except BaseException as error:
-        record_message(cell, type(message), tracer, own, parent_id, began, error)
+        record_message(cell, type(message), tracer, own, parent_id, started, error)
         raise
     finally:
         _set_trace(before)
     if result is not None and hasattr(result, "__await__"):
-        return _Wait(cell, type(message), tracer, own, parent_id, began, result)
-    record_message(cell, type(message), tracer, own, parent_id, began, None)
+        return _Wait(cell, type(message), tracer, own, parent_id, started, result)
+    record_message(cell, type(message), tracer, own, parent_id, started, None)
     return result
 
 
@@ -199,10 +199,10 @@ class _Wait:
         tracer: Tracer,
         own: TraceContext,
         parent_id: str,
-        began: float,
+        started: float,
         awaitable: Awaitable[Any],
     ) -> None:
-        self._span = cell, message_type, tracer, own, parent_id, began
+        self._span = cell, message_type, tracer, own, parent_id, started
         self._own = own
         self._awaitable = awaitable
 
@@ -230,7 +230,7 @@ def record_message(
     tracer: Tracer,
     own: TraceContext,
     parent_id: str,
-    began: float,
+    started: float,
     error: BaseException | None,
 ) -> None:
     """Record the span of a message that was handled."""
@@ -242,7 +242,7 @@ def record_message(
         kind = getattr(cell, "_kind", cell._cls.__name__)  # a process actor has a proxy here
         title = f"{kind} {message_type.__name__}"
         labels = tracer.labels[key] = title, {"actor": cell.path}
-    tracer.record(own, parent_id, labels[0], "message", began, error, labels[1])
+    tracer.record(own, parent_id, labels[0], "message", started, error, labels[1])
 
 
 class TracedThreadCell(TracedCell, ThreadCell):
@@ -262,7 +262,7 @@ class TracedThreadCell(TracedCell, ThreadCell):
         own = None if tracer is None else _own_span(tracer, above)
         if tracer is None or own is None:
             return super()._handle(envelope, running)
-        began = tracer.clock()
+        started = tracer.clock()
         tokens = current_trace.set(own), current_tracer.set(tracer)
         try:
             outcome = super()._handle(envelope, running)
@@ -271,7 +271,7 @@ class TracedThreadCell(TracedCell, ThreadCell):
             current_tracer.reset(tokens[1])
         error = outcome[1] if outcome and isinstance(outcome[1], BaseException) else None
         parent_id = "" if above is None else above.span_id
-        record_message(self, type(envelope[0]), tracer, own, parent_id, began, error)
+        record_message(self, type(envelope[0]), tracer, own, parent_id, started, error)
         return outcome
 
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Protocol, TypeVar, overload
 
 from holon_actors.actors.errors import AlreadyReplied, MailboxFull, MessageUnhandled, NotInHandler
 from holon_actors.actors.kernel import _behaviours, _lifecycle, _spawn
-from holon_actors.actors.kernel._gate import ELSEWHERE
+from holon_actors.actors.kernel._flags import ELSEWHERE
 from holon_actors.actors.kernel._inspect import watch_depth
 from holon_actors.actors.kernel._log import instance_advice
 from holon_actors.actors.kernel._tasks import cancelled_from_outside
@@ -145,7 +145,7 @@ class ReceiveTimer:
     def _fire(self) -> None:
         loop = self._cell.system.loop
         now = loop.time()
-        if self._cell._gate & ~ELSEWHERE or self._cell._queue:
+        if self._cell._flags & ~ELSEWHERE or self._cell._queue:
             self._quiet_since = now  # an actor that is busy is not without messages
         if now - self._quiet_since >= self._timeout_s - 1e-6:
             self._quiet_since = now
@@ -297,14 +297,14 @@ class Actor:
         """
         cell = self._cell
         envelope = self._current("reply")
-        answer = envelope[2]
-        if answer is None:
+        reply = envelope[2]
+        if reply is None:
             if envelope[1] is not None:
                 envelope[1].tell(message, cell)
             else:
                 cell.system.dead_letter(message, cell, cell.system._nobody, NOT_FOUND)
             return
-        self._claim_answer(envelope)
+        self._claim_reply(envelope)
         DeferredReply(cell, envelope).send(message)
 
     def defer_reply(self) -> DeferredReply:
@@ -316,7 +316,7 @@ class Actor:
         """
         envelope = self._current("defer_reply")
         if envelope[2] is not None:
-            self._claim_answer(envelope)
+            self._claim_reply(envelope)
         return DeferredReply(self._cell, envelope)
 
     def unhandled(self, message: Any) -> None:
@@ -352,7 +352,7 @@ class Actor:
         if rare.stash and rare.stash[-1] is envelope:
             return
         if envelope[2] is not None:
-            self._claim_answer(envelope)
+            self._claim_reply(envelope)
         cell._current = envelope  # a second `stash`, or a failure, recognizes the message by it
         rare.stash.append(envelope)
         if capacity is None:
@@ -370,7 +370,7 @@ class Actor:
             raise NotInHandler(self._cell.address, verb)
         return opened(item)
 
-    def _claim_answer(self, envelope: Envelope) -> None:
+    def _claim_reply(self, envelope: Envelope) -> None:
         if self._cell._replied:
             raise AlreadyReplied(self._cell.address, type(envelope[0]).__name__)
         self._cell._replied = True
@@ -402,7 +402,7 @@ class Actor:
         """Spawn a child, which stops when this actor stops or restarts. See `ActorSystem.spawn`."""
         cell = self._cell
         options = _spawn.options(name, mailbox, dispatcher, supervision)
-        if cell._dispatcher.current is cell and not cell._gate & ELSEWHERE:
+        if cell._dispatcher.current is cell and not cell._flags & ELSEWHERE:
             return _spawn.constructed(_spawn.spawn(cell, cls, args, kwargs or None, options))
         return cell.system._spawn_below(cell, cls, args, kwargs, options)
 
@@ -411,7 +411,7 @@ class Actor:
         are unread now.
         """
         cell = self._cell
-        if not drain and cell._dispatcher.current is cell and not cell._gate & ELSEWHERE:
+        if not drain and cell._dispatcher.current is cell and not cell._flags & ELSEWHERE:
             _lifecycle.request_stop(cell)
         else:
             cell.stop(drain=drain)

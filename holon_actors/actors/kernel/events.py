@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from itertools import count
 from typing import TYPE_CHECKING, Any, Self, TypeAlias, cast
 
-from holon_actors.actors.kernel._gate import EXITS
+from holon_actors.actors.kernel._flags import EXITS
 from holon_actors.actors.kernel._running import is_of_holon, running_cell
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.ref import ActorRef, may_be_alive

@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, Literal, NamedTuple, Protocol, TypeAlias
 
-from holon_actors.actors.kernel._gate import EXITS
+from holon_actors.actors.kernel._flags import EXITS
 from holon_actors.errors import ConfigError
 from holon_actors.util.wire_names import wire_named
 

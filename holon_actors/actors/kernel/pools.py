@@ -28,7 +28,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel import _lifecycle, _spawn
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._gate import EXITS, HELD
+from holon_actors.actors.kernel._flags import EXITS, HELD
 from holon_actors.actors.kernel._shutdown_limit import DEFAULT_S
 from holon_actors.actors.kernel._spawn import Options
 from holon_actors.actors.kernel._state import State
@@ -328,7 +328,7 @@ class PoolCell(Cell, PoolRef[Any]):
 
     def _spawn_worker(self, options: Options) -> Cell:
         cell = self._spawn_cell(options)
-        cell._gate |= self._gate & HELD
+        cell._flags |= self._flags & HELD
         if not options.is_deferred:
             return _spawn.constructed(cell)
         _lifecycle.restart([cell])

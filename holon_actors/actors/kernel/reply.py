@@ -49,16 +49,16 @@ class DeferredReply:
         self._used = True
 
     def _answer(self, value: Any, error: BaseException | None) -> None:
-        message, sender, answer = self._envelope
-        if answer is None:
+        message, sender, reply = self._envelope
+        if reply is None:
             if error is None and sender is not None:
                 sender.tell(value, self._cell)
-        elif answer.done():
-            self._cell.system._late_answer(self._cell, message)
+        elif reply.done():
+            self._cell.system._late_reply(self._cell, message)
         elif error is not None:
-            reject(answer, error)
+            reject(reply, error)
         else:
-            answer.set_result(value)
+            reply.set_result(value)
 
     def _abandon(self, error: BaseException) -> None:
         """Reject the ask, as the instance has stopped without a reply."""
@@ -69,5 +69,5 @@ class DeferredReply:
         self._used = True
         self._cell._uncommon().deferred.pop(self, None)
 
-    def _answered(self, answer: object) -> None:
+    def _answered(self, reply: object) -> None:
         self._cell._uncommon().deferred.pop(self, None)

@@ -236,8 +236,8 @@ class RemoteCell(ForwardingCell):
     # --- messages ---
 
     @property
-    def room(self) -> int:
-        return 0 if self.stay is None else self.stay.room
+    def free_slots(self) -> int:
+        return 0 if self.stay is None else self.stay.free_slots
 
     @property
     def in_flight(self) -> Iterable[Any]:
@@ -251,7 +251,7 @@ class RemoteCell(ForwardingCell):
         """Pass on the item that the proxy has got."""
         envelope = self.current_item
         if isinstance(envelope[0], Terminated) and envelope[0].ref in self._watched_as:
-            self._pass_notice(envelope[0])
+            self._pass_notification(envelope[0])
             return
         self.leave_reply()
         if self.stay is None:
@@ -285,7 +285,7 @@ class RemoteCell(ForwardingCell):
             self._watched_as.pop(ref, None)
             ref._remove_watcher(self)
 
-    def _pass_notice(self, signal: Terminated) -> None:
+    def _pass_notification(self, signal: Terminated) -> None:
         if self.stay is None:
             self.note_watch(signal.ref)
             self.put_back_all([(signal, signal.ref, None, None)])

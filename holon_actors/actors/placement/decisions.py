@@ -60,7 +60,7 @@ class Window:
         self.limit = WINDOW_MIN
 
     @property
-    def room(self) -> int:
+    def free_slots(self) -> int:
         """The number of messages that may be added. It is negative after the limit has shrunk."""
         return self.limit - len(self.in_flight)
 

@@ -91,7 +91,7 @@ class Guest:
         self._conversation = conversation = guests.conversation
         self._system = system = conversation.system
         self._sources = conversation.sources.meanings
-        self._answers: dict[int, _Answer] = {}  # until the ask is both handled and done
+        self._replies: dict[int, _Answer] = {}  # until the ask is both handled and done
         self._watched = {
             text: conversation.node.addresses.resolve(text) for text in opening.watched
         }
@@ -189,7 +189,7 @@ class Guest:
     def _on_ask(self, message: Any, number: int, source: int) -> None:
         self._take(message, number, source, _Answer(self, number))
 
-    def _take(self, message: Any, number: int, source: int, answer: _Answer | None) -> None:
+    def _take(self, message: Any, number: int, source: int, reply: _Answer | None) -> None:
         if self._is_stopping:
             return  # home still has the message
         cell = self.cell
@@ -197,9 +197,9 @@ class Guest:
             self._conversation.node.log.unread(cell, message)
             self._report(wire.UNREADABLE, number, value=describe(message))
             return
-        item: tuple[Any, ...] = (message, self._sources[source] if source else None, answer)
-        if answer is not None:
-            self._answers[number] = answer
+        item: tuple[Any, ...] = (message, self._sources[source] if source else None, reply)
+        if reply is not None:
+            self._replies[number] = reply
         if self._system._tracer is not None and (trace := current_trace.get()) is not None:
             item = (*item, trace)
         cell.take(number, item)
@@ -223,7 +223,7 @@ class Guest:
             return
         handled = _take_all(inbox.handled)  # first: a message is stashed before it is handled
         stashed = _take_all(inbox.stashed)
-        if self._answers:
+        if self._replies:
             handled = [number for number in handled if self._note_handled(number)]
         is_slow, inbox.longest_s = inbox.longest_s >= SLOW_S, 0.0
         if handled or stashed or is_slow or has_pipes != self._has_pipes:
@@ -232,31 +232,31 @@ class Guest:
 
     def _note_handled(self, number: int) -> bool:
         """Return whether home has yet to learn that a message is handled."""
-        answer = self._answers.get(number)
-        if answer is None:
+        reply = self._replies.get(number)
+        if reply is None:
             return True
-        if answer.is_done:
-            del self._answers[number]
+        if reply.is_done:
+            del self._replies[number]
             return False
-        answer.is_handled = True
+        reply.is_handled = True
         return True
 
-    def reply(self, answer: _Answer, kind: int, value: Any) -> None:
+    def reply(self, reply: _Answer, kind: int, value: Any) -> None:
         """Send the outcome of an ask. Raises `CodecError`."""
         cell, conversation = self.cell, self._conversation
         inbox = cell.inbox
         running_s = conversation.clock() - inbox.began if inbox.current else 0.0
         is_slow = running_s >= SLOW_S or inbox.longest_s >= SLOW_S
         if not self._is_released:
-            conversation.outbound.add_own((PLACED, kind, self._stay, answer.number, is_slow), value)
-        if cell.finish_by_reply(answer.number) or answer.is_handled:
-            self._answers.pop(answer.number, None)
-        answer.finish()
+            conversation.outbound.add_own((PLACED, kind, self._stay, reply.number, is_slow), value)
+        if cell.finish_by_reply(reply.number) or reply.is_handled:
+            self._replies.pop(reply.number, None)
+        reply.finish()
 
     def _on_forget(self, _: None, number: int) -> None:
-        answer = self._answers.pop(number, None)
-        if answer is not None:
-            answer.finish()
+        reply = self._replies.pop(number, None)
+        if reply is not None:
+            reply.finish()
 
     # --- watches ---
 
@@ -272,7 +272,7 @@ class Guest:
         if self._watched.pop(text, None) is not None:
             self._report(wire.UNWATCH, text)
 
-    def _on_notice(self, _: None, text: str, reason: str) -> None:
+    def _on_notification(self, _: None, text: str, reason: str) -> None:
         ref = self._watched.get(text)
         if ref is not None:
             self.cell._signal(Terminated(ref, str(reason)), ref)
@@ -313,10 +313,10 @@ class Guest:
             for envelope in self.cell.take_local_messages():
                 self._send_home(*envelope)
 
-    def _send_home(self, message: Any, sender: ActorRef[Any] | None, answer: Any) -> None:
+    def _send_home(self, message: Any, sender: ActorRef[Any] | None, reply: Any) -> None:
         """Let the next instance have an unread message from this system."""
-        if answer is not None:
-            self._system._start_now(self._ask_home(message, sender, answer))
+        if reply is not None:
+            self._system._start_now(self._ask_home(message, sender, reply))
             return
         source = 0 if sender is None else self._conversation.outbound.source(sender)
         try:
@@ -324,20 +324,20 @@ class Guest:
         except CodecError:
             self._system.dead_letter(message, sender, self.cell, CODEC)
 
-    async def _ask_home(self, message: Any, sender: ActorRef[Any] | None, answer: Any) -> None:
+    async def _ask_home(self, message: Any, sender: ActorRef[Any] | None, reply: Any) -> None:
         try:
             value = await self.ref.ask(message, math.inf, sender=sender)
         except Exception as error:  # noqa: BLE001  # for the asker
-            reject(answer, error)
+            reject(reply, error)
         else:
-            if not answer.done():
-                answer.set_result(value)
+            if not reply.done():
+                reply.set_result(value)
 
     def stopped(self) -> None:
         """See `Home`. Home fails the asks that have no reply."""
         self._report(wire.ENDED)
         self._is_released = True
-        self._answers.clear()
+        self._replies.clear()
         del self._guests.by_stay[self._stay]
 
 
@@ -353,7 +353,7 @@ ORDERS: Final[dict[int, Callable[..., None]]] = {
     wire.ASK: Guest._on_ask,
     wire.RUN: Guest._on_run,
     wire.FORGET: Guest._on_forget,
-    wire.NOTICE: Guest._on_notice,
+    wire.NOTICE: Guest._on_notification,
     wire.DRAIN: Guest._on_drain,
     wire.RESUME: Guest._on_resume,
     wire.RETIRE: Guest._on_retire,

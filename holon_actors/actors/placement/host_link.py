@@ -49,7 +49,7 @@ class HostLink:
             self._asked[name] = cls
             self.conversation.outbound.add_own((envelopes.PLACED, wire.QUERY, 0, name), None)
 
-    def has_answered(self, name: str) -> bool:
+    def has_replied(self, name: str) -> bool:
         """Return whether it is known if the host has the class of this `hosted_name`."""
         return name in self._has_class or self.is_gone or not self._can_host
 
@@ -96,7 +96,7 @@ class HostLink:
         del self._stays[stay.number]
         self._loads.remove(self.node, cls)
 
-    def wake_with_room(self, stay: Stay) -> None:
+    def wake_with_capacity(self, stay: Stay) -> None:
         """Let a stay continue when the link, which is full, has capacity again."""
         if not self._blocked:
             self.conversation.system._start_task(self._wake_blocked())
@@ -106,7 +106,7 @@ class HostLink:
         await self.conversation.outbound.turns.wait()
         blocked, self._blocked = self._blocked, {}
         for stay in blocked:
-            stay.cell.note_room()
+            stay.cell.note_capacity()
 
     def take(self, kind: int, number: int, value: Any, fields: list[Any]) -> None:
         """Process a report."""

@@ -42,7 +42,7 @@ class _Candidate:
         self.link: HostLink | None = None
         # If actors were placed before all candidates have replied, the quickest would get all.
         self.is_awaited = True
-        self._patience = system.loop.call_later(system.links.opening_s / 2, self._stop_waiting)
+        self._wait_timer = system.loop.call_later(system.links.opening_s / 2, self._stop_waiting)
         self._lost = asyncio.Event()
         self._task = system._start_task(self._follow())
 
@@ -74,17 +74,17 @@ class _Candidate:
         assert self.link is not None
         if self.link.conversation.over:
             self._lost.set()
-        if self.link.has_answered(hosted_name(self._cls)):
+        if self.link.has_replied(hosted_name(self._cls)):
             self._stop_waiting()
 
     def _stop_waiting(self) -> None:
-        self._patience.cancel()
+        self._wait_timer.cancel()
         self.is_awaited = False
         self._on_change()
 
     def close(self) -> None:
         self._on_change = lambda: None
-        self._patience.cancel()
+        self._wait_timer.cancel()
         self._task.cancel()
 
 

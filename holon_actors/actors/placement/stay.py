@@ -73,7 +73,7 @@ class Sender:
                 following = self._send_run(kind, item, items)
                 if following is not None and not conversation.over:
                     self._send_one(*following)
-            if conversation.over or not outbound.has_room:
+            if conversation.over or not outbound.has_capacity:
                 return
 
     def _add(self, item: Any) -> int:
@@ -83,14 +83,14 @@ class Sender:
         return number
 
     def _send_one(self, number: int, item: Any) -> None:
-        message, sender, answer, *rest = item if type(item) is tuple else (item, None, None)
+        message, sender, reply, *rest = item if type(item) is tuple else (item, None, None)
         outbound = self._outbound
         source = 0 if sender is None else outbound.source(sender)
-        header = (PLACED, wire.TELL if answer is None else wire.ASK, self._stay, number, source)
+        header = (PLACED, wire.TELL if reply is None else wire.ASK, self._stay, number, source)
         trace = rest[0] if rest else None
         sent = header if trace is None else in_trace(self._conversation, header, trace)
         try:
-            if answer is None:
+            if reply is None:
                 outbound.add_own(sent, message)
             else:
                 self._conversation.add_urgent(outbound.add_own, sent, message)
@@ -154,7 +154,7 @@ class Stay:
         self.starts_children = False
         self._conversation = host.conversation
         self._asks: dict[int, Any] = {}  # the futures of those without a reply, by number
-        self._notices: dict[str, Terminated] = {}  # that the instance has not received yet
+        self._notifications: dict[str, Terminated] = {}  # that the instance has not received yet
         self._returned: list[Envelope] = []
         self._failed_at: Envelope | None = None
         self._has_instance = False
@@ -185,7 +185,7 @@ class Stay:
         self.window.adapt(0, is_slow=True)  # nothing is known of its handlers
         packed = None if cause is None else wire.packed_cause(cause, self.cell)
         self.order(wire.START, self._serial, value=packed)
-        error = await self._next_answer()
+        error = await self._next_reply()
         if error is not None:
             raise error
         return not self._is_closed
@@ -214,9 +214,9 @@ class Stay:
         """Wait until the stay has ended, and its unread messages are back in the mailbox."""
         self._serial += 1
         self.order(wire.STOP, value=True)
-        await self._next_answer()
+        await self._next_reply()
 
-    def _next_answer(self) -> asyncio.Future[BaseException | None]:
+    def _next_reply(self) -> asyncio.Future[BaseException | None]:
         self._awaited = self.cell.system.loop.create_future()
         return self._awaited
 
@@ -230,18 +230,18 @@ class Stay:
 
     async def _wait_within_limit(self) -> None:
         """Wait for the end of the instance. The cell's time limit cancels this, and so its code."""
-        answer = self._next_answer()
+        reply = self._next_reply()
         try:
-            await asyncio.wait([answer])
+            await asyncio.wait([reply])
         except asyncio.CancelledError:
             self.order(wire.EXPIRE)
-            await asyncio.wait([answer], timeout=GRACE_S / 2)  # before this hook is abandoned
+            await asyncio.wait([reply], timeout=GRACE_S / 2)  # before this hook is abandoned
             raise
 
     def _on_accepted(self, _: None) -> None:
         self.is_accepted = True
 
-    def _on_refused(self, error: Any) -> None:
+    def _on_rejected(self, error: Any) -> None:
         if error is not None and self._answer(rebuild(error)):
             self.cell.lose_instance()
         self._close()
@@ -279,14 +279,14 @@ class Stay:
     # --- messages ---
 
     @property
-    def room(self) -> int:
+    def free_slots(self) -> int:
         """The number of messages that may be passed on now."""
         if self._is_draining:
             return 0
-        if not self._conversation.outbound.has_room:
-            self.host.wake_with_room(self)
+        if not self._conversation.outbound.has_capacity:
+            self.host.wake_with_capacity(self)
             return 0
-        return self.window.room
+        return self.window.free_slots
 
     @property
     def has_work(self) -> bool:
@@ -310,14 +310,14 @@ class Stay:
 
     def _on_unreadable(self, described: Any, number: int) -> None:
         self._drop(number, rebuild(described))
-        self.cell.note_room()
+        self.cell.note_capacity()
 
     def _drop(self, number: int, error: BaseException) -> None:
         """Give up a message that cannot be encoded or decoded."""
         item = self.window.remove(number)
-        answer = self._asks.pop(number, None)
-        if answer is not None:
-            reject(answer, error)
+        reply = self._asks.pop(number, None)
+        if reply is not None:
+            reject(reply, error)
         elif item is not None:
             self.cell.system.dead_letter(*opened(item)[:2], self.cell, CODEC)
 
@@ -330,7 +330,7 @@ class Stay:
         self.has_pipes = has_pipes is True
         for number in asks.keys() & handled if asks else ():  # their replies are deferred
             asks[number].add_done_callback(partial(self._caller_done, number))
-        self.cell.note_room()
+        self.cell.note_capacity()
 
     def _caller_done(self, number: int, _: object) -> None:
         self.cell.system._on_loop(self._forget_ask, number)
@@ -341,15 +341,15 @@ class Stay:
 
     def _on_reply(self, value: Any, number: int, is_slow: bool) -> None:
         item = self.window.remove(number)
-        answer = self._asks.pop(number, None)
+        reply = self._asks.pop(number, None)
         self.window.adapt(item is not None, is_slow=is_slow)
-        self.cell.note_room()
-        if answer is None or answer.done():
-            self.cell.system._late_answer(self.cell, None if item is None else item[0])
+        self.cell.note_capacity()
+        if reply is None or reply.done():
+            self.cell.system._late_reply(self.cell, None if item is None else item[0])
         elif isinstance(value, BaseException):
-            reject(answer, value)
+            reject(reply, value)
         else:
-            answer.set_result(value)
+            reply.set_result(value)
 
     def _on_reject(self, described: Any, number: int, is_slow: bool) -> None:
         self._on_reply(rebuild(described), number, is_slow)
@@ -365,7 +365,7 @@ class Stay:
 
     def notice(self, text: str, signal: Terminated) -> None:
         """Send the end of a watched actor. It is kept until the instance has received it."""
-        self._notices[text] = signal
+        self._notifications[text] = signal
         self.order(wire.NOTICE, text, signal.reason)
 
     def _on_watch(self, _: None, text: str) -> None:
@@ -375,7 +375,7 @@ class Stay:
             raise RemoteProtocolError(f"an invalid address: {error}") from error
 
     def _on_unwatch(self, _: None, text: str) -> None:
-        self._notices.pop(text, None)
+        self._notifications.pop(text, None)
         self.cell.unwatch_address(text)
 
     # --- the end ---
@@ -397,7 +397,7 @@ class Stay:
             self._asks.pop(number, None)
         self._returned[:0] = unread.values()
         self._close()
-        self._give_up(self.cell.unanswered_error(), STOPPED)
+        self._give_up(self.cell.no_reply_error(), STOPPED)
 
     def host_lost(self) -> None:
         """End the stay with the link. A host that had not accepted it costs no restart."""
@@ -414,7 +414,7 @@ class Stay:
         """End the stay without waiting for the host."""
         self.order(wire.RELEASE)
         self._close()
-        self._give_up(self.cell.unanswered_error(), self.cell.stop_reason or STOPPED)
+        self._give_up(self.cell.no_reply_error(), self.cell.stop_reason or STOPPED)
 
     def _close(self) -> None:
         """Leave the host, and put back what belongs to the next instance."""
@@ -423,7 +423,7 @@ class Stay:
         self.host.remove(self, cell.hosted_class)
         cell.stay = None
         items: list[Any] = self._returned
-        for signal in self._notices.values():
+        for signal in self._notifications.values():
             cell.note_watch(signal.ref)
             items.append((signal, signal.ref, None, None))
         if self._is_draining:
@@ -433,19 +433,19 @@ class Stay:
 
     def _give_up(self, error: BaseException, reason: str) -> None:
         """Fail the pending asks, and turn the other messages on the host into dead letters."""
-        answers = list(self._asks.values())
+        replies = list(self._asks.values())
         self._asks.clear()
-        for message, sender, answer in map(opened, self.window.take_all().values()):
-            if answer is None:
+        for message, sender, reply in map(opened, self.window.take_all().values()):
+            if reply is None:
                 self.cell.system.dead_letter(message, sender, self.cell, reason)
-        for answer in answers:
-            reject(answer, error)
+        for reply in replies:
+            reject(reply, error)
 
 
 # Each is called with the stay, the value, and the fields.
 REPORTS: Final[dict[int, Callable[..., None]]] = {
     wire.ACCEPTED: Stay._on_accepted,
-    wire.REFUSED: Stay._on_refused,
+    wire.REFUSED: Stay._on_rejected,
     wire.DONE: Stay._on_done,
     wire.CHILDREN_READY: Stay._on_children_ready,
     wire.FAILED_AT: Stay._on_failed_at,

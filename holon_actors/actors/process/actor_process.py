@@ -82,13 +82,13 @@ def packed_settings(cell: ProcessCell, log_levels: Levels | None) -> bytes:
         "system": {name: getattr(cell.system, name) for name in _OF_SYSTEM},
         "path": import_path(),
         "environ": dict(os.environ),
-        "folder": _working_folder(),
+        "folder": _working_directory(),
         "log_levels": log_levels,
     }
     return pickle.dumps(settings)
 
 
-def _working_folder() -> str | None:
+def _working_directory() -> str | None:
     try:
         return str(Path.cwd())
     except OSError:  # it has been removed
@@ -346,7 +346,7 @@ class ActorProcess:
 
     # --- reports of the fork server ---
 
-    def process_begun(self, pid: int) -> None:
+    def process_started(self, pid: int) -> None:
         """See `ProcessOwner`."""
         self.pid = pid
         if self._killed and self._timer is None:  # `kill` was called before the process existed

@@ -36,7 +36,7 @@ _EXIT_S = 5.0  # the time that the fork server has to end its processes
 class ProcessOwner(Protocol):
     """The owner of a process, which is notified of the start and end of the process."""
 
-    def process_begun(self, pid: int) -> None: ...
+    def process_started(self, pid: int) -> None: ...
 
     def process_ended(self, exit_code: int | None) -> None:
         """The process has ended. `exit_code` is None if it is unknown."""
@@ -154,7 +154,7 @@ class ForkServer:
             return
         self._starting -= 1
         if kind == BEGUN:
-            self._owners[token].process_begun(number)
+            self._owners[token].process_started(number)
         elif kind == UNSTARTED:
             self._owners.pop(token).process_unstarted(f"fork: {os.strerror(number)}")
         self._send_starts()
@@ -173,8 +173,8 @@ class ForkServer:
         for _, link in self._wanted:
             link.close()
         self._wanted.clear()
-        begun, self._owners = self._owners, {}
-        for owner in begun.values():
+        started, self._owners = self._owners, {}
+        for owner in started.values():
             owner.process_ended(None)
         self._closed.set()
 

@@ -161,10 +161,10 @@ class Pipe:
         """Read some of the available data. Returns False if no data is available."""
         if not self.is_open:
             return False
-        room = self._reader.room()
+        free_space = self._reader.free_space()
         try:
-            if room is not None and len(room) >= _IN_PLACE_BYTES:
-                count = self._link.recv_into(room)
+            if free_space is not None and len(free_space) >= _IN_PLACE_BYTES:
+                count = self._link.recv_into(free_space)
                 messages = self._reader.filled(count)
             else:
                 data = self._link.recv(_READ_BYTES)

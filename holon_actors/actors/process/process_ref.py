@@ -82,17 +82,17 @@ class ProcessRef(ActorRef[Any]):
         if rpc is None:
             raise ActorStopped(self._address)
         number = rpc.request(kind, self, sender, message, *more)
-        answer: asyncio.Future[Any] = self.system.loop.create_future()
-        rpc.requests[number] = answer
+        reply: asyncio.Future[Any] = self.system.loop.create_future()
+        rpc.requests[number] = reply
         bucket = None if limit_s == math.inf else self.system._asks.bucket(limit_s)
         if bucket is not None:
-            bucket.add(answer, self, message)
+            bucket.add(reply, self, message)
         try:
-            return await answer
+            return await reply
         finally:
             rpc.requests.pop(number, None)
             if bucket is not None:
-                bucket.discard(answer)
+                bucket.discard(reply)
 
     def stop(self, *, drain: bool = False) -> None:
         self.system._on_loop(self._order, _protocol.STOP, drain)

@@ -424,13 +424,13 @@ class RpcConnection:
             self._serving[number] = task
 
     async def _served(self, number: int, work: Coroutine[Any, Any, Any]) -> None:
-        answer = ProcessAskerProxy(self, number)
+        reply = ProcessAskerProxy(self, number)
         try:
-            answer.set_result(await work)
+            reply.set_result(await work)
         except asyncio.CancelledError:
             raise
         except Exception as error:  # noqa: BLE001  # sent to the asker
-            answer.set_exception(error)
+            reply.set_exception(error)
         finally:
             self._serving.pop(number, None)
             self._awaited.pop(number, None)

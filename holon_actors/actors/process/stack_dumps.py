@@ -11,7 +11,7 @@ import asyncio
 import os
 from collections.abc import Callable
 
-_ANSWER_S = 1.0  # a suspended process does not respond
+_REPLY_S = 1.0  # a suspended process does not respond
 _QUIET_S = 0.05  # a reply has no end mark; it ends with a pause of this length
 _READ_BYTES = 1 << 16
 
@@ -37,7 +37,7 @@ class StackDumps:
             if not self._open:
                 return ""
             ask()
-            found, more = b"", await self._wait_more(_ANSWER_S)
+            found, more = b"", await self._wait_more(_REPLY_S)
             while more:
                 found += more
                 more = await self._wait_more(_QUIET_S)

@@ -132,7 +132,7 @@ class _ActorRunner:
                 _protocol.HANDLE: self._on_handle,
                 _protocol.HANDLE_PACKED: self._on_handle_packed,
                 _protocol.EVENT: self._on_event,
-                _protocol.NOTICE: self._on_notice,
+                _protocol.NOTICE: self._on_notification,
                 _protocol.RESUME: self._on_resume,
                 _protocol.RETIRE: self._on_retire,
                 _protocol.FINISH: self._on_finish,
@@ -211,8 +211,8 @@ class _ActorRunner:
             self._unreadable(number, sender, is_ask, error)
             return
         self._number = self.rpc.current_ask = number
-        answer: Any = ProcessAskerProxy(self.rpc, number) if is_ask else None
-        self._handle((message, sender, answer))
+        reply: Any = ProcessAskerProxy(self.rpc, number) if is_ask else None
+        self._handle((message, sender, reply))
 
     def _on_handle_packed(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         if self._cell.state is State.RUNNING:
@@ -233,7 +233,7 @@ class _ActorRunner:
             self.dead_letter(error, sender, self._cell, CODEC)
         self.rpc.send_item((_protocol.DONE, number))
 
-    def _on_notice(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+    def _on_notification(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         cell = self._cell
         if cell.state is not State.RUNNING:
             return  # as above

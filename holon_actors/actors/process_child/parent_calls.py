@@ -82,11 +82,11 @@ class ParentCalls:
 
     async def call_async(self, name: str, arguments: bytes) -> bytes:
         """Like `call`, without blocking the event loop."""
-        answer: asyncio.Future[Any] = self._rpc.system.loop.create_future()
+        reply: asyncio.Future[Any] = self._rpc.system.loop.create_future()
         number = self._send_call(name, arguments)
-        self._rpc.requests[number] = answer
+        self._rpc.requests[number] = reply
         try:
-            return bytes(await answer)
+            return bytes(await reply)
         finally:
             self._rpc.requests.pop(number, None)
 

@@ -151,7 +151,7 @@ class ChildSystem(CallingSystem):
             " them from an actor on the event loop, or with self.system.spawn"
         )
 
-    def _refuse_children(self) -> None:
+    def _reject_children(self) -> None:
         if self.is_guest:
             raise ConfigError(
                 f'{self._actor_address.path} has Remote(dispatcher="process"), so it cannot have'
@@ -383,7 +383,7 @@ class ChildCell(_ForwardingCell, HostedCell):
     def _check_new_child(self) -> None:
         system = self.system
         assert isinstance(system, ChildSystem)
-        system._refuse_children()
+        system._reject_children()
 
     def _unstash(self) -> None:
         self.connection.unstash()

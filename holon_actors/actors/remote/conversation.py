@@ -256,20 +256,20 @@ class Conversation:
         ref: RemoteRef,
         message: Any,
         sender: ActorRef[Any] | None,
-        answer: asyncio.Future[Any],
+        reply: asyncio.Future[Any],
         limit_s: float | None,
     ) -> int:
-        """Send an ask, whose outcome resolves `answer`. Returns the number of the ask. Raises
+        """Send an ask, whose outcome resolves `reply`. Returns the number of the ask. Raises
         `CodecError`, and for a user's message `MailboxFull`.
         """
         outbound = self.outbound
         own = is_own(type(message))
-        if outbound.room <= 0 and not own:
-            outbound.check_room(ref)
+        if outbound.free_slots <= 0 and not own:
+            outbound.check_capacity(ref)
         target = outbound.target(ref)
         source = 0 if sender is None else outbound.source(sender)
         number = self._last_ask = self._last_ask + 1
-        self.asks[number] = (answer, ref)  # first: sending may find that the session is over
+        self.asks[number] = (reply, ref)  # first: sending may find that the session is over
         header: tuple[Any, ...] = (envelopes.ASK, target, source, number, limit_s)
         if self.system._tracer is not None:
             header = with_trace(self, header)
@@ -292,7 +292,7 @@ class Conversation:
         as `ask`.
         """
         outbound = self.outbound
-        outbound.check_room(ref)
+        outbound.check_capacity(ref)
         target = outbound.target(ref)
         source = 0 if sender is None else outbound.source(sender)
         number = self._last_ask = self._last_ask + 1
@@ -315,12 +315,12 @@ class Conversation:
         self._last_ask += 1
         return self._last_ask
 
-    def spawn(self, ref: RemoteRef, order: list[Any], answer: asyncio.Future[Any]) -> int:
+    def spawn(self, ref: RemoteRef, order: list[Any], reply: asyncio.Future[Any]) -> int:
         """Ask the peer's system to spawn an actor. Otherwise as `ask`."""
-        self.outbound.check_room(ref)
+        self.outbound.check_capacity(ref)
         number = self._last_ask = self._last_ask + 1
         self.outbound.add((envelopes.SPAWN, number), order)
-        self.asks[number] = (answer, ref)
+        self.asks[number] = (reply, ref)
         return number
 
     def order(self, kind: int, ref: RemoteRef, drain: bool | None = None) -> None:
@@ -365,7 +365,7 @@ class Conversation:
         except CodecError as error:
             self.fail(ask, error)
 
-    def answer_always(self, ask: int, value: Any) -> None:
+    def reply_always(self, ask: int, value: Any) -> None:
         """Send the reply to an ask of Holon's own protocols, also if the link is full."""
         if self.over or self.session.send_window.own_messages > _OWN_MAX:
             self.answer(ask, value)
@@ -501,7 +501,7 @@ class Conversation:
 
     # --- the end ---
 
-    def end(self, reason: str, letter_reason: str) -> int:
+    def end(self, reason: str, dead_letter_reason: str) -> int:
         """End the conversation after its session: fail asks, notify watchers, and publish dead
         letters. Returns the number of messages that may not have arrived.
         """
@@ -525,5 +525,5 @@ class Conversation:
         for parcel in lost:
             for messages, sender, ref in parcel.contents:
                 for message in messages:
-                    self.system.dead_letter(message, sender, ref, letter_reason)
+                    self.system.dead_letter(message, sender, ref, dead_letter_reason)
         return sum(parcel.messages for parcel in lost)

@@ -18,12 +18,12 @@ from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote.large_messages import MESSAGE_LIMITS
 from holon_actors.actors.remote.remote_ref import RemoteRef
 
-__all__ = ["MESSAGE_LIMITS", "has_room", "tell_always", "tell_copy", "wait_room"]
+__all__ = ["MESSAGE_LIMITS", "has_capacity", "tell_always", "tell_copy", "wait_capacity"]
 
 
 def tell_always(ref: ActorRef[Any], message: Any, sender: ActorRef[Any] | None) -> None:
     """Send a message as `tell` does and in order with it, also if the link is full. The caller
-    bounds what it has in flight, by the rules of its protocol or with `has_room`.
+    bounds what it has in flight, by the rules of its protocol or with `has_capacity`.
 
     Raises `CodecError` if the message cannot be serialized or is too large for the peer. Nothing
     is sent then. If the peer is unreachable or gets lost, the message becomes a dead letter.
@@ -53,18 +53,18 @@ def _tell(ref: ActorRef[Any], message: Any, sender: ActorRef[Any] | None, *, cop
     return conversation.tell_always(ref, message, sender, copy=copy)
 
 
-def has_room(ref: ActorRef[Any]) -> bool:
+def has_capacity(ref: ActorRef[Any]) -> bool:
     """Return whether the link to an actor is below its buffer's limit, counting all messages. True
     for a local actor, and if there is no link.
     """
     if type(ref) is not RemoteRef:
         return True
     conversation = ref._link()
-    return conversation is None or conversation.outbound.has_room
+    return conversation is None or conversation.outbound.has_capacity
 
 
-async def wait_room(ref: ActorRef[Any]) -> bool:
-    """Wait until `has_room` is true, or the link is lost; False is returned for that. Waiting
+async def wait_capacity(ref: ActorRef[Any]) -> bool:
+    """Wait until `has_capacity` is true, or the link is lost; False is returned for that. Waiting
     callers resume one by one, in order. Send before the next `await`, or others may take the
     capacity.
     """

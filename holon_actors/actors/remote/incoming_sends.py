@@ -22,7 +22,7 @@ from holon_actors.actors.remote import packets
 from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.local import PathRef
 from holon_actors.actors.remote.proxies import AskerProxy
-from holon_actors.actors.remote.send_pipeline import room_to_grant
+from holon_actors.actors.remote.send_pipeline import slots_to_grant
 
 if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation
@@ -136,7 +136,7 @@ class IncomingSends:
         if type(ref) is PendingSends:
             ref.add(message, sender, done)
         elif _enter(actor, message, sender):
-            asker.set_result(self._room(actor))
+            asker.set_result(self._free_slots(actor))
         else:
             # Started now, so that later messages of the peer do not overtake this one.
             actor.system._start_now(send_to(actor, message, sender, done))
@@ -182,7 +182,7 @@ class IncomingSends:
         def answer() -> None:
             error = self._failed.get(pipeline)
             if error is None:
-                asker.set_result(self._room(_actor(ref)))
+                asker.set_result(self._free_slots(_actor(ref)))
             else:
                 asker.set_exception(error)
 
@@ -201,14 +201,14 @@ class IncomingSends:
         else:
             pending.add_step(lambda: watcher._signal(signal, signal.ref))
 
-    def _room(self, actor: ActorRef[Any]) -> int | None:
+    def _free_slots(self, actor: ActorRef[Any]) -> int | None:
         """Return the capacity to grant to the peer, or None if the peer has no pipelines."""
         peer = self._conversation.session.peer
         if peer is None or packets.SEND_AHEAD not in peer.capabilities:
             return None
         if isinstance(actor, Cell) and actor.has_backpressure:
-            return room_to_grant(actor.capacity, actor.depth)
-        return room_to_grant(None, 0)
+            return slots_to_grant(actor.capacity, actor.depth)
+        return slots_to_grant(None, 0)
 
     # --- full mailboxes ---
 

@@ -549,7 +549,7 @@ class Node:
             if not conversation.over:
                 self._over(conversation, session.reason)
         else:
-            conversation.outbound.refresh_room()
+            conversation.outbound.refresh_capacity()
             if conversation.steps:
                 conversation.take_steps()
             self.wake_by(session.wake_at)

@@ -5,7 +5,8 @@ left.
 join, or the message is encoded at once. All messages of a turn of the event loop share a packet, in
 order, unless the packet grows too large.
 
-`room` and `overfull` concern users' messages. Holon's own are counted apart: see `flow_control`.
+`free_slots` and `overfull` concern users' messages. Holon's own are counted apart: see
+`flow_control`.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ SentMessages: TypeAlias = tuple[list[Any], ActorRef[Any] | None, "RemoteRef"]
 # buffer, apply to them: from the first on, replies are replaced by errors; at the second, the
 # session ends. An honest peer acknowledges what it receives, and stays far below. The second limit
 # leaves out the largest packet, as a single message may exceed it.
-_ANSWERS = 4
+_REPLIES = 4
 _MOST = 8
 
 
@@ -59,12 +60,12 @@ class TellRun(MessageRun):
     def __init__(
         self,
         kind: RunKind,
-        room: int,
+        free_slots: int,
         cls: type | None,
         ref: RemoteRef,
         sender: ActorRef[Any] | None,
     ) -> None:
-        super().__init__(kind, room)
+        super().__init__(kind, free_slots)
         self.cls = cls  # the class of the messages
         self.ref = ref
         self.sender = sender
@@ -93,7 +94,6 @@ class Outbound:
         "_last_cls",
         "_last_ref",
         "_last_sender",
-        "_letters",
         "_names",
         "_node",
         "_numbers",
@@ -104,6 +104,7 @@ class Outbound:
         "_packet_full",
         "_parts",
         "_run",
+        "_sent_messages",
         "_session",
         "_settings",
         "_splits",
@@ -113,8 +114,8 @@ class Outbound:
         "_window",
         "closed",
         "flush_scheduled",
+        "free_slots",
         "overfull",
-        "room",
         "single",
         "turns",
     )
@@ -141,11 +142,11 @@ class Outbound:
         self._pack = self._encoder.pack
         self._names = CompressionTable(node.settings.names_max)
         self._numbers = self._names.numbers
-        # The packet that is being filled. `_letters` holds its messages with sender and recipient,
-        # for dead letters.
+        # The packet that is being filled. `_sent_messages` holds its messages with sender and
+        # recipient, for dead letters.
         self._buffers = self._encoder.buffers
         self._parts: list[bytes] = []
-        self._letters: list[SentMessages] = []
+        self._sent_messages: list[SentMessages] = []
         self._bytes = 0
         self._count = 0  # envelopes of users
         self._own_count = 0
@@ -161,9 +162,9 @@ class Outbound:
         self._counted = 0  # number of buffers whose bytes are in `_bytes`
         self.overfull = False  # replies, which are never rejected, take too much as well
         # How many more messages may be sent before any is acknowledged.
-        self.room = node.settings.buffer_messages
+        self.free_slots = node.settings.buffer_messages
         self._waiters: deque[asyncio.Future[None]] = deque()
-        self.turns = WaitingSenders(lambda: self.has_room)  # of Holon's own senders
+        self.turns = WaitingSenders(lambda: self.has_capacity)  # of Holon's own senders
 
     # --- envelopes ---
 
@@ -176,7 +177,7 @@ class Outbound:
         """
         if self._run is not CLOSED:
             self.close_run()
-        if self.room <= 0:
+        if self.free_slots <= 0:
             self._system.dead_letter(message, sender, ref, LINK_FULL)
             return
         cls = type(message)
@@ -192,10 +193,10 @@ class Outbound:
                 source = 0 if sender is None else self.source(sender)
                 part = self._pack((_TELL, target, source), message)
                 self._parts.append(part)
-                self._letters.append(([message], sender, ref))
+                self._sent_messages.append(([message], sender, ref))
                 self._bytes += len(part)
                 self._count += 1
-                self.room -= 1
+                self.free_slots -= 1
         except CodecError as error:
             self._unsent(ref, sender, [(message, error)])
             return
@@ -212,7 +213,7 @@ class Outbound:
         fields = None if kind is None else kind.take(message)
         if kind is None or fields is None:
             return False
-        run = TellRun(kind, self.room, type(message), ref, sender)
+        run = TellRun(kind, self.free_slots, type(message), ref, sender)
         run.fields, run.messages = fields or [None], [message]
         if self._system._tracer is not None:
             run.put = outside_traces(run.put)
@@ -241,7 +242,7 @@ class Outbound:
         assert run.cls is not None
         header = (_RUN, run.target, run.source)
         self._append(self._encoder.pack_run(header, run.cls, fields), len(messages))
-        self._letters.append((messages, run.sender, run.ref))
+        self._sent_messages.append((messages, run.sender, run.ref))
 
     def _append_each(self, run: TellRun) -> None:
         """Append the messages of a run individually, and report the messages that cannot be
@@ -316,7 +317,7 @@ class Outbound:
         self._own_bytes += size
         self._own_count += 1
         if letters is not None:
-            self._letters.append(letters)
+            self._sent_messages.append(letters)
         if self._bytes >= self._packet_bytes or self._buffers:
             self._after_large()
         if not self.flush_scheduled:
@@ -341,7 +342,7 @@ class Outbound:
         """Send a message that gets no reply and joins no run. Raises `CodecError`."""
         part = self._pack(header, message)
         self.close_run()
-        self._letters.append(([message], sender, ref))
+        self._sent_messages.append(([message], sender, ref))
         self._append(part)
         if self._bytes >= self._packet_bytes or self._buffers:
             self._after_large()
@@ -352,12 +353,12 @@ class Outbound:
         self._parts.append(part)
         self._bytes += len(part)
         self._count += messages
-        self.room -= messages
+        self.free_slots -= messages
 
-    def check_room(self, ref: RemoteRef) -> None:
+    def check_capacity(self, ref: RemoteRef) -> None:
         """Raise `MailboxFull` if there is no capacity for another message."""
         self.close_run()
-        if self.room <= 0:
+        if self.free_slots <= 0:
             raise MailboxFull(ref.address, self._settings.buffer_messages, "link")
 
     # --- numbers of addresses ---
@@ -404,10 +405,10 @@ class Outbound:
         buffers = self._encoder.take()
         self._buffers = self._encoder.buffers
         count = self._count + self._own_count
-        parcel = PendingPacket(self._parts, buffers, self._bytes, count, self._letters)
+        parcel = PendingPacket(self._parts, buffers, self._bytes, count, self._sent_messages)
         parcel.own_messages, parcel.own_size = self._own_count, self._own_bytes
         users_bytes = self._bytes - self._own_bytes
-        self._parts, self._letters = [], []
+        self._parts, self._sent_messages = [], []
         self._bytes = self._count = self._counted = self._own_bytes = self._own_count = 0
         self._last_ref = self._last_cls = self._last_sender = None
         self.single = count == 1
@@ -419,8 +420,8 @@ class Outbound:
         window, settings = self._window, self._settings
         size = window.held_bytes - window.own_bytes
         if size >= settings.buffer_bytes:
-            self.room = 0  # until some bytes are acknowledged
-            self.overfull = size >= _ANSWERS * settings.buffer_bytes
+            self.free_slots = 0  # until some bytes are acknowledged
+            self.overfull = size >= _REPLIES * settings.buffer_bytes
             self._largest = max(self._largest, users_bytes)
         else:
             self._largest = 0
@@ -459,21 +460,21 @@ class Outbound:
 
     # --- capacity ---
 
-    def refresh_room(self) -> None:
+    def refresh_capacity(self) -> None:
         """Compute the capacity again after an acknowledgement, and resume waiting senders."""
         window, settings = self._window, self._settings
         messages = window.held_messages - window.own_messages
         size = window.held_bytes - window.own_bytes
         full = size >= settings.buffer_bytes
-        self.overfull = size >= _ANSWERS * settings.buffer_bytes
-        self.room = 0 if full else settings.buffer_messages - messages - self._count
-        if self._waiters and self.room > 0:
-            self._admit(self.room)
+        self.overfull = size >= _REPLIES * settings.buffer_bytes
+        self.free_slots = 0 if full else settings.buffer_messages - messages - self._count
+        if self._waiters and self.free_slots > 0:
+            self._admit(self.free_slots)
         if self.turns.waiting:
             self.turns.resume()
 
     @property
-    def has_room(self) -> bool:
+    def has_capacity(self) -> bool:
         """True if all messages together are below the limits of the buffer, or the session is
         over.
         """
@@ -486,13 +487,13 @@ class Outbound:
     @property
     def must_wait(self) -> bool:
         """True if a new sender has to wait for capacity."""
-        return self.room <= 0 or bool(self._waiters) or self.closed
+        return self.free_slots <= 0 or bool(self._waiters) or self.closed
 
-    async def wait_room(self) -> None:
+    async def wait_capacity(self) -> None:
         """Wait until there is capacity or the session is over. Senders are served in order."""
         self.close_run()
         newcomer = True
-        while not self.closed and (self.room <= 0 or (newcomer and self._waiters)):
+        while not self.closed and (self.free_slots <= 0 or (newcomer and self._waiters)):
             turn: asyncio.Future[None] = self._system.loop.create_future()
             if newcomer:
                 self._waiters.append(turn)
@@ -517,7 +518,7 @@ class Outbound:
         """Close after the end of the session. Returns the packets that are not acknowledged."""
         self.close_packet()
         self.closed = True
-        self.room = 0
+        self.free_slots = 0
         self._admit(len(self._waiters))
         self.turns.resume()
         return self._session.unacknowledged()

@@ -180,8 +180,8 @@ class PacketReceiver:
         conversation.session.hello_received(packet.source, greeting, now)
         # By the channel of the HELLO, which is known to work: dialling from here may not reach the
         # peer.
-        for answer in conversation.session.control(now):
-            channel.send((answer,))
+        for reply in conversation.session.control(now):
+            channel.send((reply,))
         node.wake_by(conversation.session.wake_at)
 
     def _datagrams(self, conversation: Conversation, packet: Packet) -> None:

@@ -136,7 +136,7 @@ class OwnAskerProxy(AskerProxy):
 
     def set_result(self, value: Any) -> None:
         self._finish()
-        self._conversation.answer_always(self.ask, value)
+        self._conversation.reply_always(self.ask, value)
 
 
 class WaitingSenders:

@@ -111,20 +111,20 @@ class RemoteRef(ActorRef[Any]):
             crossing = asyncio.run_coroutine_threadsafe(asking, home)
             return await asyncio.wrap_future(crossing)
         conversation = self._reach()
-        answer: asyncio.Future[Any] = ReplyFuture(loop=loop)
+        reply: asyncio.Future[Any] = ReplyFuture(loop=loop)
         limit = system.ask_timeout if timeout is None else timeout
         endless = limit == math.inf
         # An ask without time left is sent all the same, as to a local actor.
         left = None if endless else max(0.0, limit)
-        number = conversation.ask(self, message, sender, answer, left)
-        return await self._answered(conversation, number, answer, limit, message)
+        number = conversation.ask(self, message, sender, reply, left)
+        return await self._answered(conversation, number, reply, limit, message)
 
     async def ask_system(self, order: list[Any], limit_s: float) -> Any:
         """Ask the system at this endpoint to spawn an actor. Otherwise as `ask`."""
         conversation = self._reach()
-        answer: asyncio.Future[Any] = asyncio.Future(loop=self.system.loop)
-        number = conversation.spawn(self, order, answer)
-        return await self._answered(conversation, number, answer, limit_s, order)
+        reply: asyncio.Future[Any] = asyncio.Future(loop=self.system.loop)
+        number = conversation.spawn(self, order, reply)
+        return await self._answered(conversation, number, reply, limit_s, order)
 
     async def _answered(
         self,
@@ -150,7 +150,7 @@ class RemoteRef(ActorRef[Any]):
 
     async def send(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
         pipeline = self._pipeline
-        if pipeline.room and pipeline.sender is asyncio.current_task():
+        if pipeline.free_slots and pipeline.sender is asyncio.current_task():
             outbound = pipeline.conversation.outbound
             if not outbound.must_wait:
                 outbound.send_ahead(self, message, sender, pipeline.number)
@@ -171,26 +171,26 @@ class RemoteRef(ActorRef[Any]):
         if pipeline.unconfirmed:
             pipeline.accepted(task, row, await self._confirm(pipeline))
             loop.call_soon(pipeline.turn_over)
-            if pipeline.room:
+            if pipeline.free_slots:
                 await self.send(message, sender)
                 return
         conversation = self._reach()
-        await conversation.outbound.wait_room()
+        await conversation.outbound.wait_capacity()
         if conversation.over:
             raise NodeUnreachable(self._address, conversation.reason)
         pipeline = self._pipeline
         if conversation is not pipeline.conversation:
             pipeline = self._pipeline = SendPipeline(conversation, conversation.new_number())
-        answer: asyncio.Future[Any] = ReplyFuture(loop=loop)
-        number = conversation.send(self, message, sender, answer)
+        reply: asyncio.Future[Any] = ReplyFuture(loop=loop)
+        number = conversation.send(self, message, sender, reply)
         ends = self._ends
         try:
-            room = await answer
+            free_slots = await reply
         finally:
             conversation.asks.pop(number, None)
         if self._ended and ends == self._ends:
             self._forget_end()
-        pipeline.accepted(task, row + 1, room)
+        pipeline.accepted(task, row + 1, free_slots)
         loop.call_soon(pipeline.turn_over)
 
     async def flush(self) -> None:
@@ -211,9 +211,9 @@ class RemoteRef(ActorRef[Any]):
         try:
             if conversation.over:
                 raise NodeUnreachable(self._address, conversation.reason)
-            answer: asyncio.Future[Any] = ReplyFuture(loop=self.system.loop)
-            number = conversation.flush(self, pipeline.number, answer)
-            room = await answer
+            reply: asyncio.Future[Any] = ReplyFuture(loop=self.system.loop)
+            number = conversation.flush(self, pipeline.number, reply)
+            free_slots = await reply
         except Exception:
             # The peer keeps the error, in case that its reply is lost to a cancelled wait. The
             # next send has a new pipeline, and so does not get the error again.
@@ -222,7 +222,7 @@ class RemoteRef(ActorRef[Any]):
         finally:
             conversation.asks.pop(number, None)
         pipeline.confirm(ahead)
-        return room
+        return free_slots
 
     def _open_loop(self) -> asyncio.AbstractEventLoop:
         release_loop()

@@ -27,11 +27,11 @@ _WAITING = 8
 
 
 class SendPipeline:
-    """The sends through one reference. A message may go ahead if there is `room`, and `sender` is
-    its sender.
+    """The sends through one reference. A message may go ahead if there are `free_slots`, and
+    `sender` is its sender.
     """
 
-    __slots__ = ("_confirmed", "_row", "ahead", "conversation", "number", "room", "sender")
+    __slots__ = ("_confirmed", "_row", "ahead", "conversation", "free_slots", "number", "sender")
 
     def __init__(self, conversation: Any = None, number: int = 0) -> None:
         # The link that the messages take, and the number by which the peer knows this pipeline.
@@ -41,7 +41,7 @@ class SendPipeline:
         # its row, and the number of messages that it may send ahead.
         self.sender: object = None
         self._row = 0
-        self.room = 0
+        self.free_slots = 0
         # Invariant: confirmed <= ahead. Both count the messages that were ever sent ahead.
         self.ahead = 0
         self._confirmed = 0
@@ -53,7 +53,7 @@ class SendPipeline:
 
     def gone_ahead(self) -> None:
         """Note that a message has been sent ahead."""
-        self.room -= 1
+        self.free_slots -= 1
         self._row += 1
         self.ahead += 1
 
@@ -65,25 +65,27 @@ class SendPipeline:
         """Note that the outcome of the first `ahead` messages is known."""
         self._confirmed = max(self._confirmed, ahead)
 
-    def accepted(self, sender: object, row: int, room: object) -> None:
+    def accepted(self, sender: object, row: int, free_slots: object) -> None:
         """Note that `send` returns after waiting for a reply. `row` is the number of sends in the
-        row so far. `room` is the reply, which is None if the peer has no pipelines.
+        row so far. `free_slots` is the reply, which is None if the peer has no pipelines.
         """
         self.sender = sender
         self._row = row
-        self.room = min(room, AHEAD_MAX) if type(room) is int and row >= _WAITING else 0
+        self.free_slots = (
+            min(free_slots, AHEAD_MAX) if type(free_slots) is int and row >= _WAITING else 0
+        )
 
     def turn_over(self) -> None:
         """End the row, as the event loop has turned."""
         self.sender = None
-        self.room = 0
+        self.free_slots = 0
 
 
 # Stands for the pipeline of a reference that has sent nothing by `send`, to save memory.
 NEVER_USED = SendPipeline()
 
 
-def room_to_grant(capacity: int | None, depth: int) -> int:
+def slots_to_grant(capacity: int | None, depth: int) -> int:
     """Return the capacity to grant to a sender, for a mailbox with `depth` unread messages.
     `capacity` is None if `send` never waits for the mailbox.
 

@@ -58,7 +58,7 @@ def _tell(
     conversation: Conversation, ref: RemoteRef, message: Any, sender: ActorRef[Any] | None
 ) -> None:
     outbound = conversation.outbound
-    if _trace_here() is None or outbound.room <= 0:
+    if _trace_here() is None or outbound.free_slots <= 0:
         outbound.tell(ref, message, sender)
         return
     source = 0 if sender is None else outbound.source(sender)

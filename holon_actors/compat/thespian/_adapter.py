@@ -62,8 +62,8 @@ class Adapter(actors.Actor):
         self._instance: Actor | None = None
         self._process: ActorRef[Any] | None = None  # where the instance is, if not here
         self._known_names: dict[str, ActorRef[Any]] = {}  # the global names that it has been sent
-        self._has_begun = False
-        self._begun: asyncio.Future[None] | None = None  # for the caller of `wait_begun`
+        self._has_started = False
+        self._started: asyncio.Future[None] | None = None  # for the caller of `wait_started`
         # The living children, and whether each is an adapter.
         self._living_children: dict[ActorRef[Any], bool] = {}
         # An instance in a process gets to the request only after the messages before it, so
@@ -94,23 +94,23 @@ class Adapter(actors.Actor):
         if self.global_name:
             shared.names[self.global_name] = self.ref
 
-    async def wait_begun(self, timeout_s: float) -> None:
+    async def wait_started(self, timeout_s: float) -> None:
         """Wait until the instance exists. Raises what its constructor raises, or TimeoutError."""
-        if self._process is not None and not self._has_begun:
-            self._begun = self.system.loop.create_future()
+        if self._process is not None and not self._has_started:
+            self._started = self.system.loop.create_future()
             async with asyncio.timeout(timeout_s):
-                await self._begun
+                await self._started
 
     def ready(self) -> None:
         """The instance in the process exists."""
-        self._has_begun = True
-        if self._begun is not None and not self._begun.done():
-            self._begun.set_result(None)
+        self._has_started = True
+        if self._started is not None and not self._started.done():
+            self._started.set_result(None)
 
     def _process_died(self, error: BaseException) -> None:
         self._process = None
-        if self._begun is not None and not self._begun.done():
-            self._begun.set_exception(error)
+        if self._started is not None and not self._started.done():
+            self._started.set_exception(error)
         self.leave(recursive=True)
 
     # --- messages ---
@@ -143,11 +143,11 @@ class Adapter(actors.Actor):
         """Return an actor that stands for the caller of an `ask`, or None if the message was told.
         Thespian actors reply by sending a message to the sender.
         """
-        answer = opened(self._cell.current_item)[2]
-        if answer is None:
+        reply = opened(self._cell.current_item)[2]
+        if reply is None:
             return None
         asker = self.spawn(Asker, self.defer_reply())
-        answer.add_done_callback(lambda _: asker.stop())
+        reply.add_done_callback(lambda _: asker.stop())
         return asker
 
     def _hand_over(self, message: Any, sender: ActorRef[Any] | None) -> None:

@@ -67,7 +67,7 @@ class Running:
                 known = ", ".join(BASES)
                 raise ActorSystemStartupFailure(f"unknown system base {base!r}; use one of {known}")
             processes = BASES[base]
-            _refuse_convention(capabilities)
+            _reject_convention(capabilities)
             # Actors that block the event loop are the rule in such programs.
             number = next(_numbers)
             name = "thespian" if number == 1 else f"thespian-{number}"
@@ -108,7 +108,7 @@ class Running:
             adapter = self.shared.adapters.get(address)
             if adapter is not None:
                 try:
-                    await adapter.wait_begun(_START_S)
+                    await adapter.wait_started(_START_S)
                 except TimeoutError:
                     raise ActorSystemRequestTimeout(f"{kind} is not ready yet") from None
             return address
@@ -209,7 +209,7 @@ class Endpoint:
         self._ref.stop()
 
 
-def _refuse_convention(capabilities: dict[str, Any]) -> None:
+def _reject_convention(capabilities: dict[str, Any]) -> None:
     """Raise `UnsupportedByHolon` if the system is to join the convention of another one."""
     place = capabilities.get(_CONVENTION)
     if place is None:

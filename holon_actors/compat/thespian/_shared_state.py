@@ -84,11 +84,11 @@ class SharedState:
         elif self._dead_letters == handler:
             self._dead_letters = None
 
-    def _forward(self, letter: DeadLetter) -> None:
+    def _forward(self, dead_letter: DeadLetter) -> None:
         handler = self._dead_letters
         if handler is None:
             return
-        message, sender, recipient = letter.message, letter.sender, letter.recipient
+        message, sender, recipient = dead_letter.message, dead_letter.sender, dead_letter.recipient
         if isinstance(message, Parcel) and sender is not None:
             # The process of an actor has died, and the sender of the parcel is the actor's adapter.
             recipient = sender

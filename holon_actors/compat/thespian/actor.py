@@ -38,7 +38,7 @@ class Context(Protocol):
     def shut_down(self) -> None: ...
 
 
-def refuse_sources(*_: object) -> NoReturn:
+def reject_sources(*_: object) -> NoReturn:
     """Raise `UnsupportedByHolon` for whatever loads code at run time."""
     raise UnsupportedByHolon(
         "loading actors from zip files", "install the code, and name its class in createActor"
@@ -85,7 +85,7 @@ class Actor:
         cannot start, this actor receives `ChildActorExited`.
         """
         if sourceHash is not None:
-            refuse_sources()
+            reject_sources()
         return self._holon.create(actorClass, targetActorRequirements, globalName)
 
     def send(self, targetAddr: ActorRef[Any], msg: Any) -> None:
@@ -124,15 +124,15 @@ class Actor:
 
     def registerSourceAuthority(self) -> None:
         """Raise `UnsupportedByHolon`."""
-        refuse_sources()
+        reject_sources()
 
     def loadActorSource(self, fname: Any) -> str:
         """Raise `UnsupportedByHolon`."""
-        refuse_sources()
+        reject_sources()
 
     def unloadActorSource(self, sourceHash: str) -> None:
         """Raise `UnsupportedByHolon`."""
-        refuse_sources()
+        reject_sources()
 
     def preRegisterRemoteSystem(self, remoteAddress: Any, remoteCapabilities: Any) -> None:
         """Raise `UnsupportedByHolon`."""

@@ -9,7 +9,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from holon_actors.actors import ActorRef, SystemNotRunning
-from holon_actors.compat.thespian.actor import refuse_sources
+from holon_actors.compat.thespian.actor import reject_sources
 from holon_actors.compat.thespian.address import ActorAddress
 from holon_actors.compat.thespian.errors import ActorSystemStartupFailure, InvalidActorAddress
 
@@ -88,7 +88,7 @@ class ActorSystem:
         `ActorSystemRequestTimeout`.
         """
         if sourceHash is not None:
-            refuse_sources()
+            reject_sources()
         self._check_running()
         return self._running.create(actorClass, targetActorRequirements, globalName)
 
@@ -160,11 +160,11 @@ class ActorSystem:
 
     def loadActorSource(self, fname: Any) -> str:
         """Raise `UnsupportedByHolon`."""
-        refuse_sources()
+        reject_sources()
 
     def unloadActorSource(self, sourceHash: str) -> None:
         """Raise `UnsupportedByHolon`."""
-        refuse_sources()
+        reject_sources()
 
 
 class ExternalContext(ActorSystem):

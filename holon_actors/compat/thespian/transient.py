@@ -62,10 +62,10 @@ def transient_idle(exit_delay: timedelta | float = _DELAY) -> Callable[[C], C]:
                 else:
                     self.wakeupAfter(left_s, _IDLE)
                 return None
-            begun = "_idle_since" in vars(self)
-            if not begun or not isinstance(msg, ActorSystemMessage):
+            started = "_idle_since" in vars(self)
+            if not started or not isinstance(msg, ActorSystemMessage):
                 self._idle_since = time.monotonic()
-            if not begun:
+            if not started:
                 self.wakeupAfter(exit_delay, _IDLE)
             return handle(self, msg, sender)
 

@@ -15,7 +15,7 @@ from holon_actors.actors import Actor, ActorRef, ActorStopped, NodeUnreachable, 
 from holon_actors.actors.kernel.component import Component
 from holon_actors.actors.remote.endpoints import endpoint_text
 from holon_actors.actors.remote.error_codec import describe
-from holon_actors.actors.remote.flow_control import has_room, tell_always, wait_room
+from holon_actors.actors.remote.flow_control import has_capacity, tell_always, wait_capacity
 from holon_actors.actors.remote.remote_ref import sends_copies
 from holon_actors.distributed.client.open_job import OpenedJob
 from holon_actors.distributed.errors import CoordinatorUnreachable
@@ -91,7 +91,7 @@ class Contact:
     @property
     def may_send(self) -> bool:
         """Whether there is a leader, and its link has space."""
-        return self.leader is not None and not self.is_stopped and has_room(self.leader)
+        return self.leader is not None and not self.is_stopped and has_capacity(self.leader)
 
     async def wait_to_send(self, job: OpenedJob) -> None:
         """Wait until `may_send`. Raises as `wait_changed` does."""
@@ -102,7 +102,7 @@ class Contact:
                 async with asyncio.timeout_at(job.until):
                     await self.find(opened.timeout_s if is_short else None)
                     assert self.leader is not None
-                    await self._of_leader(wait_room(self.leader))
+                    await self._of_leader(wait_capacity(self.leader))
                     await asyncio.sleep(0)  # if the link is lost, the actor hears of it
             except TimeoutError:
                 raise JobTimeout(opened.overdue()) from None

@@ -12,7 +12,7 @@ from holon_actors.actors import ActorRef, ActorSystem
 from holon_actors.actors.kernel.component import LIMITED_RESTARTS, NEVER_RESTART, Component
 from holon_actors.actors.metrics import read_system
 from holon_actors.actors.remote.endpoints import endpoint_url
-from holon_actors.actors.remote.flow_control import has_room
+from holon_actors.actors.remote.flow_control import has_capacity
 from holon_actors.distributed.backends import BackendActor, FlowCode, cluster_at, connect
 from holon_actors.distributed.client.api import JobApi
 from holon_actors.distributed.client.client_actor import ClientActor, Contact, LocalReplaced
@@ -188,7 +188,7 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
             tell=tell,
             unreachable=unreachable,
             is_busy=self.system.is_busy,
-            has_room=has_room,
+            has_capacity=has_capacity,
             wait_for_workers_s=self._max_wait_s,
         )
         return self._runner

@@ -89,7 +89,7 @@ class JobRunner:
         tell: Callable[[Ref, Any], None],
         unreachable: Mapping[str, str],
         is_busy: Callable[[Ref], bool] = lambda _ref: False,
-        has_room: Callable[[Any], bool] = lambda _ref: True,
+        has_capacity: Callable[[Any], bool] = lambda _ref: True,
         wait_for_workers_s: float | None = None,
     ) -> None:
         self._scheduler = scheduler
@@ -99,7 +99,7 @@ class JobRunner:
         self._wall = wall
         self._tell = tell
         self._is_busy = is_busy
-        self._has_room = has_room
+        self._has_capacity = has_capacity
         self._workers = WorkerRegistry(scheduler, clock, tell, unreachable, wait_for_workers_s)
         self._streamed: dict[str, RunningJob] = {}  # whose clients wait for capacity to send input
         self.is_draining = False  # new jobs are rejected
@@ -373,7 +373,7 @@ class JobRunner:
         """Send tasks to workers that have capacity."""
         scheduler = self._scheduler
         if scheduler.paused:
-            for client in [each for each in scheduler.paused if self._has_room(each)]:
+            for client in [each for each in scheduler.paused if self._has_capacity(each)]:
                 scheduler.resume(client)
         for lease in scheduler.assign(self._clock()):
             self._send(lease)
@@ -477,7 +477,7 @@ class JobRunner:
             except CodecError as unsendable:  # too large for a client of an older release
                 self._end(job, JobEnded(job.opened.id, "failed", 0, described(unsendable)))
                 return
-            if job.client is not None and not self._has_room(job.client):
+            if job.client is not None and not self._has_capacity(job.client):
                 self._scheduler.pause(job.client)
             for span in results.fresh:
                 job.told += span[1] - span[0]

@@ -36,7 +36,7 @@ class SimFile:
         self._inode = inode
         self._path = path
         self._usable = usable
-        self._sync = SharedSync(self._begin_sync, self._synced)
+        self._sync = SharedSync(self._start_sync, self._synced)
 
     @property
     def size(self) -> int:
@@ -95,7 +95,7 @@ class SimFile:
         except StorageError as error:
             return _failed(error)
         ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._begin_sync(partial(self._stored, ended))
+        self._start_sync(partial(self._stored, ended))
         return ended
 
     def fetch(self, offset: int, size: int) -> asyncio.Future[bytes]:
@@ -127,7 +127,7 @@ class SimFile:
         end = len(self._inode.content) + max(0, capacity - self._state.used)
         return max(0, min(size, end - offset))
 
-    def _begin_sync(self, ended: Told) -> None:
+    def _start_sync(self, ended: Told) -> None:
         self._must_be_open("sync")
         inode, number = self._inode, self._state.number
         self._device.begin_sync("sync", self._path, lambda: inode.settle(number), ended)

@@ -56,18 +56,18 @@ class _Bucket:
         self._recorder = deadlines.recorder
         self._waits = deadlines.waits
 
-    def add(self, answer: asyncio.Future[Any], cell: Any, message: Any) -> None:
-        (self._own if NODE.get() is self._life else self._foreign).add(answer, cell, message)
+    def add(self, reply: asyncio.Future[Any], cell: Any, message: Any) -> None:
+        (self._own if NODE.get() is self._life else self._foreign).add(reply, cell, message)
         if not isinstance(cell, Cell):
-            self._deadlines.begin_remote(answer, cell, message)
+            self._deadlines.start_remote(reply, cell, message)
 
-    def discard(self, answer: asyncio.Future[Any]) -> None:
-        (self._own if NODE.get() is self._life else self._foreign).discard(answer)
-        wait = self._waits.end(answer)
-        if wait is not None and answer.done() and not answer.cancelled():
+    def discard(self, reply: asyncio.Future[Any]) -> None:
+        (self._own if NODE.get() is self._life else self._foreign).discard(reply)
+        wait = self._waits.end(reply)
+        if wait is not None and reply.done() and not reply.cancelled():
             recorder = self._recorder
-            error = answer.exception()
-            what = answer.result() if error is None else error
+            error = reply.exception()
+            what = reply.result() if error is None else error
             recorder.append((recorder.now_ns, "answered", wait.target, wait.asker, what))
 
 
@@ -94,11 +94,11 @@ class SimDeadlines(AskDeadlines):
         self.recorder = recorder
         self.waits = waits
 
-    def begin_remote(self, answer: asyncio.Future[Any], ref: ActorRef[Any], message: Any) -> None:
+    def start_remote(self, reply: asyncio.Future[Any], ref: ActorRef[Any], message: Any) -> None:
         """Record an ask from this system to an actor of another node."""
         asker = self.recorder.current
         self.recorder.note("asked", asker, ref, message)
-        self.waits.begin_remote(asker, self._find(ref), message, answer)
+        self.waits.start_remote(asker, self._find(ref), message, reply)
 
     def bucket(self, timeout_s: float) -> Any:
         own = super().bucket(timeout_s)

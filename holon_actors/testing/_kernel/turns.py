@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel._dispatcher import Dispatcher
 from holon_actors.actors.kernel._simulated import single_turn
-from holon_actors.actors.kernel._tasks import BeginsFirst
+from holon_actors.actors.kernel._tasks import StartsFirst
 from holon_actors.actors.kernel.mailbox import Envelope
 from holon_actors.testing._kernel.recording import RunRecorder
 from holon_actors.testing._loop.handles import TurnGiver
@@ -55,7 +55,7 @@ class _ReadyQueue:
 
     def append(self, cell: Cell) -> None:
         if get_ident() != self._thread_id:
-            self._loop.refuse_thread(f"a message to {cell.path} from a thread")
+            self._loop.reject_thread(f"a message to {cell.path} from a thread")
         self._loop.call_soon(self._turn, cell, context=self._context.copy())
 
 
@@ -160,7 +160,7 @@ class SimHandlerTasks:
     ) -> asyncio.Task[None]:
         """Return a new task that runs `work`."""
         context = self._context.copy() if context is None else context
-        return self._loop.create_task(BeginsFirst(work), context=context)
+        return self._loop.create_task(StartsFirst(work), context=context)
 
     async def close(self) -> None:
         """Do nothing, as no tasks are kept."""

@@ -42,33 +42,33 @@ class Waits:
 
     def begin(self, asker: Any, target: Cell, envelope: Envelope) -> None:
         """Add the ask in `envelope`, from an actor in the same process without the network."""
-        answer = envelope[2]
-        if not isinstance(answer, asyncio.Future):
-            return  # sent by another node, where `begin_remote` has added the ask
-        self._begin(answer, Wait(asker, target, envelope, NODE.get(), remote=False))
+        reply = envelope[2]
+        if not isinstance(reply, asyncio.Future):
+            return  # sent by another node, where `start_remote` has added the ask
+        self._begin(reply, Wait(asker, target, envelope, NODE.get(), remote=False))
 
-    def begin_remote(
-        self, asker: Any, target: Cell | None, message: Any, answer: asyncio.Future[Any]
+    def start_remote(
+        self, asker: Any, target: Cell | None, message: Any, reply: asyncio.Future[Any]
     ) -> None:
         """Add an ask that is sent over the network. `target` is None if the asked actor does not
         exist.
         """
         if target is not None:
-            wait = Wait(asker, target, (message, None, answer), NODE.get(), remote=True)
-            self._begin(answer, wait)
+            wait = Wait(asker, target, (message, None, reply), NODE.get(), remote=True)
+            self._begin(reply, wait)
 
-    def _begin(self, answer: asyncio.Future[Any], wait: Wait) -> None:
-        self._pending[answer] = wait
+    def _begin(self, reply: asyncio.Future[Any], wait: Wait) -> None:
+        self._pending[reply] = wait
         asker = wait.asker
         if isinstance(asker, Cell) and asker.task is asyncio.current_task():
-            self._handlers[asker] = answer
+            self._handlers[asker] = reply
             if self._on_cycle is not None and wait.target in self._handlers:
                 self._find_cycle(asker)
 
-    def end(self, answer: asyncio.Future[Any]) -> Wait | None:
+    def end(self, reply: asyncio.Future[Any]) -> Wait | None:
         """Remove an ask when it ends, and return it. Returns None if the ask was not pending."""
-        wait = self._pending.pop(answer, None)
-        if wait is not None and self._handlers.get(wait.asker) is answer:
+        wait = self._pending.pop(reply, None)
+        if wait is not None and self._handlers.get(wait.asker) is reply:
             del self._handlers[wait.asker]
         return wait
 
@@ -76,8 +76,8 @@ class Waits:
         steps: list[Wait] = []
         cell = first
         while True:
-            answer = self._handlers.get(cell)
-            wait = None if answer is None else self._pending.get(answer)
+            reply = self._handlers.get(cell)
+            wait = None if reply is None else self._pending.get(reply)
             if wait is None or wait in steps or not _needs_the_handler(wait):
                 return
             steps.append(wait)
@@ -95,22 +95,22 @@ class Waits:
         """End the asks from outside that are pending at a crashed node, and forget the asks of the
         node itself.
         """
-        for answer, wait in tuple(self._pending.items()):
+        for reply, wait in tuple(self._pending.items()):
             if wait.life is life:
                 for bucket in tuple(deadlines._buckets.values()):
-                    bucket.discard(answer)
-                self.end(answer)
+                    bucket.discard(reply)
+                self.end(reply)
             elif not wait.remote and wait.target.dispatcher.life is life:  # type: ignore[attr-defined]
-                reject(answer, ActorStopped(wait.target.address, "crashed"))
+                reject(reply, ActorStopped(wait.target.address, "crashed"))
 
 
 def _needs_the_handler(wait: Wait) -> bool:
     """Return True if the reply can come only when the handler of the asked actor is done."""
-    answer = wait.envelope[2]
-    if answer is None or answer.done():
+    reply = wait.envelope[2]
+    if reply is None or reply.done():
         return False
     # For an ask from another node, any of the deferred replies may be the one.
-    return not is_deferred(wait.target, None if wait.remote else answer)
+    return not is_deferred(wait.target, None if wait.remote else reply)
 
 
 def _name(ref: Any) -> str:

@@ -10,7 +10,7 @@ import warnings
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.kernel._tasks import BeginsFirst
+from holon_actors.actors.kernel._tasks import StartsFirst
 from holon_actors.testing._loop.life import CRASHED
 from holon_actors.testing.errors import (
     SimulationDeadlock,
@@ -110,7 +110,7 @@ def _close_unfinished(tasks: list[asyncio.Task[Any]]) -> None:
 
 def _close(work: Any) -> None:
     """Close a coroutine. If it has not started, also close the coroutines in its arguments."""
-    if isinstance(work, BeginsFirst):
+    if isinstance(work, StartsFirst):
         work = work.work
     _close_arguments(work)
     if isinstance(work, Coroutine) or inspect.isgenerator(work):

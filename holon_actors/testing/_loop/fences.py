@@ -60,7 +60,7 @@ class FencedLoop(asyncio.BaseEventLoop):
     """
 
 
-def _refusal(operation: str, instead: str) -> Any:
+def _rejection(operation: str, instead: str) -> Any:
     def refuse(self: FencedLoop, *args: Any, **options: Any) -> NoReturn:
         raise RealWorldRefused(f"loop.{operation}", instead)
 
@@ -70,4 +70,4 @@ def _refusal(operation: str, instead: str) -> Any:
 
 
 for _operation, _instead in REFUSED.items():
-    setattr(FencedLoop, _operation, _refusal(_operation, _instead))
+    setattr(FencedLoop, _operation, _rejection(_operation, _instead))

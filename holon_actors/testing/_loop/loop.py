@@ -317,14 +317,14 @@ class SimLoop(VirtualTimeLoop):
         context: contextvars.Context | None = None,
     ) -> asyncio.Handle:
         if threading.get_ident() != self.thread_id:
-            self.refuse_thread("loop.call_soon_threadsafe")
+            self.reject_thread("loop.call_soon_threadsafe")
         return self.call_soon(callback, *args, context=context)
 
-    def refuse_thread(self, operation: str) -> NoReturn:
+    def reject_thread(self, operation: str) -> NoReturn:
         """Fail the run, and raise `RealWorldRefused` in the thread that has called."""
-        refusal = RealWorldRefused(operation, _FROM_THREAD)
-        self._failures.append({"message": "call from a thread", "exception": refusal})
-        raise refusal
+        rejection = RealWorldRefused(operation, _FROM_THREAD)
+        self._failures.append({"message": "call from a thread", "exception": rejection})
+        raise rejection
 
     def _unhandled(self) -> UnhandledErrors:
         return UnhandledErrors(self.take_failures())

@@ -96,7 +96,7 @@ class Route:
         cut_off = self._blocked(link.from_, link.to)
         packet = link.take(delivered=not cut_off and transport is not None)
         self.arm()
-        self._signal_room()
+        self._signal_capacity()
         if cut_off or transport is None:
             self._lost("cut off" if cut_off else "nobody listens")
         else:
@@ -114,14 +114,14 @@ class Route:
         lost = self.link.lose(lambda packet: receiver is None or self._receiver(packet) is receiver)
         self._disarm()  # the context of the timer may belong to a node that has just crashed
         self.arm()
-        self._signal_room()
+        self._signal_capacity()
         for _ in range(lost):
             self._lost(reason)
 
-    def _signal_room(self) -> None:
+    def _signal_capacity(self) -> None:
         if self._refused and self.link.half_empty:
-            refused, self._refused = self._refused, {}
-            for channel in refused:
+            rejected, self._refused = self._refused, {}
+            for channel in rejected:
                 self._timing.soon(_drained, channel, context=channel.transport.context)
 
     def _lost(self, reason: str) -> None:
@@ -130,7 +130,7 @@ class Route:
 
 def _hand_over(transport: SimTransport, packet: SimPacket, now_ns: int) -> None:
     connection = packet.connection
-    channel = transport.answering(connection) if packet.from_dialler else connection.dialled
+    channel = transport.accepting(connection) if packet.from_dialler else connection.dialled
     channel.received_ns = now_ns
     transport.receiver.received(channel, list(packet.frames))
 

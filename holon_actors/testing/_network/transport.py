@@ -21,12 +21,12 @@ if TYPE_CHECKING:
 class SimConnection:
     """The data that both ends of a connection share."""
 
-    __slots__ = ("answering", "dialled", "endpoint")
+    __slots__ = ("accepting", "dialled", "endpoint")
 
     def __init__(self, endpoint: str, dialled: SimChannel) -> None:
         self.endpoint = endpoint
         self.dialled = dialled
-        self.answering: SimChannel | None = None
+        self.accepting: SimChannel | None = None
 
 
 class SimChannel:
@@ -104,12 +104,12 @@ class SimTransport:
         if not self.alive:
             raise TransportClosed("the transport has not been started, or is closed")
 
-    def answering(self, connection: SimConnection) -> SimChannel:
+    def accepting(self, connection: SimConnection) -> SimChannel:
         """Return this node's end of a connection that another node has dialled."""
-        channel = connection.answering
+        channel = connection.accepting
         if channel is None or channel.closed or channel.transport is not self:
             caller = connection.dialled.transport.node
-            channel = connection.answering = SimChannel(f"sim://{caller}", self)
+            channel = connection.accepting = SimChannel(f"sim://{caller}", self)
             channel.connection = connection
         return channel
 

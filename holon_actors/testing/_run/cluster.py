@@ -105,9 +105,9 @@ class SimNodes:
 
     def _start(self, node: SimNode) -> None:
         assert node.start is not None
-        begun = node.start(node.system)
-        if inspect.isawaitable(begun):
-            work = begun if inspect.iscoroutine(begun) else _await(begun)
+        started = node.start(node.system)
+        if inspect.isawaitable(started):
+            work = started if inspect.iscoroutine(started) else _await(started)
             self._loop.create_task(work, name=f"start of {node.name}")
 
     def crash(self, name: str, torn: bool = False) -> None:
@@ -234,8 +234,8 @@ def _make(name: str, options: dict[str, Any]) -> ActorSystem:
     return system
 
 
-async def _await(begun: Awaitable[object]) -> None:
-    await begun
+async def _await(started: Awaitable[object]) -> None:
+    await started
 
 
 def _is_outside(watcher: object, life: Life) -> bool:

@@ -76,11 +76,11 @@ def _is_expected(error: BaseException) -> bool:
             break
         if frame.f_code.co_name == "<module>":
             return True
-    is_refusal = isinstance(error, RealWorldRefused)
+    is_rejection = isinstance(error, RealWorldRefused)
     return any(
         each.argval == type(error).__name__
         or _stands_for(type(error), each, frame)
-        or (not is_refusal and (each.opname, each.argval) == ("LOAD_ATTR", "Exception"))
+        or (not is_rejection and (each.opname, each.argval) == ("LOAD_ATTR", "Exception"))
         for frame in frames
         if not frame.f_globals.get("__name__", "").startswith(("holon_actors.", "_pytest."))
         for each in dis.get_instructions(frame.f_code)

@@ -70,7 +70,7 @@ class SimulationRun:
         limits: RunLimits,
     ) -> None:
         self.choices = choices
-        self._begun = False
+        self._started = False
         self.finished = False  # True when no code of the run will run any more
         self._scenario_system: ActorSystem | None = None
         seed = choices.stream("work").draw("seed", 1 << 62)
@@ -97,9 +97,9 @@ class SimulationRun:
     def run(self, main: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine to its end, together with all other work of the cluster."""
         with self._guarded():
-            if self._nemesis is not None and not self._begun:
+            if self._nemesis is not None and not self._started:
                 self._nemesis.start()
-            self._begun = True
+            self._started = True
             return self.loop.run_until_complete(main)
 
     @contextmanager

@@ -94,12 +94,12 @@ class Cluster:
         problem: HolonError = RequestRefused("no coordinator is running")
         for source, path in await self._coordinators():
             try:
-                answer = (await source.ask(AskActor(path, question, _ASK_S))).value
+                reply = (await source.ask(AskActor(path, question, _ASK_S))).value
             except HolonError as error:
                 problem = error
                 continue
-            if answer != {"type": "holon.work.NotLeading"}:
-                return answer
+            if reply != {"type": "holon.work.NotLeading"}:
+                return reply
             problem = RequestRefused(
                 "this coordinator is not the leader: open the dashboard of the leader"
             )

@@ -84,8 +84,8 @@ class PartsReader:
             self._found_at = self._clock()
         parts = dict(self._facts)
         for part, paths in self._found.items():
-            answers = [await self._describe(part, path) for path in paths[:_ACTORS_MAX]]
-            parts[part] = [answer for answer in answers if answer is not None]
+            replies = [await self._describe(part, path) for path in paths[:_ACTORS_MAX]]
+            parts[part] = [reply for reply in replies if reply is not None]
         return parts
 
     async def read_system(self) -> dict[str, Any]:
@@ -105,9 +105,9 @@ class PartsReader:
         module, _, name = KINDS[part][1].partition(":")
         question = getattr(import_module(module), name)(*KINDS[part][2])
         try:
-            answer: Asked = await self._source.ask(AskActor(path, question, _ASK_S))
+            reply: Asked = await self._source.ask(AskActor(path, question, _ASK_S))
         except HolonError:
             if self._source.blocked is not None:
                 raise
             return None
-        return {"path": path, "found": answer.value}
+        return {"path": path, "found": reply.value}

@@ -59,10 +59,10 @@ class OwnSystem:
 
     async def ask(self, request: Any, timeout_s: float | None = None) -> Any:
         """Ask the admin actor. Raises `RequestRefused`, and the errors of an ask."""
-        answer = await self._admin.ask(request, timeout_s or _TIMEOUT_S)
-        if isinstance(answer, Refused):
-            raise RequestRefused(answer.text)
-        return answer
+        reply = await self._admin.ask(request, timeout_s or _TIMEOUT_S)
+        if isinstance(reply, Refused):
+            raise RequestRefused(reply.text)
+        return reply
 
 
 @dataclass(frozen=True, slots=True)

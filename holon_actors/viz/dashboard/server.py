@@ -326,9 +326,9 @@ def _guarded(files: Collection[str]) -> Any:
 
     @web.middleware
     async def answer(request: web.Request, handler: _Handler) -> web.StreamResponse:
-        refusal = await guard.refusal(request)
-        if refusal:
-            return web.Response(status=403, text=refusal, headers=HEADERS)
+        rejection = await guard.refusal(request)
+        if rejection:
+            return web.Response(status=403, text=rejection, headers=HEADERS)
         try:
             response = await handler(request)
         except web.HTTPException as refused:

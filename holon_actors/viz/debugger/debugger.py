@@ -144,7 +144,7 @@ class Debugger:
         coerced = coerce_input(self.flow, value)
         is_call = type(value) is Args and type(plain_input(self.flow, value)) is CallArguments
         # Now, because a node may modify the input.
-        self._begun = Recording.of("", value if is_call else coerced, (True, None), ())
+        self._started = Recording.of("", value if is_call else coerced, (True, None), ())
         self._begin(stop_first=stop_first)
         self._loop = asyncio.get_running_loop()
         self._launched = Launched(self.flow, coerced, self._runner, self._ended)
@@ -280,10 +280,10 @@ class Debugger:
         """
         if self._outcome is None:
             raise StillRunning("there is no recording yet", self.state.status)
-        name, edited, begun = self.flow.meta.name, self._first_edited, self._begun
+        name, edited, started = self.flow.meta.name, self._first_edited, self._started
         ended = Recording.of(name, None, self._outcome, self.history, edited=edited)
-        no_case = ended.no_case or begun.no_case
-        return replace(ended, input=begun.input, has_input=begun.has_input, no_case=no_case)
+        no_case = ended.no_case or started.no_case
+        return replace(ended, input=started.input, has_input=started.has_input, no_case=no_case)
 
     # --- waiting ---
 

@@ -69,7 +69,7 @@ def _rows(spans: list[SpanRecord]) -> Iterator[tuple[SpanRecord, int]]:
     """Yield each span with the first row where it is inside or behind all others."""
     open_ends: list[list[float]] = []  # by row: the ends of the spans around the present time
     for span in sorted(spans, key=lambda span: (span.start, -span.end)):
-        rows = (row for row, ends in enumerate(open_ends) if _has_room(ends, span))
+        rows = (row for row, ends in enumerate(open_ends) if _has_capacity(ends, span))
         row = next(rows, len(open_ends))
         if row == len(open_ends):
             open_ends.append([])
@@ -77,7 +77,7 @@ def _rows(spans: list[SpanRecord]) -> Iterator[tuple[SpanRecord, int]]:
         yield span, row
 
 
-def _has_room(ends: list[float], span: SpanRecord) -> bool:
+def _has_capacity(ends: list[float], span: SpanRecord) -> bool:
     while ends and ends[-1] <= span.start:
         ends.pop()
     return not ends or span.end <= ends[-1]

@@ -6,7 +6,7 @@ import pytest
 
 from holon_actors import Actor, Bounded, Priority
 from holon_actors.actors.admin._detail import detail_of
-from holon_actors.actors.kernel._gate import BUSY
+from holon_actors.actors.kernel._flags import BUSY
 from tests.actors.kit import Echo, Latch, on_thread, turns
 
 
@@ -52,9 +52,9 @@ async def test_an_actor_in_a_process_shows_its_class_and_its_process(system):
     detail = detail_of(ref, system.clock(), "")
     assert (detail.dispatcher, detail.row.kind, detail.class_name) == ("process", "Echo", "Echo")
     assert detail.pid == ref.pid
-    ref._gate |= BUSY
+    ref._flags |= BUSY
     try:
         stack = detail_of(ref, system.clock(), "").stack
     finally:
-        ref._gate &= ~BUSY
+        ref._flags &= ~BUSY
     assert (stack.where, stack.waits_for) == ("process", f"process {ref.pid}")

@@ -4,7 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from holon_actors.actors.admin._trace_buffer import _PER_SECOND, _ROOM, LEASE_S, Seen, TraceBuffer
+from holon_actors.actors.admin._trace_buffer import (
+    _CAPACITY,
+    _PER_SECOND,
+    LEASE_S,
+    Seen,
+    TraceBuffer,
+)
 
 
 def seen(at: float) -> Seen:
@@ -50,7 +56,7 @@ def test_without_a_reader_the_room_is_bounded():
         for _ in range(_PER_SECOND):
             if trace_buffer.admits(float(second)):
                 trace_buffer.put(seen(0.0))
-    assert len(trace_buffer.read(10.0, 0).records) == _ROOM
+    assert len(trace_buffer.read(10.0, 0).records) == _CAPACITY
 
 
 def test_a_feed_that_nobody_reads_is_over():

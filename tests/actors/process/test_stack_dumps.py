@@ -45,7 +45,7 @@ async def test_an_answer_in_parts_is_one(stack_dumps: StackDumps) -> None:
 async def test_late_output_is_not_returned_to_the_next_caller(
     stack_dumps: StackDumps, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("holon_actors.actors.process.stack_dumps._ANSWER_S", 0.01)
+    monkeypatch.setattr("holon_actors.actors.process.stack_dumps._REPLY_S", 0.01)
     os.write(stack_dumps.write_end, b"late")
     assert await stack_dumps.dump(lambda: None) == ""
 

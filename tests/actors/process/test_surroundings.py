@@ -140,7 +140,7 @@ async def inspected(system: ActorSystem, path: str) -> Any:
 async def test_the_stack_of_a_blocked_process_can_be_read(
     seen: ActorSystem, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("holon_actors.actors.process.stack_dumps._ANSWER_S", 30.0)
+    monkeypatch.setattr("holon_actors.actors.process.stack_dumps._REPLY_S", 30.0)
     monkeypatch.setattr("holon_actors.actors.process.stack_dumps._QUIET_S", 1.0)
     ref = seen.spawn(Blocking, dispatcher="process", name="stuck")
     path = tmp_path / "go"

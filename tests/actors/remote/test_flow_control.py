@@ -17,7 +17,7 @@ from holon_actors import (
     NodeUnreachable,
 )
 from holon_actors.actors.remote import conversation
-from holon_actors.actors.remote.flow_control import has_room, tell_always, wait_room
+from holon_actors.actors.remote.flow_control import has_capacity, tell_always, wait_capacity
 from holon_actors.mesh.messages import Describe
 from holon_actors.testing import Simulation
 from tests.actors.kit import Heard, ends_seen
@@ -52,10 +52,10 @@ def test_far_more_than_a_link_holds_arrives_in_order_with_plain_tells(payload: b
                 expected += [1, 2, 3]
                 for plain in (1, 2, 3):
                     there.tell(plain)
-        assert not has_room(there)
+        assert not has_capacity(there)
         await asyncio.sleep(1)
         assert [message for message, _ in seen] == expected
-        assert has_room(there)
+        assert has_capacity(there)
         assert not letters
 
     _simulated(scenario)
@@ -140,8 +140,8 @@ def test_senders_that_wait_for_room_take_turns_and_stay_within_the_buffer() -> N
 
         async def send(name: str) -> None:
             for _ in range(4):
-                await wait_room(there)
-                assert has_room(there)
+                await wait_capacity(there)
+                assert has_capacity(there)
                 tell_always(there, [name, LARGE], None)
 
         tell_always(there, ["-", LARGE], None)
@@ -165,7 +165,7 @@ def test_the_loss_of_a_link_ends_all_waits_and_gives_dead_letters() -> None:
         sim.network.partition({"one"}, {"two"})
         tell_always(there, LARGE, None)
         began = one.clock()
-        await asyncio.gather(*(wait_room(there) for _ in range(3)))
+        await asyncio.gather(*(wait_capacity(there) for _ in range(3)))
         assert 1 < one.clock() - began < 2
         assert [(letter.message, letter.reason) for letter in letters] == [(LARGE, "node-lost")]
 
@@ -177,8 +177,8 @@ def test_a_local_actor_always_has_room() -> None:
         seen: list[Any] = []
         here = one.spawn(Listener, seen)
         tell_always(here, LARGE, None)
-        assert has_room(here)
-        await wait_room(here)
+        assert has_capacity(here)
+        await wait_capacity(here)
         await asyncio.sleep(1)
         assert seen == [(LARGE, None)]
 

@@ -56,7 +56,7 @@ class Cluster:
     def __init__(self, seed):
         self.rng = rng = random.Random(seed)
         self.now, self.number = 0.0, 0
-        self.is_faulty, self.has_room = True, True
+        self.is_faulty, self.has_capacity = True, True
         self.store, self.batches, self.busy = SlowStore(), [], set()
         self.workers, self.inputs, self.results = [], {}, {}
         self.scheduler = Scheduler(rng.choice(["least-loaded", "consistent-hash"]), rng=rng)
@@ -70,7 +70,7 @@ class Cluster:
             tell=self.tell,
             unreachable={},
             is_busy=self.busy.__contains__,
-            has_room=lambda _client: self.has_room,
+            has_capacity=lambda _client: self.has_capacity,
         )
 
     def tell(self, ref, message):
@@ -162,7 +162,7 @@ class Cluster:
 
     def tick(self, seconds=None):
         self.now += seconds or self.rng.choice([0.2, 0.2, 5.0])
-        self.has_room = self.rng.random() < 0.8 or not self.is_faulty
+        self.has_capacity = self.rng.random() < 0.8 or not self.is_faulty
         self.runner.tick()
 
     def run(self, steps):

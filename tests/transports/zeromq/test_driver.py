@@ -33,7 +33,7 @@ class Channel:
         try:
             if not self.socket.send():
                 self.kept += 1
-                self.driver.wants_room = True
+                self.driver.wants_capacity = True
         finally:
             self.driver.sent()
 
@@ -51,7 +51,7 @@ class Channel:
         return self.size
 
     def drain(self) -> bool:
-        self.driver.wants_room = False
+        self.driver.wants_capacity = False
         if self.kept:
             self.kept -= 1
             self.send()
@@ -89,7 +89,7 @@ def test_nothing_is_left_unread_and_no_room_unused(
             channel.socket.happens(what)
     channel.settle()
     assert channel.taken == happened.count("message")
-    assert not (channel.driver.wants_room and channel.socket.room)
+    assert not (channel.driver.wants_capacity and channel.socket.room)
 
 
 @given(happenings, st.integers(0, 20))

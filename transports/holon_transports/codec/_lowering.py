@@ -173,7 +173,7 @@ def lowerer_for(cls: type, reference: tuple[type, Callable[[Any], str]] | None) 
     if numpy is not None and issubclass(cls, numpy.generic):
         return _arrays.lower_scalar
     if issubclass(cls, type):
-        return _refuse_class
+        return _reject_class
     if is_lazy(cls):
         raise LazyItemsFound
     if django_values.is_django_string(cls):
@@ -184,7 +184,7 @@ def lowerer_for(cls: type, reference: tuple[type, Callable[[Any], str]] | None) 
     raise CodecError(_reason_against(cls))
 
 
-def _refuse_class(encoder: Encoder, value: type, left: int) -> NoReturn:
+def _reject_class(encoder: Encoder, value: type, left: int) -> NoReturn:
     name = f"{type(value).__module__}.{type(value).__qualname__}"
     example = f"{value.__qualname__}(...)"
     raise CodecError(

@@ -98,7 +98,7 @@ class Shape:
         }
 
 
-def can_travel(cls: object) -> bool:
+def is_serializable(cls: object) -> bool:
     """Return whether `cls` is a class whose values can be read and rebuilt by field names."""
     if not isinstance(cls, type):
         return False

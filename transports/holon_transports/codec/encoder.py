@@ -17,7 +17,7 @@ from holon_actors.util.lazy_items import with_lists
 from holon_transports.codec._checks import LEAVES
 from holon_transports.codec._lowering import LOWERERS, SIMPLE, LazyItemsFound, lowerer_for
 from holon_transports.codec._marks import PACKED, Code
-from holon_transports.codec._shapes import Role, Shape, can_travel
+from holon_transports.codec._shapes import Role, Shape, is_serializable
 from holon_transports.codec._states import sent_shape
 from holon_transports.codec.adapters import adapter_for, sent_name
 from holon_transports.codec.limits import Limits
@@ -246,7 +246,7 @@ class Encoder:
         return sorted(lowered, key=self._packer.pack)
 
     def _lowerer(self, cls: type) -> Callable[[Encoder, Any, int], Any]:
-        if self._find(cls) is not None or (can_travel(cls) and not self._is_reference(cls)):
+        if self._find(cls) is not None or (is_serializable(cls) and not self._is_reference(cls)):
             return Encoder._lower_message
         return lowerer_for(cls, self._reference)
 
@@ -305,7 +305,7 @@ class Encoder:
 
     def _shape_and_kind(self, cls: type) -> tuple[Shape | None, RunKind | None]:
         shape = adapter_for(cls)
-        if shape is None and self.role is not None and can_travel(cls):
+        if shape is None and self.role is not None and is_serializable(cls):
             return sent_shape(cls, any_class=self.role == "input"), None
         if shape is not None or REGISTRY.name_of(cls) is None:
             return shape, None

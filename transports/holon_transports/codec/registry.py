@@ -27,7 +27,7 @@ from holon_actors.util.wire_names import former_names, other_spellings, stable_n
 from holon_transports.codec._hints import field_hints, reached_classes, resolved_hints
 from holon_transports.codec._models import generic_origin
 from holon_transports.codec._scripts import closest, is_script_name, script_name
-from holon_transports.codec._shapes import Shape, can_travel, shape_of
+from holon_transports.codec._shapes import Shape, is_serializable, shape_of
 
 C = TypeVar("C", bound=type)
 
@@ -67,7 +67,7 @@ class Registry:
         """Allow a class. Without `aliases` it keeps those that it has. Raises `ConfigError` if it
         cannot be sent, or another class has one of the names.
         """
-        if not can_travel(cls):
+        if not is_serializable(cls):
             raise ConfigError(
                 f"{cls!r} cannot be a message: it must be a dataclass, a pydantic model, an enum or"
                 " a named tuple"
@@ -207,7 +207,7 @@ class Registry:
         if name in self._only_hinted and self._by_name[name] is cls:
             self._only_hinted.remove(name)
             self._put(name, cls)
-        elif name not in self._by_name and name not in self._aliases and can_travel(cls):
+        elif name not in self._by_name and name not in self._aliases and is_serializable(cls):
             self._put(name, cls)
 
 
@@ -222,7 +222,7 @@ def hinted_classes(hints: Iterable[Any]) -> list[type]:
             if cls not in found and not cls.__module__.startswith("holon_actors."):
                 found[cls] = None
                 pending += field_hints(cls)
-    return list(filter(can_travel, found))
+    return list(filter(is_serializable, found))
 
 
 def allowed_classes(hints: Iterable[Any]) -> list[type]:

@@ -33,11 +33,11 @@ class MessageRun:
 
     __slots__ = ("fields", "messages", "most", "put")
 
-    def __init__(self, kind: RunKind, room: int) -> None:
+    def __init__(self, kind: RunKind, free_slots: int) -> None:
         self.fields: list[Any] = []
         self.messages: list[Any] = []
         self.put = kind.put
-        self.most = min(kind.most, room)  # messages that fit
+        self.most = min(kind.most, free_slots)  # messages that fit
 
 
 # Adds a message to a run if the run is not full and all values of the message are simple and small.

@@ -27,7 +27,7 @@ from holon_transports.codec._lowering import SIMPLE
 from holon_transports.codec._marks import Code, Mark
 from holon_transports.codec._records import KINDS, NOTES, Record, record_of, without_class
 from holon_transports.codec._scripts import closest, same_named, script_name
-from holon_transports.codec._shapes import Field, Shape, can_travel
+from holon_transports.codec._shapes import Field, Shape, is_serializable
 from holon_transports.codec.adapters import adapter_for
 from holon_transports.codec.decoder import Decoder
 from holon_transports.codec.encoder import Encoder
@@ -141,11 +141,11 @@ def encode(
         return packed
     key = type(value), extensions, any_class, REGISTRY.generation
     encoder = _idle_encoders.pop(key, None) or _Encoder(extensions, any_class)
-    encoder.room = encoder.size_max = size_max
+    encoder.bytes_left = encoder.size_max = size_max
     try:
         data = encoder.definition + encoder.pack((), value)
     except CodecError:
-        if encoder.room < 0:
+        if encoder.bytes_left < 0:
             return None
         raise
     if len(data) <= _SMALL_BYTES and encoder.prepare_for_next(type(value), data):
@@ -276,7 +276,7 @@ class _Encoder(Encoder):
 
     def __init__(self, extensions: Extensions, any_class: bool) -> None:
         super().__init__(_LIMITS, buffer_min=sys.maxsize)
-        self.room = self.size_max = 0
+        self.bytes_left = self.size_max = 0
         self.definition = b""  # of the class of the previous value, which `pack` will not repeat
         self._extensions = extensions
         self._any_class = any_class
@@ -301,12 +301,12 @@ class _Encoder(Encoder):
         return True
 
     def _pack_with_lists(self, header: tuple[Any, ...], value: object) -> bytes:
-        self.room = self.size_max
+        self.bytes_left = self.size_max
         return super()._pack_with_lists(header, value)
 
     def _use(self, size: int) -> None:
-        self.room -= size
-        if self.room < 0:
+        self.bytes_left -= size
+        if self.bytes_left < 0:
             raise CodecError("too large")
 
     def lower(self, value: Any, left: int) -> Any:
@@ -340,7 +340,7 @@ class _Encoder(Encoder):
             size = _table_size(value) // _TABLE_SHRINKS_MAX
         elif package == "numpy" and hasattr(value, "nbytes"):
             size = value.size if value.dtype.hasobject else value.nbytes
-        if size > self.room:
+        if size > self.bytes_left:
             self._use(size)
 
     def _lower_fields(self, shape: Shape, fields: list[Any], left: int) -> None:
@@ -357,7 +357,7 @@ class _Encoder(Encoder):
 
     def _shape_and_kind(self, cls: type) -> tuple[Shape | None, None]:
         shape = self._extensions.shape_for(cls) or adapter_for(cls)
-        if shape is not None or not can_travel(cls):
+        if shape is not None or not is_serializable(cls):
             return shape, None
         is_allowed = self._any_class or _is_allowed(cls, REGISTRY.generation)
         return _shape_of(cls, stored_name(cls)) if is_allowed else None, None

@@ -74,7 +74,11 @@ class DialledChannel:
             self._socket.curve_serverkey = dial_keys.peer_key
         self._monitor = Monitor(transport_context, self._socket, self._on_event)
         self._driver = Driver(
-            transport_context.loop, transport_context.run_in, self._socket, self._take, self._room
+            transport_context.loop,
+            transport_context.run_in,
+            self._socket,
+            self._take,
+            self._on_capacity,
         )
         self._send = send_of(self._socket)
         self._zero_copy_bytes = transport_context.settings.zero_copy_bytes
@@ -90,7 +94,7 @@ class DialledChannel:
         try:
             send_frames(self._send, frames, self._zero_copy_bytes)
         except zmq.Again:
-            self._driver.wants_room = True
+            self._driver.wants_capacity = True
             return False
         finally:
             self._driver.sent()  # also after a failed send
@@ -161,8 +165,8 @@ class DialledChannel:
             self._receiver.received(self, frames)
         return size
 
-    def _room(self) -> bool:
-        self._driver.wants_room = False
+    def _on_capacity(self) -> bool:
+        self._driver.wants_capacity = False
         self._receiver.drained(self)
         return True
 

@@ -110,11 +110,12 @@ def send_frames(send: Send, frames: Frames, zero_copy_bytes: int) -> None:
 
 
 class Driver:
-    """Calls `take` while there are messages to receive, and `room` when `wants_room` is set and the
-    socket can send.
+    """Calls `take` while there are messages to receive, and `on_capacity` when `wants_capacity` is
+    set and the socket can send.
 
-    `take` receives one message, if there is one, and returns its size in bytes. `room` returns
-    whether it could use the capacity: a ROUTER reports capacity when any of its peers has some.
+    `take` receives one message, if there is one, and returns its size in bytes. `on_capacity`
+    returns whether it could use the capacity: a ROUTER reports capacity when any of its peers has
+    some.
     """
 
     def __init__(
@@ -123,14 +124,14 @@ class Driver:
         context: Context,
         socket: zmq.Socket[bytes],
         take: Callable[[], int],
-        room: Callable[[], bool],
+        on_capacity: Callable[[], bool],
     ) -> None:
-        self.wants_room = False
+        self.wants_capacity = False
         self._loop = loop
         self._context = context
         self._socket = socket
         self._take = take
-        self._room = room
+        self._on_capacity = on_capacity
         self._events: Callable[[int], int] = socket.getsockopt  # type: ignore[assignment]
         self._busy = False
         self._scheduled = False
@@ -154,7 +155,7 @@ class Driver:
         if self._busy or self._scheduled or self._closed:
             return
         events = self._events(_EVENTS)
-        if events & _POLLIN or (self.wants_room and events & _POLLOUT):
+        if events & _POLLIN or (self.wants_capacity and events & _POLLOUT):
             self.wake_later()
 
     def wake_later(self) -> None:
@@ -183,10 +184,10 @@ class Driver:
         """Receive and send up to the limits of one wake-up. Returns whether no work is left."""
         budget = _BYTES_PER_WAKE
         stuck = False
-        events = self._events(_EVENTS) if self.wants_room else _POLLIN
+        events = self._events(_EVENTS) if self.wants_capacity else _POLLIN
         for _ in range(_TAKEN_PER_WAKE):
-            if self.wants_room and not stuck and events & _POLLOUT:
-                stuck = not self._room()
+            if self.wants_capacity and not stuck and events & _POLLOUT:
+                stuck = not self._on_capacity()
             elif events & _POLLIN:
                 budget -= self._take()
             else:

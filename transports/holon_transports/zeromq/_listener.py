@@ -100,7 +100,7 @@ class AcceptedChannel:
             return False
         if not self._listener.send(self.identity, frames):
             self.pending = frames
-            self._listener.wait_room(self)
+            self._listener.wait_capacity(self)
         return True
 
     def quiet_s(self) -> float:
@@ -254,7 +254,7 @@ class Listener:
         self._settings = transport_context.settings
         self._receiver = transport_context.receiver
         self._channels: dict[bytes, AcceptedChannel] = {}
-        self._without_room: dict[AcceptedChannel, None] = {}
+        self._without_capacity: dict[AcceptedChannel, None] = {}
         self._connection_count = ConnectionCount(self._settings.connections_max)
         # The channel of each open connection that has delivered a frame, by descriptor.
         self._owners: dict[int, AcceptedChannel] = {}
@@ -273,7 +273,11 @@ class Listener:
         )
         self._monitor = Monitor(transport_context, self._socket, self._on_event)
         self._driver = Driver(
-            transport_context.loop, transport_context.run_in, self._socket, self._take, self._room
+            transport_context.loop,
+            transport_context.run_in,
+            self._socket,
+            self._take,
+            self._on_capacity,
         )
 
     def close(self) -> None:
@@ -302,10 +306,10 @@ class Listener:
             self._driver.sent()  # also after a failed send
         return True
 
-    def wait_room(self, channel: AcceptedChannel) -> None:
+    def wait_capacity(self, channel: AcceptedChannel) -> None:
         """Send the frames that a channel keeps as soon as its peer has capacity."""
-        self._without_room[channel] = None
-        self._driver.wants_room = True
+        self._without_capacity[channel] = None
+        self._driver.wants_capacity = True
         self._probe_later()
 
     def quiet_s(self, channel: AcceptedChannel) -> float:
@@ -319,7 +323,7 @@ class Listener:
 
     def forget(self, channel: AcceptedChannel) -> None:
         """Remove a channel. If its peer sends again, it gets a new channel."""
-        self._without_room.pop(channel, None)
+        self._without_capacity.pop(channel, None)
         if self._is_connected(channel):
             del self._owners[channel.descriptor]
         if self._channels.get(channel.identity) is channel:
@@ -358,7 +362,7 @@ class Listener:
         first = self._socket.recv(NOW, copy=False)
         channel = self._channels.get(identity) or self._accept(identity, first)
         if channel is None or (self._with_keys and user_of(first) != channel.user):
-            return self._refuse(first)
+            return self._reject(first)
         channel.active = channel.connected = True
         descriptor = channel.descriptor = first.get(_SOURCE)
         if self._owners.get(descriptor) is not channel:
@@ -385,7 +389,7 @@ class Listener:
         if is_open(descriptor, self.endpoint):
             self._owners[descriptor] = channel
 
-    def _refuse(self, first: zmq.Frame) -> int:
+    def _reject(self, first: zmq.Frame) -> int:
         skip_rest(self._socket, first)
         self._hang_up(first.get(_SOURCE))
         self._warn(
@@ -455,19 +459,19 @@ class Listener:
     def _warn(self, kind: str, text: str) -> None:
         self._transport_context.limited_log.warn(kind, f"{self.endpoint}: {text}")
 
-    def _room(self) -> bool:
+    def _on_capacity(self) -> bool:
         """Retry the sends that channels keep. Returns whether any of them could be sent."""
         any_sent = False
-        for channel in list(self._without_room):
+        for channel in list(self._without_capacity):
             frames = channel.pending
             if frames is None or self.send(channel.identity, frames):
                 any_sent = True
-                self._without_room.pop(channel, None)
-                self._report_room(channel)
-        self._driver.wants_room = bool(self._without_room)
+                self._without_capacity.pop(channel, None)
+                self._report_capacity(channel)
+        self._driver.wants_capacity = bool(self._without_capacity)
         return any_sent
 
-    def _report_room(self, channel: AcceptedChannel) -> None:
+    def _report_capacity(self, channel: AcceptedChannel) -> None:
         channel.pending = None
         if channel.refused:
             channel.refused = False
@@ -481,7 +485,7 @@ class Listener:
         )
 
     def _probe(self) -> None:
-        if self._without_room:
+        if self._without_capacity:
             self._driver.wake_later()
             self._probe_later()
 

@@ -18,9 +18,9 @@ _QUESTION_FRAMES = 9  # two of the envelope, then version, id, domain, address, 
 class Gatekeeper:
     """Handles the authentication requests of one ZeroMQ context from a directory of keys."""
 
-    def __init__(self, transport_context: TransportContext, folder: KeyFolder) -> None:
+    def __init__(self, transport_context: TransportContext, directory: KeyFolder) -> None:
         self._transport_context = transport_context
-        self._folder = folder
+        self._directory = directory
         # A ROUTER and not a REP: several connections ask at once, and some end before the reply.
         self._socket = transport_context.context.socket(zmq.ROUTER)
         self._socket.bind(_ENDPOINT)
@@ -44,8 +44,8 @@ class Gatekeeper:
             caller, empty, _version, number, _domain, address, _identity, kind, key = question
             user = self._user(kind, key, address.decode("ascii", "replace"))
             status, text = (b"200", b"OK") if user else (b"400", b"key not authorised")
-            answer = [caller, empty, _VERSION, number, status, text, user.encode(), b""]
-            self._socket.send_multipart(answer, zmq.NOBLOCK)
+            reply = [caller, empty, _VERSION, number, status, text, user.encode(), b""]
+            self._socket.send_multipart(reply, zmq.NOBLOCK)
             self._driver.sent()
         return sum(map(len, question))
 
@@ -53,13 +53,13 @@ class Gatekeeper:
         """Return the system name that belongs to a key, or "" if the key is not authorised."""
         if kind != b"CURVE":
             return ""
-        self._folder.refresh()
+        self._directory.refresh()
         public = z85.encode(key)
-        user = self._folder.name_of(public)
+        user = self._directory.name_of(public)
         if user is None:
             self._transport_context.limited_log.warn(
                 "denied",
-                f"rejected a connection from {address}: no file in {self._folder.path} has its "
+                f"rejected a connection from {address}: no file in {self._directory.path} has its "
                 f"key {public.decode()}",
             )
         return user or ""

@@ -160,10 +160,10 @@ class Authority:
 
     def __init__(self, transport_context: TransportContext, security: Curve) -> None:
         self.keys = security.key_pair()
-        self._folder = security.folder()
-        self._known = dict(self._folder.names)
+        self._directory = security.folder()
+        self._known = dict(self._directory.names)
         self._transport_context = transport_context
-        self._gatekeeper = Gatekeeper(transport_context, self._folder)
+        self._gatekeeper = Gatekeeper(transport_context, self._directory)
 
     def close(self) -> None:
         self._gatekeeper.close()
@@ -175,16 +175,16 @@ class Authority:
             raise InvalidEndpoint(
                 text, "the peer's name is needed to select its key: add ?peer=NAME"
             )
-        self._folder.refresh()
-        return DialKeys(name, self._folder.key_of(name), self.keys)
+        self._directory.refresh()
+        return DialKeys(name, self._directory.key_of(name), self.keys)
 
     def changes(self) -> dict[str, bytes | None]:
         """Return the system names whose key has changed since the last call, with the new key or
         None.
         """
-        self._folder.refresh()
-        before, self._known = self._known, dict(self._folder.names)
-        for problem in self._folder.problems:
+        self._directory.refresh()
+        before, self._known = self._known, dict(self._directory.names)
+        for problem in self._directory.problems:
             self._transport_context.limited_log.warn("keys", str(problem))
         return {
             name: self._known.get(name)
