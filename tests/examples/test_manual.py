@@ -111,6 +111,10 @@ def test_the_manual_has_at_most_66_000_words_without_its_generated_pages():
     assert sum(len(path.read_text().split()) for path in PAGES) <= 66_000
 
 
+def test_the_page_on_upgrading_has_at_most_1_500_words():
+    assert len((REPOSITORY / "docs/upgrading.md").read_text().split()) <= 1_500
+
+
 def test_a_how_to_page_has_at_most_700_words():
     words = {p.name: len(p.read_text().split()) for p in PAGES if p.parent.name == "how-to"}
     assert words
