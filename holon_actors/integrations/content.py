@@ -74,12 +74,12 @@ _SHAPES = bytes.maketrans(b"123456789E", b"000000000e")
 _MANY_DIGITS = b"0" * 200
 
 
-def _refuse(name: str) -> NoReturn:
+def _reject(name: str) -> NoReturn:
     raise ValueError(f"{name} is not valid JSON")
 
 
-_PLAIN = json.JSONDecoder(parse_constant=_refuse, parse_float=finite_float)
-_EXACT = json.JSONDecoder(parse_constant=_refuse, parse_float=read_float)
+_PLAIN = json.JSONDecoder(parse_constant=_reject, parse_float=finite_float)
+_EXACT = json.JSONDecoder(parse_constant=_reject, parse_float=read_float)
 
 
 def _read_msgpack(body: bytes, exact: bool) -> Any:

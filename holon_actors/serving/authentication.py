@@ -77,7 +77,7 @@ class Authenticator:
         certificate: Mapping[str, Any] | None,
         timeout: float | None,
     ) -> str | Answer:
-        """Return the identity of the caller, or the answer that it gets in place of a result."""
+        """Return the identity of the caller, or the `Answer` that rejects it."""
         scheme, _, token = origin.headers.get("authorization", "").partition(" ")
         token = token.strip() if scheme.lower() == "bearer" else ""
         credentials = Credentials(token or None, origin.headers, certificate)

@@ -1,4 +1,4 @@
-"""A call of a flow, and its answer, whatever protocol they came by."""
+"""A call of a flow, and its result, whatever protocol they came by."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Call:
     # digits or bytes of it: see `typed_values.json_values`.
     json: str = ""
     named: bool = False  # `input` has `NAME=VALUE` of a command line: see `flows.named_texts`
-    timeout: float | None = None  # the seconds that the caller still waits; None: not told
+    timeout: float | None = None  # the seconds that the caller still waits; None: not given
     idempotency_key: str | None = None
     trace: TraceContext | None = None
     each: bool = False  # `input` is a `Batch`: the flow runs on each of its inputs
@@ -38,8 +38,8 @@ class Call:
     retried_above: bool = False  # made by a flow that runs again if the call fails
     priority: PriorityLevel = "normal"
     convert: Callable[[Any], Any] | None = None  # the result, before it is stored and sent
-    baggage: str = ""  # W3C `baggage`, for the trace that begins here if the call has none
-    on_span: Callable[[TraceContext], None] | None = None  # told the call's span, if it is recorded
+    baggage: str = ""  # W3C `baggage`, for the trace that starts here if the call has none
+    on_span: Callable[[TraceContext], None] | None = None  # gets the call's span, if it is recorded
     stores_failure: bool = True  # False: an error or a timeout frees the key for the next attempt
     caller: str | None = None  # the authenticated identity
     origin: Origin = NO_ORIGIN
@@ -48,7 +48,7 @@ class Call:
     span: TraceContext | None = None  # set by the server, once the flow is about to run
     failure_id: str = ""  # set by the server: see `FlowServer.new_failure_id`
     # For a durable flow. The id is by default derived from the caller and the key, or random. With
-    # `job_wait`, the answer is a `JobState`, at most so many seconds after the job is stored.
+    # `job_wait`, the result is a `JobState`, at most so many seconds after the job is stored.
     job_id: str | None = None
     job_wait: float | None = None
     # What 0.3.0 made of the key, or of the job's id, if that differs. It is only looked up.
@@ -76,15 +76,15 @@ class Code(enum.StrEnum):
     OK = "ok"
     NOT_FOUND = "not-found"  # no such flow or version
     INVALID_INPUT = "invalid-input"
-    OVERLOADED = "overloaded"  # the call has not begun: safe to try elsewhere
-    DRAINING = "draining"  # the server is about to end; the call has not begun
+    OVERLOADED = "overloaded"  # the call has not started: safe to try elsewhere
+    DRAINING = "draining"  # the server is about to end; the call has not started
     TIMED_OUT = "timed-out"
     CANCELLED = "cancelled"  # by its caller, or as the server ended
     FAILED = "failed"  # the flow raised an error
     OUTCOME_UNKNOWN = "outcome-unknown"  # the flow may have run, and must not run again
-    KEY_IN_USE = "key-in-use"  # the same call is under way
+    KEY_IN_USE = "key-in-use"  # the same call is in flight
     KEY_REUSED = "key-reused"  # the key belongs to another call
-    REJECTED = "rejected"  # the flow has begun, and raised an error that is meant for the caller
+    REJECTED = "rejected"  # the flow has started, and raised an error that is meant for the caller
 
     @property
     def has_not_begun(self) -> bool:
@@ -123,7 +123,7 @@ def code_of_error(error: BaseException) -> Code:
 
 
 def answer_to_error(error: BaseException, flow: str) -> Answer:
-    """Return the answer to a call whose flow has run and ended with `error`. Logs a rejection."""
+    """Return the `Answer` to a call whose flow has run and ended with `error`. Logs a rejection."""
     if is_rejection(error):
         text = short_text(str(error))
         _log.info("flow %r rejected a call: %s: %r", flow, type(error).__name__, text)
@@ -131,7 +131,7 @@ def answer_to_error(error: BaseException, flow: str) -> Answer:
 
 
 def log_failure(flow: str, answer: Answer, trace_id: str, failure_id: str = "") -> None:
-    """Log an answer if it is a failure, with the ids that its caller gets."""
+    """Log an `Answer` if it is a failure, with the ids that its caller gets."""
     if answer.code is Code.FAILED and answer.error is not None:
         ids = f"{failure_id}, trace {trace_id}" if failure_id else f"trace {trace_id}"
         with reported_to_sentry(answer.error, flow) as exc_info:

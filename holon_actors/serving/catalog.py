@@ -155,7 +155,7 @@ class Catalog:
             name = meta.name
         if tags is not None and not isinstance(tags, str):
             tags = tuple(tags)
-        # Routers are told these facts. Metadata refuses those of a wrong type.
+        # Routers get these facts. Metadata rejects those of a wrong type.
         facts = replace(
             meta,
             name=name,

@@ -73,7 +73,7 @@ class Batch:
     stopped: bool = False
     raises: bool = False  # an error fails the execution, so that the engine can retry it
     origins: Sequence[Origin] | None = None  # one for each input, if they are consumed records
-    # Once it runs in this process: when it began, its results so far, and how many run at once.
+    # Once it runs in this process: when it started, its results so far, and how many run at once.
     progress: tuple[float, list[Any], int] | None = field(default=None, compare=False)
     begun: int = field(default=0, compare=False)  # inputs of a sync flow, in this process
 
@@ -100,7 +100,7 @@ class Part(BatchResult):
 
 def each(served: Flow[Any, Any], placement: Placement, *, external: bool) -> Flow[Any, Any]:
     """Return a flow that takes a `Batch` and returns a `Part`. It runs where `served` would."""
-    # The hops of an engine cannot be sent to a process, and have no part in it.
+    # The offloaded stages of an engine cannot be sent to a process, and have no part in it.
     apply = placement.apply if placement.is_staged else None
     if not served.is_async:
         run = _each_sync(served, apply, external)
@@ -141,10 +141,10 @@ def _each_sync(served: Flow[Any, Any], apply: Apply | None, external: bool) -> A
 
     def run(batch: Any) -> Part:  # a hint of its type would be checked each time
         results: list[Any] = []
-        began = batch.clock()
-        ends = began + batch.seconds
+        started = batch.clock()
+        ends = started + batch.seconds
         origins = batch.origins
-        batch.progress, batch.begun = (began, results, 1), 1
+        batch.progress, batch.begun = (started, results, 1), 1
         for value in map(ExternalInput, batch.inputs) if external else batch.inputs:
             if origins is not None:
                 current_origin.set(origins[len(results)])
@@ -152,10 +152,10 @@ def _each_sync(served: Flow[Any, Any], apply: Apply | None, external: bool) -> A
                 return Part(results, error)
             if batch.clock() > ends:
                 break
-            batch.begun += 1  # before `stopped` is read: whoever sets that misses no input
+            batch.begun += 1  # before `stopped` is read: the thread that sets it misses no input
             if batch.stopped:
                 break
-        return Part(results, seconds=batch.clock() - began)
+        return Part(results, seconds=batch.clock() - started)
 
     return run
 
@@ -173,9 +173,9 @@ def _each_async(served: Flow[Any, Any], apply: Apply | None, external: bool, wid
 
     async def run(batch: Any) -> Part:
         results: list[Any] = []
-        began = batch.clock()
-        ends = began + batch.seconds
-        batch.progress = began, results, width
+        started = batch.clock()
+        ends = started + batch.seconds
+        batch.progress = started, results, width
         for start in range(0, len(batch.inputs), width):
             if width == 1:
                 parts = [await steps_in(copy_context(), one(batch.inputs[start], batch))]
@@ -189,6 +189,6 @@ def _each_async(served: Flow[Any, Any], apply: Apply | None, external: bool, wid
                 results += part.results
             if batch.stopped or batch.clock() > ends:
                 break
-        return Part(results, seconds=batch.clock() - began)
+        return Part(results, seconds=batch.clock() - started)
 
     return run

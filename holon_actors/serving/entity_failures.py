@@ -1,4 +1,4 @@
-"""The errors with which a flow's call to an entity fails, as far as a caller is told of them."""
+"""The errors with which a flow's call to an entity fails, as far as a caller sees them."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def mark_as_of_entity(error: Exception) -> None:
 
 def entity_failure(error: BaseException | None) -> EntityFailure | None:
     """Return what a marked error means, or None. The flow has run up to that call, so the code of
-    its answer stays `FAILED`, and no client of Holon repeats it by itself.
+    its `Answer` stays `FAILED`, and no client of Holon repeats it by itself.
     """
     if getattr(error, "of_entity", None) is not True:
         return None

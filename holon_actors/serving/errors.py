@@ -11,7 +11,7 @@ from holon_actors.util.wire_names import wire_named
 
 
 def listed(versions: Collection[str | None]) -> str:
-    """Return the versions of a flow as a text."""
+    """Return the versions of a flow as a string."""
     texts = [repr(version) for version in versions if version is not None]
     return ", ".join([*texts, "one without a version"] if None in versions else texts)
 

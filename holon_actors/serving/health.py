@@ -1,6 +1,6 @@
 """A small HTTP server for orchestrators: `/healthz`, `/readyz` and `/metrics`.
 
-The server runs in a thread and therefore answers while the event loop is blocked. `/healthz`
+The server runs in a thread and therefore responds while the event loop is blocked. `/healthz`
 schedules a callback on the loop, and returns 503 if the callback has not run within a second, or
 while the server is starting. `/readyz` returns 503, with the reason, while the server cannot do its
 work.
@@ -63,7 +63,7 @@ class HealthServer:
             timeout = 10
 
             def do_GET(self) -> None:
-                status, kind, text = outer._answer(self.path.partition("?")[0])
+                status, kind, text = outer._response_to(self.path.partition("?")[0])
                 body = text.encode()
                 self.send_response(status)
                 self.send_header("Content-Type", kind)
@@ -72,7 +72,7 @@ class HealthServer:
                 self.wfile.write(body)
 
             def log_message(self, *_: Any) -> None:
-                """Say nothing: probes come every few seconds."""
+                """Log nothing: probes come every few seconds."""
 
         try:
             self._server = (_Server6 if ":" in host else _Server)((host, port), Handler)
@@ -84,7 +84,7 @@ class HealthServer:
         )
 
     def start(self) -> None:
-        """Answer from now on."""
+        """Respond from now on."""
         self._thread.start()
 
     def close(self) -> None:
@@ -93,7 +93,7 @@ class HealthServer:
         self._server.server_close()
         self._thread.join()
 
-    def _answer(self, path: str) -> tuple[int, str, str]:
+    def _response_to(self, path: str) -> tuple[int, str, str]:
         if path not in ("/healthz", "/readyz", "/metrics"):
             return 404, _PLAIN, "not found; available: /healthz, /readyz and /metrics\n"
         asks = {"/healthz": self._liveness, "/readyz": self._readiness, "/metrics": self._metrics}

@@ -14,7 +14,7 @@ from typing import Literal, Protocol
 
 from holon_actors.util.wire_names import wire_named
 
-_LARGE_BYTES = 10_000  # of an answer
+_LARGE_BYTES = 10_000  # of a result
 
 
 @wire_named("holon_actors.serving.idempotency.Record")
@@ -74,9 +74,9 @@ class MemoryStore:
         self._clock = clock
         self._max_size = max_size
         self._max_bytes = max_bytes
-        self._bytes = 0  # Invariant: the length of all answers in `_records`
+        self._bytes = 0  # Invariant: the length of all results in `_records`
         self._records: OrderedDict[str, tuple[Record, float]] = OrderedDict()  # with their ends
-        # The keys with an answer, oldest first: those with a large one, and the others.
+        # The keys with a result, oldest first: those with a large one, and the others.
         self._answered: tuple[OrderedDict[str, None], ...] = OrderedDict(), OrderedDict()
 
     async def begin(self, key: str, fingerprint: str, hold: float, *, again: bool) -> Record | None:
@@ -115,7 +115,7 @@ class MemoryStore:
         self._bytes += len(record.answer)
         while len(self._records) > self._max_size and (oldest := self._oldest()) != key:
             self._drop(oldest)
-        # Its own answer is kept at least until the next one comes.
+        # Its own result is kept at least until the next one comes.
         while self._bytes > self._max_bytes and any(self._answered):
             self._drop_answer(next(iter(self._answered[0] or self._answered[1])))
         if record.answer:

@@ -82,10 +82,10 @@ class Jobs(Protocol):
         """Store the job of a call, and wait for it. See `Call.job_wait`."""
 
     async def find(self, job_id: str, caller: str | None, *, cancel: bool = False) -> Answer:
-        """Return the `JobState` of a caller's job as the value of an answer."""
+        """Return the `JobState` of a caller's job as the value of an `Answer`."""
 
     async def follow(self, job_id: str, caller: str | None, after: int) -> Answer:
-        """Return a reader of a caller's job as the value of an answer. Each call of it waits for
+        """Return a reader of a caller's job as the value of an `Answer`. Each call of it waits for
         the next `StreamUpdate`, whose values are JSON values and bytes. It returns None if the job
         has been deleted, is no longer the caller's, or cannot be read.
         """
@@ -97,7 +97,7 @@ class Jobs(Protocol):
         """Start no further step, unless others use the engine, and end the waits of calls."""
 
     def end_waits(self) -> Collection[object]:
-        """Answer the calls whose jobs are stored, without their results. Returns their tasks."""
+        """Reply to the calls whose jobs are stored, without their results. Returns their tasks."""
 
     async def stop(self, timeout: float = 0.0) -> None:
         """Shut down the `DurableEngine`, unless others use it."""

@@ -1,7 +1,7 @@
 """Lets a server wait until those who send it work have heard of its end.
 
 Work that is on its way when a link ends may have run, as far as its sender knows. A link keeps the
-order of messages, so no more work comes from a peer that has answered the notice.
+order of messages, so no more work comes from a peer that has acknowledged the notification.
 """
 
 from __future__ import annotations
@@ -20,15 +20,15 @@ class ListPeers:
 
 
 async def give_last_notice(actor: ActorRef[Any], notice: Any) -> None:
-    """Send a notice to the peers of an actor. Returns once the actor has handled all that they had
-    sent before, or after `HEARD_S`.
+    """Send a notification to the peers of an actor. Returns once the actor has handled all that
+    they had sent before, or after `HEARD_S`.
     """
-    peers = await _answer(actor, ListPeers()) or ()
-    await asyncio.gather(*(_answer(peer, notice, actor) for peer in peers))
-    await _answer(actor, ListPeers())  # waits behind their work
+    peers = await _reply_of(actor, ListPeers()) or ()
+    await asyncio.gather(*(_reply_of(peer, notice, actor) for peer in peers))
+    await _reply_of(actor, ListPeers())  # waits behind their work
 
 
-async def _answer(asked: ActorRef[Any], message: Any, sender: ActorRef[Any] | None = None) -> Any:
+async def _reply_of(asked: ActorRef[Any], message: Any, sender: ActorRef[Any] | None = None) -> Any:
     try:
         return await asked.ask(message, HEARD_S, sender=sender)
     except HolonError:

@@ -265,7 +265,7 @@ async def _first_of(*waits: Coroutine[Any, Any, None]) -> None:
 class FlowServing(Lifecycle):
     """A server of flows: it has an engine, and a `FlowServer` once it has started.
 
-    Invariant: the engine is ended by whoever has started it.
+    Invariant: the engine is ended by the caller that has started it.
     """
 
     _engine: Engine
@@ -274,7 +274,7 @@ class FlowServing(Lifecycle):
     _store_advice = "pass store=, or --store"
     _drain_delay_s = 0.0
     _started_engine = False
-    _is_leaving = False  # a drain has begun, and calls may be taken still
+    _is_leaving = False  # a drain has started, and calls may be taken still
     _draining: asyncio.Lock | None = None
     # Returns why another server of this process is not ready yet. After None, it stays None.
     _waits_for: Callable[[], str | None] | None = None
@@ -370,7 +370,7 @@ class FlowServing(Lifecycle):
         return metrics_text(self.statistics, self.systems)
 
     async def _tell_end(self) -> None:
-        """Tell those who send calls that others have to take them."""
+        """Notify the callers that others have to take them."""
 
     async def drain(self, timeout: Duration = DRAIN_S) -> int:
         """Stop accepting calls, and wait up to `timeout` seconds for the calls in flight. Returns

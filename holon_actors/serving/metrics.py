@@ -20,7 +20,7 @@ CALLS = Metric(
     "Finished calls, by outcome, also those that were rejected before the flow ran.",
     ("flow", "code"),
 )
-UNDER_WAY = Metric("holon_flow_calls_under_way", "gauge", "Calls in flight.", ("flow",))
+IN_FLIGHT = Metric("holon_flow_calls_under_way", "gauge", "Calls in flight.", ("flow",))
 SECONDS = Metric(
     "holon_flow_seconds", "histogram", "The time from a call until its response.", ("flow",)
 )
@@ -32,7 +32,7 @@ UNMATCHED = Metric(
     ("code",),
 )
 
-_OF_FLOWS = (CALLS, UNDER_WAY, SECONDS)
+_OF_FLOWS = (CALLS, IN_FLIGHT, SECONDS)
 METRICS = (*_OF_FLOWS, UNMATCHED)
 
 
@@ -69,13 +69,13 @@ def read_application(readings: Readings) -> None:
 
 
 def read_flows(statistics: Mapping[str, FlowStatistics], readings: Readings) -> None:
-    """Add calls by outcome, calls under way, and latencies, of each flow. Every outcome has a
+    """Add calls by outcome, calls in flight, and latencies, of each flow. Every outcome has a
     series from the start, as `rate()` would miss the count that starts one.
     """
     for name, flow in statistics.items():
         for code in Code:
             readings.add(CALLS, flow.calls[code], name, code)
-        readings.add(UNDER_WAY, flow.in_flight, name)
+        readings.add(IN_FLIGHT, flow.in_flight, name)
         readings.add(SECONDS, Distribution(BOUNDS_S, tuple(flow.latencies), flow.seconds), name)
 
 

@@ -1,7 +1,7 @@
-"""Answers calls of flows. Every way in uses this, and adds only what its protocol needs.
+"""Serves calls of flows. Every protocol uses this, and adds only what it needs.
 
 A call meets the same steps whichever way it came: the flow is found, the idempotency key looked up,
-deadline, trace and context taken over, the engine asked for admission, the flow run, and the answer
+deadline, trace and context taken over, the engine asked for admission, the flow run, and the result
 counted and, if it is a failure, logged. `FlowServer.answer` raises nothing but a cancellation.
 """
 
@@ -78,7 +78,7 @@ from holon_actors.util.random_source import RandomSource
 S = TypeVar("S")
 Put = Callable[[Any], Awaitable[None]]
 
-TIMEOUT_S = 30.0  # of a call that tells none
+TIMEOUT_S = 30.0  # of a call that sets none
 DRAIN_RETRY_S = 1.0
 STREAMS_MAX = 1_000  # that are open; each sync one has a thread
 _EACH_MAX = 1_000  # flows may be registered and removed without end
@@ -195,9 +195,9 @@ class FlowServer:
                 else:
                     run = partial(self._run_with_key, call, served)
                     answer = await self._answers.once(call.idempotency_key, call, served, run)
-                    if call.span is not None:  # else it is the stored answer of an earlier call
+                    if call.span is not None:  # else it is the stored result of an earlier call
                         self._logged(call, answer)
-            except Exception as error:  # noqa: BLE001  # of the store of answers
+            except Exception as error:  # noqa: BLE001  # of the store of results
                 answer = self._logged(call, Answer(Code.FAILED, error=error))
             code = answer.code
         finally:
@@ -205,7 +205,7 @@ class FlowServer:
         return answer
 
     def detach(self, call: Call) -> asyncio.Task[Answer]:
-        """Answer a call in a task of the server, which continues after a disconnect. Under an
+        """Serve a call in a task of the server, which continues after a disconnect. Under an
         idempotency key, the caller's retry then gets the result.
         """
         task = asyncio.get_running_loop().create_task(self.answer(call))
@@ -229,7 +229,7 @@ class FlowServer:
             )
             return task
         counting = self._enter(served)
-        begun = self._begun(call, served, None)
+        begun = self._started(call, served, None)
         if isinstance(begun, Answer):
             self._leave(counting, begun.code)
             answered(self._logged(call, begun))
@@ -250,7 +250,7 @@ class FlowServer:
     def _found(self, call: Call) -> ServedFlow | Answer:
         if self._draining and (self._cancelling or not call.nested):
             self.count_error(call.flow, Code.DRAINING)
-            return _refusal()
+            return _rejection()
         try:
             if call.version is None and not (self._external or call.each or call.served):
                 versions = self.catalog._versions(call.flow)
@@ -290,7 +290,7 @@ class FlowServer:
         return versions[-1]
 
     def _enter(self, served: ServedFlow) -> tuple[FlowStatistics, float]:
-        """Count a call that begins. Returns what `_leave` needs."""
+        """Count a call that starts. Returns what `_leave` needs."""
         statistics = self._statistics.get(served.name)
         if statistics is None:
             statistics = self._statistics[served.name] = FlowStatistics()
@@ -299,20 +299,20 @@ class FlowServer:
         return statistics, self._clock()
 
     def _leave(self, counting: tuple[FlowStatistics, float], code: Code) -> None:
-        statistics, began = counting
+        statistics, started = counting
         statistics.in_flight -= 1
-        statistics.count(code, self._clock() - began)
+        statistics.count(code, self._clock() - started)
         self._in_flight -= 1
         if self._draining and not self._in_flight:
             self._idle.set()
 
     async def _run_with_key(self, call: Call, served: ServedFlow) -> Answer:
-        if self._cancelling:  # while the key was looked up: nobody would cancel this flow
-            return _refusal()
+        if self._cancelling:  # while the key was looked up: nothing would cancel this flow
+            return _rejection()
         return await self._run(call, served, None)
 
     async def _run(self, call: Call, served: ServedFlow, put: Put | None) -> Answer:
-        execution = self._begun(call, served, put)
+        execution = self._started(call, served, put)
         if isinstance(execution, Answer):
             return execution
         try:
@@ -356,10 +356,10 @@ class FlowServer:
                     return earlier
                 return await jobs.answer(call, served, self._input_of(call, served), wait_s)
         except Exception as error:  # noqa: BLE001  # also whatever a validator of the user's raises
-            return self._logged(call, self._refused(served, error))
+            return self._logged(call, self._rejected(served, error))
 
     async def _earlier_job(self, jobs: Jobs, call: Call, served: ServedFlow) -> Answer | None:
-        """Return the answer for a record whose job 0.3.0 has stored under another id, or None."""
+        """Return the result for a record whose job 0.3.0 has stored under another id, or None."""
         if call.earlier_key is None:
             return None
         found = await jobs.find(call.earlier_key, call.caller)
@@ -385,7 +385,7 @@ class FlowServer:
             self.engine._calls.undelivered(call.flow, error)
             return Answer(Code.FAILED, error=error)
 
-    def _begun(self, call: Call, served: ServedFlow, put: Put | None) -> Execution[Any] | Answer:
+    def _started(self, call: Call, served: ServedFlow, put: Put | None) -> Execution[Any] | Answer:
         """Ask the engine for admission. The flow gets the trace and the context of the call."""
         if served.streams and put is None:
             return Answer(Code.INVALID_INPUT, error=StreamNeeded(served.name))
@@ -399,7 +399,7 @@ class FlowServer:
             # In a copy: validators may set variables, and one task or actor starts many calls.
             execution = copy_context().run(self._submit_as_caller, call, served, put, timeout_s)
         except Exception as error:  # noqa: BLE001  # also whatever a validator of the user's raises
-            return self._refused(served, error)
+            return self._rejected(served, error)
         call.execution = execution
         if tracer is not None and trace.sampled:
             follow_call(execution, trace, "" if above is None else above.span_id, tracer)
@@ -430,8 +430,8 @@ class FlowServer:
         with Context(call.context).active():
             return self._submitted(call, served, put, timeout_s)
 
-    def _refused(self, served: ServedFlow, error: Exception) -> Answer:
-        answer = _not_begun(error)
+    def _rejected(self, served: ServedFlow, error: Exception) -> Answer:
+        answer = _not_started(error)
         by_caller = answer.code not in (Code.FAILED, Code.OVERLOADED)
         if answer.code is not Code.DRAINING:
             self.engine._calls.refused(served.flow.meta.name, error, by_caller=by_caller)
@@ -470,7 +470,7 @@ class FlowServer:
     def _stream_submitted(
         self, flow: Flow[Any, Any], data: Any, put: Put, timeout: float | None, caller: str | None
     ) -> Execution[Any]:
-        """Begin a stream. It may stay open for hours, so streams have a limit apart from slots."""
+        """Start a stream. It may stay open for hours, so streams have a limit apart from slots."""
         self._streams.check_admits(caller)
         execution = submit_stream(self.engine, flow, data, put, timeout=timeout, keeps_slot=False)
         self._streams.add(execution, caller)
@@ -522,12 +522,12 @@ class FlowServer:
         return len(left)
 
 
-def _refusal() -> Answer:
+def _rejection() -> Answer:
     return Answer(Code.DRAINING, error=ServerDraining(DRAIN_RETRY_S), retry_after=DRAIN_RETRY_S)
 
 
-def _not_begun(error: Exception) -> Answer:
-    """Return the answer to a call that the engine has not accepted."""
+def _not_started(error: Exception) -> Answer:
+    """Return the `Answer` to a call that the engine has not accepted."""
     if isinstance(error, WrongIsolation):
         _log.error("%s", error)  # no caller can correct that
     if isinstance(error, EngineOverloaded | TooManyStreams):
@@ -538,7 +538,7 @@ def _not_begun(error: Exception) -> Answer:
 
 
 def _answer_of(execution: Execution[Any]) -> Answer:
-    """Return the answer for an execution that is done."""
+    """Return the `Answer` for an execution that is done."""
     if execution.cancelled():
         return Answer(Code.CANCELLED)  # by the caller, or by `drain`
     error = execution.exception()

@@ -1,4 +1,4 @@
-"""Runs the call of an idempotency key once, and answers the next ones with what came out."""
+"""Runs the call of an idempotency key once, and returns the stored result to later calls."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class Encoding(Protocol):
 
 
 class StoredAnswers:
-    """The answers of calls with a key, in a store that servers may share."""
+    """The results of calls with a key, in a store that servers may share."""
 
     def __init__(
         self, store: IdempotencyStore, encoding: Encoding | None = None, *, keep: float = KEEP_S
@@ -60,7 +60,7 @@ class StoredAnswers:
         self._is_json = encoding is not None
         self._keep_s = keep
         self._wait_s = STORE_WAIT_S
-        self._limits: dict[asyncio.Timeout, None] = {}  # of the steps under way
+        self._limits: dict[asyncio.Timeout, None] = {}  # of the steps in flight
         self._freeing: dict[asyncio.Future[None], None] = {}
 
     def hurry(self) -> None:
@@ -91,7 +91,7 @@ class StoredAnswers:
         self, key: str, call: Call, served: ServedFlow, run: Callable[[], Awaitable[Answer]]
     ) -> Answer:
         """Run the call, unless its key is known."""
-        if call.timeout is not None and call.timeout <= 0:  # no store could answer in time
+        if call.timeout is not None and call.timeout <= 0:  # no store could respond in time
             return Answer(Code.TIMED_OUT, error=ExecutionTimeout(served.name, 0.0, "queued"))
         try:
             fingerprint, sorted_print = self._fingerprints(call, served)
@@ -117,7 +117,7 @@ class StoredAnswers:
         if record is not None:
             return self._answer_of(given, record, served)
         call.execution = None
-        answer = Answer(Code.CANCELLED)  # if it stays so, nobody will know what became of the call
+        answer = Answer(Code.CANCELLED)  # if it stays so, the outcome of the call remains unknown
         try:
             async with self._held(key):
                 if sorted_print != fingerprint:
@@ -158,7 +158,7 @@ class StoredAnswers:
         self, key: str, fingerprint: str, served: ServedFlow, timeout_s: float | None
     ) -> Record | None:
         """Take a key, or return its record. The store is not interrupted if the caller gives up:
-        it may have taken the key, and the call would seem lost though it has never begun.
+        it may have taken the key, and the call would seem lost though it has never started.
         """
         taking = asyncio.ensure_future(self._begin(key, fingerprint, served))
         try:
@@ -175,7 +175,7 @@ class StoredAnswers:
             return await self._store.begin(key, fingerprint, HOLD_S, again=served.idempotent)
 
     async def _free(self, key: str, taking: Awaitable[Record | None]) -> None:
-        """Free a key once it is taken. If the store does not tell, the key may be another's."""
+        """Free a key once it is taken. If the store does not respond, the key may be another's."""
         try:
             if await taking is None:
                 await self._write(key, frees=True)
@@ -201,7 +201,7 @@ class StoredAnswers:
                 _logger.warning("an idempotency key could not be renewed: %r", error)
 
     async def _stored(self, key: str, call: Call, answer: Answer) -> Answer:
-        """Store what became of a call, and return its answer."""
+        """Store what became of a call, and return its result."""
         if not _spends_key(call, answer.code):
             await self._write(key, frees=True)
             return answer
@@ -218,13 +218,13 @@ class StoredAnswers:
         try:
             await self._write(key, data)
         except asyncio.CancelledError:
-            if data:  # the caller has left, and may come back for the answer
+            if data:  # the caller has left, and may come back for the result
                 await self._write(key, data)
             raise
         return answer
 
     async def _write(self, key: str, data: bytes = b"", *, frees: bool = False) -> None:
-        """Store an answer, or free the key. With neither, the outcome of its call is unknown."""
+        """Store a result, or free the key. With neither, the outcome of its call is unknown."""
         try:
             async with self._in_time():
                 if data:
@@ -233,7 +233,7 @@ class StoredAnswers:
                     await self._store.forget(key)
                 else:
                     await self._store.renew(key, 0.0)
-        except Exception as error:  # noqa: BLE001  # the flow has run: its caller gets the answer
+        except Exception as error:  # noqa: BLE001  # the flow has run: its caller gets the result
             _logger.warning("the response for an idempotency key could not be stored: %r", error)
 
     def _fingerprints(self, call: Call, served: ServedFlow) -> tuple[str, str]:

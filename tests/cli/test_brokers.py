@@ -57,7 +57,7 @@ def consumed(monkeypatch, *args):
 def test_the_length_limits_reach_the_redis_consumer_and_need_their_streams(monkeypatch):
     limits = "--output=o", "--output-maxlen=7", "--dlq=d", "--dlq-maxlen=3"
     streams = consumed(monkeypatch, *limits)[0]._streams
-    assert (streams.output_maxlen, streams.letters_maxlen) == (7, 3)
+    assert (streams.output_maxlen, streams.dead_letters_maxlen) == (7, 3)
     with pytest.raises(click.UsageError, match="--dlq-maxlen requires --dlq"):
         consumed(monkeypatch, "--dlq-maxlen=3")
 

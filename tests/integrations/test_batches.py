@@ -53,7 +53,7 @@ class Bench:
 
     def run(self, messages: int, done: int, seconds: float, *, elsewhere: bool = False) -> None:
         """Run a batch that gets through so many of its messages."""
-        self.batches.begin([(Message("s", str(n), b"", None), n) for n in range(messages)])
+        self.batches.start([(Message("s", str(n), b"", None), n) for n in range(messages)])
         call, answered = self.server.calls.pop()
         if not elsewhere:
             call.input.clock()
@@ -89,7 +89,7 @@ async def test_messages_behind_one_that_has_become_slow_run_beside_each_other() 
 
 async def test_a_timeout_blames_the_message_that_ran_and_repeats_none_that_has_finished() -> None:
     bench = Bench()
-    bench.batches.begin([(Message("s", str(n), b"", None), n) for n in range(4)])
+    bench.batches.start([(Message("s", str(n), b"", None), n) for n in range(4)])
     call, answered = bench.server.calls.pop()
     call.input.progress, call.input.begun = (0.0, ["a", "b"], 1), 3
     answered(late := Answer(Code.TIMED_OUT))

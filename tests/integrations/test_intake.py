@@ -101,7 +101,7 @@ def test_all_messages_begin_once_and_no_limit_is_broken(seed: int) -> None:
             done.append(ended)
             intake.end(ended)
         running += begun(intake)
-        assert intake.under_way == len(running) <= slots
+        assert intake.in_flight == len(running) <= slots
         keys = [(each.source, each.key) for each in running if each.key]
         assert len(keys) == len({*keys})
         assert len(running) == 1 or not any(each.may_have_killed for each in running)
@@ -122,11 +122,11 @@ def test_messages_of_a_source_that_is_removed_have_not_begun() -> None:
     intake = Intake(1)
     came = messages("p", "a", "a", "b")
     for message in came:
-        message.has_begun = True
+        message.has_started = True
     intake.add(came)
     assert begun(intake) == [came[0]]
     intake.remove("p")
-    assert [message.has_begun for message in came] == [True, False, False]
+    assert [message.has_started for message in came] == [True, False, False]
 
 
 @pytest.mark.parametrize("order", [("p", "retry"), ("retry", "p")])
@@ -143,4 +143,4 @@ def test_a_replay_and_the_records_with_its_key_take_turns(order: tuple[str, str]
         intake.end(message)
     assert sorted(ran) == [("p", "0"), ("p", "1"), ("retry", "0"), ("retry", "1")]
     assert ran.index(("retry", "0")) < ran.index(("retry", "1"))
-    assert intake.under_way == intake.count("p") == intake.count("retry") == 0
+    assert intake.in_flight == intake.count("p") == intake.count("retry") == 0

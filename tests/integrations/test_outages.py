@@ -34,7 +34,7 @@ def test_an_outage_shows_as_silence_and_is_no_reason_to_begin_anew(
             raise errors.pop()
         if broker.is_full:
             raise Unreachable("no answer")
-        self.last_answer = asyncio.get_running_loop().time()
+        self.last_response = asyncio.get_running_loop().time()
         found, broker.new = broker.new, []
         return found
 

@@ -53,7 +53,7 @@ class ScriptedSource:
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
         self.lag: int | None = None
-        self.last_answer: float | None = None
+        self.last_response: float | None = None
         broker.sessions += 1
 
     async def open(self, session: Session) -> None:
@@ -78,13 +78,13 @@ class ScriptedSource:
         if self._broker.is_full:
             raise Unreachable("no answer")
 
-    async def begin_again(self, message: Message) -> bool:
+    async def record_attempt(self, message: Message) -> bool:
         loss, self._broker.loss = self._broker.loss, None
         if loss is not None:
             raise loss
         return True
 
-    def letter_refusal(self, message: Message) -> str | None:
+    def dead_letter_rejection(self, message: Message) -> str | None:
         return None
 
     async def settle(self, done: Sequence[Settled]) -> None:
@@ -457,13 +457,13 @@ def batches(monkeypatch: pytest.MonkeyPatch) -> list[list[int]]:
     monkeypatch.setattr("holon_actors.integrations.consuming.batches.CHEAP_S", 3600.0)
     monkeypatch.setattr("holon_actors.integrations.consuming.session.pause_s", lambda *_: 0.0)
     seen: list[list[int]] = []
-    begin = Batches.begin
+    begin = Batches.start
 
     def noting(self: Batches, pairs: Pairs) -> Any:
         seen.append([value for _, value in pairs])
         return begin(self, pairs)
 
-    monkeypatch.setattr(Batches, "begin", noting)
+    monkeypatch.setattr(Batches, "start", noting)
     return seen
 
 

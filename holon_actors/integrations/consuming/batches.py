@@ -43,8 +43,8 @@ class _Stopwatch:
 
 
 class Batches:
-    """Begins messages together. `answered` is called with the answers of those that have ended, and
-    `again` with those that have to begin anew.
+    """Starts messages together. `on_results` is called with the results of those that have ended,
+    and `again` with those that have to restart.
     """
 
     def __init__(
@@ -52,13 +52,13 @@ class Batches:
         server: FlowServer,
         settings: ConsumerSettings,
         clock: Callable[[], float],
-        answered: Callable[[Answers], None],
+        on_results: Callable[[Answers], None],
         again: Callable[[Pairs], None],
     ) -> None:
         self._server = server
         self._settings = settings
         self._clock = clock
-        self._answered = answered
+        self._on_results = on_results
         self._again = again
         # Async flows mostly wait, and do that side by side.
         flow = settings.flow
@@ -73,7 +73,7 @@ class Batches:
         is_new = message.may_batch and message.attempts <= 1
         return self._suits_flow and is_new and CALL_HEADERS.isdisjoint(message.headers)
 
-    def begin(self, pairs: Pairs) -> asyncio.Future[Any] | None:
+    def start(self, pairs: Pairs) -> asyncio.Future[Any] | None:
         """Run the flow on messages, one after the other. Returns what can be cancelled."""
         watch = _Stopwatch(self._clock)
         batch = Batch([value for _, value in pairs], watch)
@@ -88,7 +88,7 @@ class Batches:
         return self._server.begin(call, partial(self._ended, pairs, call, watch, self._clock()))
 
     def _ended(
-        self, pairs: Pairs, call: Call, watch: _Stopwatch, began: float, answer: Answer
+        self, pairs: Pairs, call: Call, watch: _Stopwatch, started: float, answer: Answer
     ) -> None:
         part, batch = answer.value, call.input
         if not isinstance(part, Part):
@@ -98,8 +98,8 @@ class Batches:
         results, error = part.results, part.error
         done = len(results) + (error is not None)
         # Another process has a clock of its own.
-        took_s = self._clock() - began if watch.first is None else watch.last - watch.first
-        # A worker process that is ended would lose the results of messages that have finished.
+        took_s = self._clock() - started if watch.first is None else watch.last - watch.first
+        # A worker process that is killed would lose the results of messages that have finished.
         if watch.first is None or (error is None and done < len(pairs)):  # or the time was over
             self.size = 1
         elif took_s > QUICK_S:
@@ -117,13 +117,13 @@ class Batches:
             answers.append(
                 (pairs[done - 1][0], answer_to_error(error, self._settings.flow.meta.name))
             )
-        self._answered(answers)
-        self._begin_soon(pairs[done:])
+        self._on_results(answers)
+        self._start_soon(pairs[done:])
 
     def _failed(self, pairs: Pairs, batch: Batch, answer: Answer) -> None:
-        """Take in that a batch was refused or interrupted. Only the message that ran is blamed."""
+        """Handle a batch that was rejected or interrupted. Only the message that ran is blamed."""
         if len(pairs) == 1:
-            self._answered([(pairs[0][0], answer)])
+            self._on_results([(pairs[0][0], answer)])
             return
         self.size, self.is_cheap = 1, False
         results = [] if batch.progress is None else batch.progress[1]
@@ -131,13 +131,13 @@ class Batches:
         self._server.statistics[self._settings.name].count(Code.OK, 0.0, len(answers))
         if batch.begun > len(answers):
             answers.append(answer)
-        self._answered([(pair[0], each) for pair, each in zip(pairs, answers, strict=False)])
+        self._on_results([(pair[0], each) for pair, each in zip(pairs, answers, strict=False)])
         for message, _ in pairs[len(answers) :]:
             message.may_batch = False
-        self._begin_soon(pairs[len(answers) :])
+        self._start_soon(pairs[len(answers) :])
 
-    def _begin_soon(self, pairs: Pairs) -> None:
-        """Begin messages, as many together as the flow does quickly."""
+    def _start_soon(self, pairs: Pairs) -> None:
+        """Start messages, as many together as the flow does quickly."""
         for first in range(0, len(pairs), self.size):
             together = pairs[first : first + self.size]
             asyncio.get_running_loop().call_soon(self._again, together)

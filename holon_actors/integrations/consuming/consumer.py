@@ -1,4 +1,4 @@
-"""The life of a consumer. An actor has its session, and begins a new one if that is stuck."""
+"""The life cycle of a consumer. An actor owns its session, and restarts it if it is stuck."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ class Consumer(FlowServing):
         self._opened: asyncio.Future[None] | None = None  # what `start` waits for
         self._has_drained = False
         self._failure: str | None = None  # of the last session
-        self._silent_since = 0.0  # the start, or the last answer to an earlier session
+        self._silent_since = 0.0  # the start, or the last response to an earlier session
         self.counts = {"done": 0, "failed": 0, "dead": 0}
 
     def _make_source(self) -> Source:
@@ -101,16 +101,16 @@ class Consumer(FlowServing):
 
     def _read_metrics(self, readings: Readings) -> None:
         if self._session is not None:
-            silent_s = self._engine.system.loop.time() - self._last_answer()
+            silent_s = self._engine.system.loop.time() - self._last_response()
             read_consumer(self._session, self.counts, silent_s, readings)
 
-    def _last_answer(self) -> float:
-        answered = None if self._session is None else self._session.source.last_answer
+    def _last_response(self) -> float:
+        answered = None if self._session is None else self._session.source.last_response
         return self._silent_since if answered is None else max(answered, self._silent_since)
 
     def _new_session(self) -> Session:
         assert self._server is not None
-        self._silent_since = self._last_answer()
+        self._silent_since = self._last_response()
         lost = self.lost
         self._session = Session(
             self._make_source(),
@@ -136,8 +136,8 @@ class Consumer(FlowServing):
         if session is None:
             return "starting"
         now, reason = self._engine.system.loop.time(), session.problem
-        is_watched = session.source.last_answer is not None and now >= session.pauses_until
-        if reason is None and is_watched and (silent_s := now - self._last_answer()) > SILENT_S:
+        is_watched = session.source.last_response is not None and now >= session.pauses_until
+        if reason is None and is_watched and (silent_s := now - self._last_response()) > SILENT_S:
             reason = f"the broker has not responded for {silent_s:.0f} s"
         return None if reason is None else f"{session.source.name}: {reason}"
 
@@ -201,7 +201,7 @@ class _Ended:
 
 
 class SessionActor(Actor):
-    """Has a session. Whatever ends that is a failure, after which its supervisor starts it anew."""
+    """Owns a session. If the session ends, this actor fails, and its supervisor restarts it."""
 
     def __init__(self, consumer: Consumer, opened: asyncio.Future[None]) -> None:
         self._consumer = consumer
@@ -210,16 +210,16 @@ class SessionActor(Actor):
         self._watching: asyncio.Task[None] | None = None
 
     def started(self) -> None:
-        """Begin a session, unless a drain has begun."""
+        """Start a session, unless a drain has started."""
         if self._consumer._is_leaving:
             self._on_opened()
             return
         self._session = self._consumer._new_session()
-        self._task = self._begin(self._session.run(self._on_opened))
+        self._task = self._start_task(self._session.run(self._on_opened))
         watch = liveness.wait_until_stuck(self._session, self.system.loop.time)
-        self._watching = self._begin(watch)
+        self._watching = self._start_task(watch)
 
-    def _begin(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+    def _start_task(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         def tell_end(task: asyncio.Task[None]) -> None:
             if task in (self._task, self._watching):  # else this actor has ended it
                 self.ref.tell(_Ended(task))
@@ -249,7 +249,7 @@ class SessionActor(Actor):
         if error is None:
             return  # it was drained
         if not self._opened.done():
-            self._opened.set_exception(error)  # for who has started the consumer
+            self._opened.set_exception(error)  # for the caller of `start`
             return
         await self._fail(error)
 

@@ -21,7 +21,7 @@ STACK_MAX = 8_000  # characters: the last ones, which have the flow's own code
 
 @dataclass(frozen=True, slots=True)
 class Disposition:
-    """What to do with a message: it is done, tried again, or a dead letter for `reason`."""
+    """What to do with a message: it is done, to be retried, or a dead letter for `reason`."""
 
     verdict: Verdict
     reason: str = ""
@@ -41,7 +41,7 @@ def disposition_of(
         case Code.OK:
             return _DONE
         case Code.OVERLOADED | Code.DRAINING | Code.CANCELLED | Code.KEY_IN_USE:
-            return Disposition("again", counts=False)  # the flow has not run, or was not let finish
+            return Disposition("again", counts=False)  # the flow has not run, or was interrupted
         case Code.INVALID_INPUT | Code.NOT_FOUND | Code.KEY_REUSED | Code.OUTCOME_UNKNOWN:
             return Disposition("dead", reason_of(answer))
         case Code.REJECTED:
@@ -56,7 +56,7 @@ def disposition_of(
 
 
 def without_blame(call: Call, answer: Answer) -> Answer:
-    """Return an overload for a message that has timed out behind others, before its flow began. A
+    """Return an overload for a message that has timed out behind others, before its flow started. A
     timeout that the message has asked for stays its own.
     """
     is_late = answer.code is Code.TIMED_OUT and call.timeout is None and call.was_withdrawn
@@ -64,7 +64,7 @@ def without_blame(call: Call, answer: Answer) -> Answer:
 
 
 def reason_of(answer: Answer) -> str:
-    """Return a line about an error, for the letter."""
+    """Return a line about an error, for the dead letter."""
     if answer.error is None:
         return answer.code.value
     return f"{type(answer.error).__name__}: {without_secrets(answer.error)}"

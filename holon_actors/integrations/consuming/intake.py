@@ -1,8 +1,8 @@
-"""Decides which message begins next. Pure: messages in, messages out.
+"""Decides which message starts next. Pure: messages in, messages out.
 
 - Messages with the same key run one after the other, also a replay and those of other sources.
-- A source whose flow is slow leaves a slot for those that have nothing under way.
-- A message that may have ended its process runs alone, so that the next end tells which it was.
+- A source whose flow is slow leaves a slot for those that have nothing in flight.
+- A message that may have crashed its process runs alone, so that another crash identifies it.
 - A batch runs one message at a time, so it may have extra messages, which take no slot.
 """
 
@@ -19,18 +19,18 @@ from holon_actors.integrations.consuming.source import Message
 class _Source:
     """The messages of one partition or stream.
 
-    Invariant: `behind` has the keys of all messages that are under way, `ready` or `apart`.
+    Invariant: `behind` has the keys of all messages that are in flight, `ready` or `apart`.
     """
 
-    __slots__ = ("apart", "behind", "count", "halted_by", "ready", "under_way", "waiting")
+    __slots__ = ("apart", "behind", "count", "halted_by", "in_flight", "ready", "waiting")
 
     def __init__(self) -> None:
         self.waiting: deque[Message] = deque()
         self.ready: deque[Message] = deque()  # whose key is free for them
         self.behind: dict[bytes, deque[Message]] = {}
         self.apart: dict[bytes, Message] = {}  # whose key is in flight from another source
-        self.count = 0  # of all that have not begun
-        self.under_way = 0
+        self.count = 0  # of all that have not started
+        self.in_flight = 0
         self.halted_by: set[Message] = set()
 
     def take(self, *, by_key: bool) -> Message | None:
@@ -56,11 +56,11 @@ class _Source:
         self.count += 1
 
     def left(self) -> Iterator[Message]:
-        """Yield the messages that have not begun."""
+        """Yield the messages that have not started."""
         return chain(self.waiting, self.ready, self.apart.values(), *self.behind.values())
 
     def free_key(self, key: bytes) -> None:
-        """Let the next message with a key begin."""
+        """Let the next message with a key start."""
         behind = self.behind[key]
         if behind:
             self.ready.append(behind.popleft())
@@ -71,7 +71,7 @@ class _Source:
 class Intake:
     """The messages that have come, of which at most `slots` run at a time.
 
-    A message that waits for its next attempt rests: it keeps its slot and its key, but it does not
+    A message in backoff waits for its next attempt: it keeps its slot and its key, but it does not
     count as one that runs. Otherwise a message that always fails would hold up one that has to run
     alone, and the other way round.
     """
@@ -81,16 +81,16 @@ class Intake:
         self._slots = slots
         self._sources: dict[Hashable, _Source] = {}
         self._turns: deque[Hashable] = deque()  # whose turn it is
-        self._idle = 0  # sources that have nothing under way
-        self._alone: Message | None = None  # it runs, and may end the process
+        self._idle = 0  # sources that have nothing in flight
+        self._alone: Message | None = None  # it runs, and may crash the process
         self._has_replays = False  # until one has come, nothing is kept apart
-        self.under_way = 0
-        self.resting: set[Message] = set()
+        self.in_flight = 0
+        self.in_backoff: set[Message] = set()
         self.extras: set[Message] = set()  # in flight without a slot
         self._keyed: tuple[set[Message], set[Message]] = set(), set()  # in flight: others, replays
 
     def know(self, name: Hashable) -> _Source:
-        """Leave room for a source from now on, though it has no messages yet."""
+        """Reserve a slot for a source from now on, though it has no messages yet."""
         source = self._sources.get(name)
         if source is None:
             source = self._sources[name] = _Source()
@@ -99,7 +99,7 @@ class Intake:
         return source
 
     def add(self, messages: Iterable[Message]) -> None:
-        """Take in messages, in their order."""
+        """Add messages, in their order."""
         for message in messages:
             source = self.know(message.source)
             self._has_replays |= message.is_replay
@@ -107,21 +107,21 @@ class Intake:
             source.count += 1
 
     def next(self) -> Message | None:
-        """Return a message that begins now, or None if all have to wait."""
+        """Return a message that starts now, or None if all have to wait."""
         if self._alone is not None or not self._free:
             return None
         for _ in range(len(self._turns)):
             source = self._sources[self._turns[0]]
             self._turns.rotate(-1)
-            if source.halted_by or not source.count or not self._has_room(source):
+            if source.halted_by or not source.count or not self._has_free_slot(source):
                 continue
             message = self._take(source)
             if message is None:
                 continue
-            if message.may_have_killed and self.under_way > len(self.resting):
+            if message.may_have_killed and self.in_flight > len(self.in_backoff):
                 source.put_back(message)
                 return None
-            self._begin(source, message)
+            self._start(source, message)
             self._alone = message if message.may_have_killed else None
             return message
         return None
@@ -136,34 +136,34 @@ class Intake:
             source.count += 1
         return None
 
-    def _begin(self, source: _Source, message: Message) -> None:
-        self._idle -= not source.under_way
-        source.under_way += 1
-        self.under_way += 1
+    def _start(self, source: _Source, message: Message) -> None:
+        self._idle -= not source.in_flight
+        source.in_flight += 1
+        self.in_flight += 1
         if self._by_key and message.key is not None:
             self._keyed[message.is_replay].add(message)
 
     def _leave(self, message: Message) -> None:
-        """Undo `_begin`."""
-        self.under_way -= 1
+        """Undo `_start`."""
+        self.in_flight -= 1
         self.extras.discard(message)
         if (source := self._sources.get(message.source)) is not None:
-            source.under_way -= 1
-            self._idle += not source.under_way
+            source.in_flight -= 1
+            self._idle += not source.in_flight
         self._keyed[message.is_replay].discard(message)
         if message.key is not None and self._has_replays:
             for source in self._sources.values():
                 if message.key in source.apart:
                     source.ready.appendleft(source.apart.pop(message.key))
 
-    def _has_room(self, source: _Source) -> bool:
-        if not source.under_way:
+    def _has_free_slot(self, source: _Source) -> bool:
+        if not source.in_flight:
             return True
         return self._free > (1 if self._idle else 0)
 
     @property
     def _free(self) -> int:
-        return self._slots - self.under_way + len(self.extras)
+        return self._slots - self.in_flight + len(self.extras)
 
     def next_extra(self, name: Hashable, suits: Callable[[Message], bool]) -> Message | None:
         """Return one more message for a batch of a source. With a single slot there is none, as a
@@ -178,7 +178,7 @@ class Intake:
         if not suits(message):
             source.put_back(message)
             return None
-        self._begin(source, message)
+        self._start(source, message)
         self.extras.add(message)
         return message
 
@@ -194,7 +194,7 @@ class Intake:
         self.extras.remove(message)
         if has_slot:
             return True
-        message.has_begun = False
+        message.has_started = False
         self._leave(message)
         if source is not None:
             source.ready.append(message)
@@ -202,9 +202,9 @@ class Intake:
         return False
 
     def end(self, message: Message) -> None:
-        """Take in that a message runs no more."""
+        """Record that a message no longer runs."""
         self._leave(message)
-        self.rest(message, rests=False)
+        self.set_backoff(message, waits=False)
         source = self._sources.get(message.source)
         if source is None:
             return  # it was removed meanwhile
@@ -212,14 +212,14 @@ class Intake:
         if self._by_key and message.key is not None:
             source.free_key(message.key)
 
-    def rest(self, message: Message, *, rests: bool = True) -> None:
-        """Take in that a message under way waits for its next attempt, or does so no more."""
-        (self.resting.add if rests else self.resting.discard)(message)
+    def set_backoff(self, message: Message, *, waits: bool = True) -> None:
+        """Record whether a message in flight waits for its next attempt."""
+        (self.in_backoff.add if waits else self.in_backoff.discard)(message)
         if message is self._alone:
             self._alone = None  # the process has survived it
 
     def halt(self, message: Message) -> None:
-        """Begin no more messages of a source until this one of it has ended."""
+        """Start no more messages of a source until this one of it has ended."""
         if message.source in self._sources:
             self._sources[message.source].halted_by.add(message)
 
@@ -229,13 +229,13 @@ class Intake:
             self._sources[message.source].halted_by.discard(message)
 
     def remove(self, source: Hashable) -> None:
-        """Forget a source. What runs of it has still to end."""
+        """Forget a source. Its running messages still have to finish."""
         found = self._sources.pop(source, None)
         if found is not None:
             self._turns.remove(source)
-            self._idle -= not found.under_way
+            self._idle -= not found.in_flight
             for message in found.left():
-                message.has_begun = False  # though its attempt may have been counted ahead
+                message.has_started = False  # though its attempt may have been counted ahead
 
     @property
     def sources(self) -> AbstractSet[Hashable]:
@@ -243,6 +243,6 @@ class Intake:
         return self._sources.keys()
 
     def count(self, source: Hashable) -> int:
-        """Return how many messages of a source have not begun."""
+        """Return how many messages of a source have not started."""
         found = self._sources.get(source)
         return 0 if found is None else found.count

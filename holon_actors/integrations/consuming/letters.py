@@ -81,7 +81,7 @@ class DeadLetters(Protocol):
 
 
 def chosen(letters: Sequence[DeadLetter], ids: Sequence[str]) -> list[DeadLetter]:
-    """Return the letters with these ids. Raises `LetterNotFound`."""
+    """Return the dead letters with these ids. Raises `LetterNotFound`."""
     known = {letter.id: letter for letter in letters}
     for each in ids:
         if each not in known:

@@ -1,6 +1,6 @@
-"""Notices a session that makes no progress. Time in which its broker is unreachable does not count.
+"""Detects a session that makes no progress. Time in which its broker is unreachable does not count.
 
-A client that hangs and a broker that is unreachable look the same from inside: neither answers. So
+A client that hangs and a broker that is unreachable look the same from inside: neither responds. So
 the broker is probed over a new connection. Only if that works can a new session do better.
 """
 
@@ -13,10 +13,10 @@ from collections.abc import Callable
 from holon_actors.integrations.consuming.session import Session
 from holon_actors.integrations.consuming.source import Source
 
-LOOK_S = 5.0  # between two looks at the progress
+LOOK_S = 5.0  # between two checks of the progress
 PROBE_AFTER_S = 10.0  # without progress; shorter: more connections to a broker that is only slow
-PROBE_S = 10.0  # for the answer to a probe
-STUCK_S = 60.0  # without progress, while the broker answers probes
+PROBE_S = 10.0  # for the response to a probe
+STUCK_S = 60.0  # without progress, while the broker responds to probes
 
 _logger = logging.getLogger("holon_actors")
 
@@ -33,7 +33,7 @@ class Stall:
     def seconds(
         self, now: float, *, last_read: float, last_message: float, is_starved: bool
     ) -> float:
-        """Take in a look at a session, and return how long its stall has lasted."""
+        """Record a check of a session, and return how long its stall has lasted."""
         if not is_starved:
             self._last_not_starved = now
         progress = min(last_read, max(last_message, self._last_not_starved))
@@ -45,7 +45,7 @@ class Stall:
 
 
 async def wait_until_stuck(session: Session, clock: Callable[[], float]) -> None:
-    """Return once a session has made no progress for `STUCK_S`, though its broker answers."""
+    """Return once a session has made no progress for `STUCK_S`, though its broker responds."""
     stall = Stall(clock())
 
     def stalled_s() -> float:
@@ -64,13 +64,13 @@ async def wait_until_stuck(session: Session, clock: Callable[[], float]) -> None
         before_s = stalled_s()
         if before_s < min(PROBE_AFTER_S, STUCK_S):
             continue
-        if not await _answers(session.source):
+        if not await _responds(session.source):
             stall.note_unreachable(clock())
         elif min(before_s, stalled_s()) >= STUCK_S:  # it may have gone on meanwhile
             return
 
 
-async def _answers(source: Source) -> bool:
+async def _responds(source: Source) -> bool:
     try:
         async with asyncio.timeout(PROBE_S):
             await source.probe()

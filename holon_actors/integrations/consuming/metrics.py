@@ -14,7 +14,7 @@ MESSAGES = Metric(
     "Messages that were processed or dead-lettered, and failed attempts.",
     ("source", "outcome"),
 )
-UNDER_WAY = Metric("holon_consumer_messages_under_way", "gauge", "Messages in flight.", SOURCE)
+IN_FLIGHT = Metric("holon_consumer_messages_under_way", "gauge", "Messages in flight.", SOURCE)
 LAG = Metric("holon_consumer_lag", "gauge", "Messages that no consumer has started.", SOURCE)
 SILENT = Metric(
     "holon_consumer_silent_seconds",
@@ -30,7 +30,7 @@ LOST = Metric(
     SOURCE,
 )
 
-METRICS = (MESSAGES, UNDER_WAY, LAG, SILENT, LOST)
+METRICS = (MESSAGES, IN_FLIGHT, LAG, SILENT, LOST)
 
 
 def read_consumer(
@@ -40,7 +40,7 @@ def read_consumer(
     source = session.source
     for outcome, count in counts.items():
         readings.add(MESSAGES, count, source.name, outcome)
-    readings.add(UNDER_WAY, session.intake.under_way, source.name)
+    readings.add(IN_FLIGHT, session.intake.in_flight, source.name)
     if source.lag is not None:
         readings.add(LAG, source.lag, source.name)
     readings.add(LOST, session.lost, source.name)

@@ -1,7 +1,7 @@
-"""Runs a flow on the messages of a source, until it is ended or fails.
+"""Runs a flow on the messages of a source, until it is stopped or fails.
 
-Flows end in any order, and `Intake` says which message begins next. Those that are done go to the
-source in the order in which they ended, many at once if it is slow.
+Flows finish in any order, and `Intake` decides which message starts next. Those that are done go to
+the source in the order in which they ended, many at once if it is slow.
 
 The code that finishes one message starts the next. So the user's validators and serializers run in
 a copy of the context, and what they set does not reach other messages.
@@ -36,10 +36,10 @@ from holon_actors.util.random_source import RandomSource, UniformSource
 RETRY_S = 1.0  # before a broker that is unreachable is asked again
 LINGER_S = 0.005  # the longest that results wait for others, to be written with them
 
-# Attempts of which nobody knows the end. From the third one on a message runs alone, and one such
-# end proves little: whoever restarts processes quickly hits good messages, too.
+# Attempts whose outcome is unknown, as after a crash. From the third attempt on, a message runs
+# alone. One crash proves little: quick restarts of a process interrupt good messages, too.
 LOST_MAX = 5
-REFUSED_S = 10.0  # after a refusal, in which a session does not count as stuck
+REJECTED_S = 10.0  # after a rejection, in which a session does not count as stuck
 FLUSH_S = 5.0  # for the last acknowledgements
 UNSETTLED_MAX = 2_000  # messages that are done, and wait for the broker
 
@@ -47,9 +47,6 @@ T = TypeVar("T")
 _DISPOSED = object()
 
 _logger = logging.getLogger("holon_actors")
-
-
-# Settles messages that are done, in the order in which they ended.
 
 
 def log_failure(source: Source, error: Exception) -> str:
@@ -108,7 +105,7 @@ class Outbox:
             self._linger = asyncio.get_running_loop().call_later(LINGER_S, self.end_linger)
 
     def end_linger(self) -> None:
-        """Let the next write begin."""
+        """Let the next write start."""
         if self._linger is not None:
             self._linger.cancel()
             self._linger = None
@@ -170,20 +167,20 @@ class Session:
     ) -> None:
         self.source = source
         self.intake = Intake(settings.slots, by_key=not is_durable(settings.flow))
-        self.last_turn = clock()  # when a poll has last ended, also one in vain
+        self.last_turn = clock()  # when the last poll ended, even if it failed
         self.last_read = clock()  # when one has last succeeded, with or without messages
         self.last_message = clock()
         self.lost = 0  # messages that the broker has deleted before the group had processed them
-        self.is_blocked = False  # the source keeps results that the broker has refused
-        self.pauses_until = 0.0  # so long the source expects no progress, as in a rebalance
+        self.is_blocked = False  # the source keeps results that the broker has rejected
+        self.pauses_until = 0.0  # the source expects no progress until then, as in a rebalance
         self._problems: dict[Hashable, str] = {"read": "connecting to the broker"}
         self._server = server
         self._settings = settings
         self._counts = counts
         self._clock = clock
         self._rng = rng
-        self._batches = Batches(server, settings, clock, self._on_answers, self._begin_again)
-        self._running: dict[Message, Any] = {}  # with what can be cancelled, once they have begun
+        self._batches = Batches(server, settings, clock, self._on_results, self._restart)
+        self._running: dict[Message, Any] = {}  # with the task or execution, once started
         self._given_up: set[Message] = set()
         self._changed = asyncio.Event()  # set whenever something has ended
         self.outbox = Outbox(source, counts, rng, self._changed.set)
@@ -198,10 +195,10 @@ class Session:
 
     async def run(self, opened: Callable[[], None]) -> None:
         """Read until `drain`. `opened` is called once the first attempt to connect has ended.
-        Raises whatever is no outage of the broker.
+        Raises every error other than an outage of the broker.
         """
         loop = asyncio.get_running_loop()
-        await self._patiently(partial(self.source.open, self), "read", opened)
+        await self._with_retries(partial(self.source.open, self), "read", opened)
         opened()
         if self._is_draining:
             return
@@ -221,8 +218,8 @@ class Session:
             raise
 
     async def drain(self, timeout: float) -> int:
-        """Read no more, and wait for what is under way. Returns how many messages had to be given
-        up: they come again.
+        """Stop reading, and wait for what is in flight. Returns how many messages had to be given
+        up: they are redelivered.
         """
         self._is_draining = True
         if self._reader is None or self._is_closed:
@@ -240,7 +237,7 @@ class Session:
         """Give up what is left, and disconnect."""
         self._is_closed = True
         await end_tasks(self._reader, self._writer)
-        for name in tuple(self.intake.sources):  # else what is given up makes room for more
+        for name in tuple(self.intake.sources):  # else the freed slots would start more messages
             self.intake.remove(name)
         for message in tuple(self._running):
             self._give_up(message)
@@ -250,7 +247,7 @@ class Session:
         try:
             async with asyncio.timeout(seconds):
                 await awaitable
-        except Exception as error:  # noqa: BLE001  # what was not told comes again
+        except Exception as error:  # noqa: BLE001  # unacknowledged messages are redelivered
             _logger.warning(
                 "%s: processed messages were not acknowledged: %r", self.source.name, error
             )
@@ -258,7 +255,7 @@ class Session:
     @property
     def is_starved(self) -> bool:
         """Whether there is nothing to do here, though messages wait at the broker."""
-        is_idle = not (self._running or self.outbox or self.intake.under_way)
+        is_idle = not (self._running or self.outbox or self.intake.in_flight)
         return bool(self.source.lag) and is_idle and not self.is_blocked
 
     # --- what a source reports ---
@@ -280,7 +277,7 @@ class Session:
     def resume(self, message: Message) -> None:
         """Continue a source that was halted for a message that had ended already."""
         self.intake.resume(message)
-        self._begin_next()
+        self._start_next()
 
     @property
     def problem(self) -> str | None:
@@ -289,21 +286,21 @@ class Session:
 
     # --- reading ---
 
-    async def _patiently(
+    async def _with_retries(
         self,
         attempt: Callable[[], Awaitable[T]],
         subject: Hashable,
         failed: Callable[[], None] = lambda: None,
     ) -> T:
-        """Await something again and again while the broker is unreachable or refuses it."""
+        """Retry a request while the broker is unreachable or rejects it."""
         passing: tuple[type[Exception], ...] = (BrokerRefused, *self.source.unreachable_errors)
         while True:
             try:
                 found = await attempt()
             except passing as error:
                 self.note_problem(subject, log_failure(self.source, error))
-                if isinstance(error, BrokerRefused):  # a new session would be refused, too
-                    self.pauses_until = max(self.pauses_until, self._clock() + REFUSED_S)
+                if isinstance(error, BrokerRefused):  # a new session would be rejected, too
+                    self.pauses_until = max(self.pauses_until, self._clock() + REJECTED_S)
                 self.last_turn = self._clock()
                 failed()
                 await asyncio.sleep(retry_delay_s(self._rng))
@@ -313,7 +310,7 @@ class Session:
 
     async def _read(self) -> None:
         while True:
-            await self._patiently(self._read_once, "read")
+            await self._with_retries(self._read_once, "read")
 
     async def _read_once(self) -> None:
         messages = await self.source.read(self)
@@ -321,20 +318,20 @@ class Session:
         if messages:
             self.last_message = self.last_turn
             self.intake.add(messages)
-            self._begin_next()
+            self._start_next()
 
     @property
-    def has_room(self) -> bool:
-        """Whether more messages may be read. If the broker takes no results, there is none."""
+    def has_capacity(self) -> bool:
+        """Whether more messages may be read. False if too many wait to be settled."""
         return len(self.outbox) < UNSETTLED_MAX
 
     @property
     def is_busy(self) -> bool:
         """Whether messages run, or wait to be settled."""
-        return len(self._running) > len(self.intake.resting) or bool(self.outbox)
+        return len(self._running) > len(self.intake.in_backoff) or bool(self.outbox)
 
     async def wait_for_change(self, seconds: float) -> None:
-        """Wait until a message has ended, for so long at most."""
+        """Wait until a message has finished, for at most `seconds`."""
         self._changed.clear()
         try:
             async with asyncio.timeout(seconds):
@@ -344,8 +341,8 @@ class Session:
 
     # --- one message ---
 
-    def _begin_next(self) -> None:
-        """Begin all messages that may. Flows that end at once lead here again."""
+    def _start_next(self) -> None:
+        """Start all messages that may run. A flow that finishes at once calls this again."""
         if self._is_pumping:
             return
         self._is_pumping = True
@@ -354,7 +351,7 @@ class Session:
                 for name, together in taken.items():
                     if self._batches.is_cheap:
                         self._add_extras(name, together)
-                    self._begin_together(together)
+                    self._start_together(together)
         finally:
             self._is_pumping = False
 
@@ -367,10 +364,10 @@ class Session:
                 return
             together.append((message, value))
 
-    def _begin_again(self, pairs: Pairs) -> None:
+    def _restart(self, pairs: Pairs) -> None:
         """Run messages that their batch has not finished."""
-        self._begin_together([pair for pair in pairs if self._gets_slot(pair[0], has_run=False)])
-        self._begin_next()
+        self._start_together([pair for pair in pairs if self._gets_slot(pair[0], has_run=False)])
+        self._start_next()
 
     def _gets_slot(self, message: Message, *, has_run: bool) -> bool:
         """See `Intake.give_slot`."""
@@ -380,8 +377,8 @@ class Session:
         self._changed.set()
         return False
 
-    def _begin_together(self, pairs: Pairs) -> None:
-        """Run messages in one execution, without those that were given up before they began."""
+    def _start_together(self, pairs: Pairs) -> None:
+        """Run messages in one execution, without those that were given up before they started."""
         left = []
         for message, value in pairs:
             if message in self._given_up:
@@ -390,7 +387,7 @@ class Session:
                 self._running[message] = None
                 left.append((message, value))
         if left:
-            execution = self._batches.begin(left)
+            execution = self._batches.start(left)
             for message, _ in left:
                 self._note(message, execution)
 
@@ -403,7 +400,7 @@ class Session:
 
     def _take(self) -> dict[Hashable, list[tuple[Message, Any]]]:
         """Return the next messages that run together, by their source: a slow one holds up no other
-        source. Begins those that run by themselves.
+        source. Starts those that run by themselves.
         """
         taken: dict[Hashable, list[tuple[Message, Any]]] = {}
         left = self._batches.size
@@ -420,8 +417,10 @@ class Session:
     def _prepared(self, message: Message, read: Callable[[Message], Any]) -> Any:
         """Return `read(message)`, or `_DISPOSED` if the flow cannot run on the message."""
         settings = self._settings
-        message.has_begun = True
-        if message.attempts > max(settings.max_attempts, LOST_MAX) and self._keeps_letter(message):
+        message.has_started = True
+        if message.attempts > max(settings.max_attempts, LOST_MAX) and self._keeps_dead_letter(
+            message
+        ):
             earlier = f"each of {message.attempts - 1} attempts has ended its process, or was lost"
             self._settle(Settled(message, reason=earlier))
             return _DISPOSED
@@ -440,13 +439,13 @@ class Session:
             return
         call.on_span = message.note_span
         if call.idempotency_key is not None or call.job_id is not None:
-            self._work(message, self._answer(message, call))
+            self._work(message, self._call(message, call))
             return
         self._running[message] = None
         self._note(message, self._server.begin(call, partial(self._on_call_end, message, call)))
 
     def _work(self, message: Message, work: Coroutine[Any, Any, None]) -> None:
-        """Work on a message in a task. Its error ends the session: the message comes again."""
+        """Work on a message in a task. Its error ends the session: the message is redelivered."""
 
         def end(task: asyncio.Task[None]) -> None:
             if task.cancelled() or (error := task.exception()) is None:
@@ -460,44 +459,46 @@ class Session:
         task = self._running[message] = asyncio.ensure_future(work)
         task.add_done_callback(end)
 
-    async def _answer(self, message: Message, call: Call) -> None:
+    async def _call(self, message: Message, call: Call) -> None:
         self._on_call_end(message, call, await steps_in(copy_context(), self._server.answer(call)))
 
     def _on_call_end(self, message: Message, call: Call, answer: Answer) -> None:
-        self._on_answer(message, without_blame(call, answer))
+        self._on_result(message, without_blame(call, answer))
 
     async def _count_and_run(self, message: Message) -> None:
-        """Have the source store an attempt now that nothing else holds it up, along with the end of
-        the messages before it. So a crash blames none that waited, or had finished.
+        """Record an attempt once the earlier messages are settled, and run the message. So a crash
+        is not blamed on messages that were waiting or had finished.
         """
         earlier = set(self.outbox)
         while not earlier.isdisjoint(self.outbox) and not self.outbox.has_ended:
             await self.wait_for_change(RETRY_S)
-        message.has_begun = True
+        message.has_started = True
         if await self._is_counted(message):
             message.is_counted = True
             self._run(message)
 
     async def _is_counted(self, message: Message) -> bool:
-        """Tell the source of an attempt. Returns False if the message is another member's."""
+        """Record an attempt at the source. Returns False if the message is another member's."""
         try:
-            is_ours = await self._patiently(partial(self.source.begin_again, message), message)
+            is_ours = await self._with_retries(
+                partial(self.source.record_attempt, message), message
+            )
         finally:
             self.note_problem(message, None)
         if not is_ours:
-            message.has_begun = message.has_begun and message.is_counted
+            message.has_started = message.has_started and message.is_counted
             self._forget(message)
         return is_ours
 
-    def _on_answers(self, answers: Answers) -> None:
-        """Take in how messages of a batch have ended, and only then begin the next ones."""
+    def _on_results(self, answers: Answers) -> None:
+        """Handle the results of a batch, and only then start the next ones."""
         is_pumping, self._is_pumping = self._is_pumping, True
         try:
             for message, answer in answers:
-                self._on_answer(message, answer)
+                self._on_result(message, answer)
         finally:
             self._is_pumping = is_pumping
-        if not self._batches.is_cheap or self.intake.under_way == len(self.intake.resting):
+        if not self._batches.is_cheap or self.intake.in_flight == len(self.intake.in_backoff):
             self._refill()
         else:
             # Other batches may end in this turn. If each refilled only its own slots, small
@@ -506,14 +507,14 @@ class Session:
             self.outbox.linger()
 
     def _refill(self) -> None:
-        self._begin_next()
+        self._start_next()
         # A request to the broker takes more CPU time than a batch of quick flows.
-        if self._batches.size > 1 and self.intake.under_way > len(self.intake.resting):
+        if self._batches.size > 1 and self.intake.in_flight > len(self.intake.in_backoff):
             self.outbox.linger()
         else:
             self.outbox.end_linger()
 
-    def _on_answer(self, message: Message, answer: Answer) -> None:
+    def _on_result(self, message: Message, answer: Answer) -> None:
         if message in self._given_up:
             self._forget(message)
             return
@@ -530,10 +531,10 @@ class Session:
     def _dispose(self, message: Message, disposition: Disposition, result: bytes | None) -> None:
         if disposition.verdict == "done":
             self._settle(Settled(message, result))
-        elif disposition.verdict == "dead" and self._keeps_letter(message):
+        elif disposition.verdict == "dead" and self._keeps_dead_letter(message):
             self._settle(Settled(message, reason=disposition.reason, stack=disposition.stack))
         elif message.source not in self.intake.sources:
-            self._forget(message)  # it comes again, here or at another member
+            self._forget(message)  # it is redelivered, here or at another member
         elif not self._gets_slot(message, has_run=message in self._running):
             message.may_batch = False
         else:
@@ -543,27 +544,27 @@ class Session:
                 _logger.warning("%s, %s: %s", self.source.name, message.place, disposition.reason)
             if disposition.verdict == "dead" and self._settings.halts:
                 self.intake.halt(message)
-            self._work(message, self._try_again(message, disposition))
-            self.intake.rest(message)
-            self._begin_next()
+            self._work(message, self._retry(message, disposition))
+            self.intake.set_backoff(message)
+            self._start_next()
 
-    def _keeps_letter(self, message: Message) -> bool:
+    def _keeps_dead_letter(self, message: Message) -> bool:
         """Return whether a message can become a dead letter. If not, it is never skipped."""
-        if not self._settings.keeps_letters:
+        if not self._settings.keeps_dead_letters:
             return False
-        refusal = self.source.letter_refusal(message)
-        if refusal is not None:
-            _logger.error("%s, %s: %s", self.source.name, message.place, refusal)
-        return refusal is None
+        rejection = self.source.dead_letter_rejection(message)
+        if rejection is not None:
+            _logger.error("%s, %s: %s", self.source.name, message.place, rejection)
+        return rejection is None
 
-    async def _try_again(self, message: Message, disposition: Disposition) -> None:
-        """Begin anew after a pause. The message keeps its slot: if all fail, none are added."""
+    async def _retry(self, message: Message, disposition: Disposition) -> None:
+        """Retry after a backoff. The message keeps its slot: if all fail, none are added."""
         if disposition.backoff is None:
             await asyncio.sleep(pause_s(message.attempts + message.outages, self._rng))
         else:
             await asyncio.sleep(disposition.backoff.seconds_from(unix_time()))
         message.outages += bool(disposition.reason) and not disposition.counts
-        self.intake.rest(message, rests=False)
+        self.intake.set_backoff(message, waits=False)
         if disposition.counts:
             if not await self._is_counted(message):
                 return
@@ -581,25 +582,25 @@ class Session:
         self.intake.end(message)
         if not self._batches.is_cheap:  # else the outbox does so, once for many batches
             self._changed.set()
-        self._begin_next()
+        self._start_next()
 
     def _forget(self, message: Message) -> None:
-        """Take in that a message is another member's, or comes again."""
+        """Drop a message that is another member's now, or will be redelivered."""
         self._given_up.discard(message)
         if self._running.pop(message, self) is not self:
             self.intake.end(message)
             self._changed.set()
-            self._begin_next()
+            self._start_next()
 
     # --- partitions that go to other members ---
 
     async def release(self, sources: Collection[Hashable] | None, timeout: float) -> int:
-        """Begin nothing more of some sources, or of all, and wait for what is under way. Returns
-        how many messages had to be given up.
+        """Start no more messages of some sources, or of all, and wait for what is in flight.
+        Returns how many messages had to be given up.
         """
         for name in tuple(self.intake.sources if sources is None else sources):
             self.intake.remove(name)
-        for message in tuple(self.intake.resting):
+        for message in tuple(self.intake.in_backoff):
             if _is_of(message, sources):
                 self._give_up(message)
 
@@ -619,8 +620,8 @@ class Session:
     def _give_up(self, message: Message) -> None:
         """Cancel a flow, or the wait for its next attempt."""
         work = self._running[message]
-        # An attempt that was not let end counts nowhere, unless the flow may run only once.
-        message.has_begun &= self._settings.runs_once and message.is_counted
+        # An interrupted attempt does not count, unless the flow may run only once.
+        message.has_started &= self._settings.runs_once and message.is_counted
         if isinstance(work, asyncio.Task):  # an execution is a future, too
             work.cancel()
             self._forget(message)

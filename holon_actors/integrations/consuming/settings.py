@@ -51,7 +51,7 @@ class ConsumerSettings:
     timeout: float
     priority: Any
     has_output: bool
-    keeps_letters: bool  # else a message that always fails is tried again without end
+    keeps_dead_letters: bool  # else a message that always fails is retried without end
     runs_once: bool  # the flow must not run again on a message, whatever became of it
     halts: bool  # and then the messages behind it wait
     message_max: int | None  # bytes that the broker takes
@@ -74,7 +74,7 @@ class ConsumerSettings:
         message_max: int | None = None,
         group: str = "",
     ) -> ConsumerSettings:
-        """Check the arguments of a consumer. Raises `ConfigError` that names the one."""
+        """Check the arguments of a consumer. Raises `ConfigError` that names the invalid one."""
         check_integer(f"{owner}(concurrency)", concurrency, 1)
         check_integer(f"{owner}(max_attempts)", max_attempts, 1)
         timeout = to_seconds("timeout", timeout)
@@ -103,7 +103,7 @@ class ConsumerSettings:
             timeout=timeout,
             priority=priority,
             has_output=output is not None,
-            keeps_letters=letters is not None,
+            keeps_dead_letters=letters is not None,
             runs_once=made.meta.at_most_once and not is_job,  # a job is stored only once
             halts=halts,
             message_max=message_max,
@@ -162,7 +162,7 @@ class ConsumerSettings:
             return ALL_SECRET
 
     def _to_store(self, result: Any) -> Any:
-        """Return a result without its classes, which a store of answers would refuse."""
+        """Return a result without its classes, which a store of results would reject."""
         try:
             return self.results.values(result)
         except (ResultNotJson, ValueError):

@@ -24,27 +24,27 @@ _NOT_PASSED_ON = frozenset({"idempotency-key", "request-timeout", "holon-letter"
 
 @dataclass(slots=True, eq=False)
 class Message:
-    """A message, and how often the flow has begun on it."""
+    """A message, and how often the flow has started on it."""
 
     source: Hashable  # a partition or a stream
-    place: str  # such as "offset 17": for logs and letters, and a part of the id of its job
+    place: str  # such as "offset 17": for logs and dead letters, and a part of the id of its job
     content: bytes | None
     origin: Any  # as the client library has it
     key: bytes | None = None  # messages with the same key keep their order
     headers: Mapping[str, str] = field(default_factory=dict)  # names in lower case
     attempts: int = 1  # this one included
     outages: int = 0  # runs that have failed for a store: no attempts, but the backoff grows
-    has_begun: bool = False  # this attempt
+    has_started: bool = False  # this attempt
     traceparent: bytes | None = None  # of the flow's run, if that is recorded
     timestamp_ms: int | None = None  # since 1970
     may_batch: bool = True  # False once it may have made a batch fail
     empty_input: Any = None  # what the flow gets if the content has no value
     exact_key: str | None = None  # the idempotency key, if `headers` have lost bytes of it
     is_replay: bool = False  # it has the key of a record from another source
-    is_counted: bool = True  # False: the source has to store this attempt before it begins
+    is_counted: bool = True  # False: the source has to store this attempt before it starts
 
     def call_origin(self) -> Origin:
-        """Return what `current_call()` tells the flow of this message."""
+        """Return what `current_call()` returns for this message."""
         return Origin(self.headers, None, self.key, self.timestamp_ms, None, self.attempts - 1)
 
     def note_span(self, span: TraceContext) -> None:
@@ -58,7 +58,7 @@ class Message:
 
     @property
     def may_have_killed(self) -> bool:
-        """Whether several processes had the message, and nobody knows what became of it."""
+        """Whether several processes had the message, and the outcome is unknown."""
         return self.attempts > 2
 
 
@@ -93,37 +93,37 @@ class BrokerRefused(HolonError):
 class Source(Protocol):
     """One connection to a broker, as a member of a group.
 
-    Errors of the kinds in `unreachable_errors` say that the broker cannot be reached at the moment.
-    The session waits and retries after those, and after `BrokerRefused`.
+    Errors of the kinds in `unreachable_errors` mean that the broker cannot be reached at the
+    moment. The session waits and retries after those, and after `BrokerRefused`.
     """
 
     name: str  # of the topic or stream, for logs
     unreachable_errors: tuple[type[Exception], ...]
-    lag: int | None  # messages that nobody has worked on yet, as far as is known
-    last_answer: float | None  # of the broker, by the loop's clock; a poll may end without one
+    lag: int | None  # messages that no member has processed yet, as far as is known
+    last_response: float | None  # of the broker, by the loop's clock; a poll may end without one
 
     async def open(self, session: Session) -> None:
-        """Connect. Raises `ConfigError` for what no later attempt can mend."""
+        """Connect. Raises `ConfigError` for what no retry can fix."""
 
     async def read(self, session: Session) -> Sequence[Message]:
-        """Return new messages. Waits for a moment if there are none, or no room for them."""
+        """Return new messages. Waits for a moment if there are none, or no capacity for them."""
 
     async def probe(self) -> None:
         """Ask the broker over a new connection. Raises if a new source could not read now."""
 
-    async def begin_again(self, message: Message) -> bool:
+    async def record_attempt(self, message: Message) -> bool:
         """Count one more attempt. Returns False if the message is another member's by now."""
 
-    def letter_refusal(self, message: Message) -> str | None:
+    def dead_letter_rejection(self, message: Message) -> str | None:
         """Return why the broker would not take the dead letter of a message, or None."""
 
     async def settle(self, done: Sequence[Settled]) -> None:
-        """Write what messages have left, and only then say that they are done. After any
+        """Write the results and dead letters, and only then acknowledge the messages. After any
         error this is called again with the same messages, without a time limit.
         """
 
     async def flush(self) -> None:
-        """Tell the broker of all that is done, before the end."""
+        """Acknowledge all finished messages before closing."""
 
     async def close(self) -> None:
         """Disconnect, within seconds also from a broker that is unreachable."""

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 TIMEOUT_S = 30.0
-_ATTEMPTS = 8  # to learn the messages: during a deployment, servers of two versions answer
+_ATTEMPTS = 8  # to learn the messages: during a deployment, servers of two versions respond
 
 
 class GrpcClient(ClosedByBlock):
@@ -128,7 +128,7 @@ class GrpcClient(ClosedByBlock):
     def _metadata(self, method: Method, key: str | None) -> list[tuple[str, str]]:
         metadata = [*self._service.metadata, method.schema]
         if key is not None:
-            if not (key.isascii() and key.isprintable()):  # metadata has room for nothing else
+            if not (key.isascii() and key.isprintable()):  # metadata can hold nothing else
                 text = f"an idempotency-key must be printable ASCII, got {key!r}"
                 raise GrpcCallError(text, Code.INVALID_INPUT)
             metadata.append(("idempotency-key", key))

@@ -172,7 +172,7 @@ def schema_digest(method: Any) -> str:
 
 
 def _check_names(flow: str, names: Iterable[str]) -> None:
-    """Refuse parameters that cannot be fields beside each other."""
+    """Reject parameters that cannot be fields beside each other."""
     seen: dict[str, str] = {}
     for name in names:
         if not names_fit([name]):

@@ -115,7 +115,7 @@ class FieldTypes:
             if found.many == "map":
                 _add_entry(message, path, field)
             elif not found.many and found.number != Field.TYPE_MESSAGE:
-                # Tells a zero that was sent from a parameter that was left out.
+                # Distinguishes a zero that was sent from a parameter that was left out.
                 field.proto3_optional = True
                 field.oneof_index = len(message.oneof_decl)
                 message.oneof_decl.add(name=_unused(f"_{name}", oneofs, "X{}"))

@@ -38,7 +38,7 @@ _EMPTY_FIELDS = 18_999
 
 # Any JSON value as a message, `google.protobuf.Value`, and back.
 #
-# The message has no integers, only floats. An integer that a float would change is refused.
+# The message has no integers, only floats. An integer that a float would change is rejected.
 
 
 def read_value(message: Any) -> Any:
@@ -101,12 +101,12 @@ def _integer(value: Any) -> int:
         try:
             number = int(value)
         except (ValueError, OverflowError):
-            raise _refused("an integer", value) from None
+            raise _rejected("an integer", value) from None
         if isinstance(value, float) and number != value:
-            raise _refused("an integer", value)
+            raise _rejected("an integer", value)
         value = number
     if not isinstance(value, int):
-        raise _refused("an integer", value)
+        raise _rejected("an integer", value)
     if value not in _INT64:
         raise Misfit(f"integers are limited to 64 bits, got {value.bit_length() + 1} bits")
     return int(value)  # also of a bool
@@ -120,13 +120,13 @@ def _number(value: Any) -> float:
             return _DURATION.validate_python(value).total_seconds()  # type: ignore[no-any-return]
         return float(value)
     except (TypeError, ValueError, OverflowError):
-        raise _refused("a number", value) from None
+        raise _rejected("a number", value) from None
 
 
 def _text(value: Any) -> str:
     value = plain(value)
     if not isinstance(value, str):
-        raise _refused("text", value)
+        raise _rejected("text", value)
     try:
         value.encode()
     except UnicodeEncodeError:
@@ -146,7 +146,7 @@ def _bytes(value: Any) -> bytes:
     if isinstance(value, str):
         return _text(value).encode()
     if not isinstance(value, bytes | bytearray | memoryview):
-        raise _refused("bytes", value)
+        raise _rejected("bytes", value)
     return bytes(value)
 
 
@@ -155,14 +155,14 @@ def _boolean(value: Any) -> bool:
     try:
         return bool(_BOOLEAN.validate_python(value))
     except ValueError:
-        raise _refused("true or false", value) from None
+        raise _rejected("true or false", value) from None
 
 
-def _refused(wanted: str, value: Any) -> Misfit:
+def _rejected(wanted: str, value: Any) -> Misfit:
     return Misfit(f"expected {wanted}, got {type(value).__name__}")
 
 
-# By the type of the field: the Python type that fits as it is, and the conversion of others.
+# By the type of the field: the Python type that needs no change, and the conversion of others.
 SCALARS: dict[int, tuple[type, Callable[[Any], Any]]] = {
     FieldDescriptor.TYPE_INT64: (int, _integer),
     FieldDescriptor.TYPE_DOUBLE: (float, _number),
@@ -306,7 +306,7 @@ class Form:
                     setattr(message, name, value)
                     return
                 except ValueError:
-                    pass  # the conversion says what is wrong
+                    pass  # the conversion reports what is wrong
             setattr(message, name, field.convert(value))
 
 

@@ -62,7 +62,7 @@ Context: TypeAlias = grpc.aio.ServicerContext
 _log = logging.getLogger("holon_actors")
 
 
-# What the context of a gRPC call says about its caller, and the checks that admit one.
+# What the context of a gRPC call reports about its caller, and the checks that admit one.
 
 
 def origin_of(context: grpc.aio.ServicerContext) -> Origin:
@@ -74,7 +74,7 @@ def origin_of(context: grpc.aio.ServicerContext) -> Origin:
 
 @lru_cache(maxsize=1024)
 def _host(peer: str) -> str:
-    """Return the address in a text such as "ipv4:127.0.0.1:5000"."""
+    """Return the address in a string such as "ipv4:127.0.0.1:5000"."""
     return unquote(peer).partition(":")[2].rpartition(":")[0].strip("[]")
 
 
@@ -104,7 +104,7 @@ class GuardedReflection(reflection.aio.ReflectionServicer):  # type: ignore[misc
         self._admit = admit
 
     async def ServerReflectionInfo(self, requests: Any, context: Any) -> AsyncIterator[Any]:  # noqa: N802
-        """Answer the requests of a client."""
+        """Serve the requests of a client."""
         await self._admit(context)
         async for response in super().ServerReflectionInfo(requests, context):
             yield response
@@ -113,29 +113,29 @@ class GuardedReflection(reflection.aio.ReflectionServicer):  # type: ignore[misc
 class TokenCheck(grpc.aio.ServerInterceptor):  # type: ignore[misc]  # grpc has no types
     """Looks at the metadata of each call before its method is found."""
 
-    def __init__(self, tokens: BearerTokens, on_refusal: Callable[[str], None]) -> None:
+    def __init__(self, tokens: BearerTokens, on_rejection: Callable[[str], None]) -> None:
         self._tokens = tokens
-        self._on_refusal = on_refusal  # takes the path of the method
+        self._on_rejection = on_rejection  # takes the path of the method
 
     async def intercept_service(
         self,
         continuation: Callable[[grpc.HandlerCallDetails], Awaitable[grpc.RpcMethodHandler]],
         details: grpc.HandlerCallDetails,
     ) -> grpc.RpcMethodHandler:
-        """Return the handler of the call, or one that refuses it."""
+        """Return the handler of the call, or one that rejects it."""
         sent: dict[str, Any] = dict(details.invocation_metadata or ())
         if details.method.startswith(_OPEN) or self._tokens.accept(sent.get("authorization", "")):
             return await continuation(details)
-        self._on_refusal(details.method)
-        return _REFUSAL
+        self._on_rejection(details.method)
+        return _REJECTION
 
 
-async def _refuse(_: Any, context: grpc.aio.ServicerContext) -> NoReturn:
+async def _reject(_: Any, context: grpc.aio.ServicerContext) -> NoReturn:
     await context.abort(grpc.StatusCode.UNAUTHENTICATED, "a valid bearer token is required")
     raise AssertionError  # `abort` has raised
 
 
-_REFUSAL = grpc.stream_stream_rpc_method_handler(_refuse)
+_REJECTION = grpc.stream_stream_rpc_method_handler(_reject)
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,11 +193,11 @@ class Methods:
         """Return a server that does not listen yet."""
         by_path = {f"/{self.service}/{name}": each.name for name, each in self._flows.items()}
 
-        def count_refusal(path: str) -> None:
+        def count_rejection(path: str) -> None:
             serving.flows.count_error(by_path.get(path), Code.REJECTED)
 
         made = grpc.aio.server(
-            interceptors=[TokenCheck(tokens, count_refusal)] if tokens else None, options=options
+            interceptors=[TokenCheck(tokens, count_rejection)] if tokens else None, options=options
         )
         handlers = {
             name: self._handler(name, served, serving, made) for name, served in self._flows.items()
@@ -216,13 +216,13 @@ class Methods:
         return made
 
     async def set_ready(self, *, is_ready: bool) -> None:
-        """Tell health checks whether the server and its service are ready."""
+        """Report to health checks whether the server and its service are ready."""
         statuses = health_pb2.HealthCheckResponse
         for name in ("", self.service):
             await self._health.set(name, statuses.SERVING if is_ready else statuses.NOT_SERVING)
 
     async def become_unready(self) -> None:
-        """Tell health checks, once and for all, that no new calls are taken."""
+        """Report to health checks, once and for all, that no new calls are taken."""
         await self._health.enter_graceful_shutdown()
 
     def _handler(
@@ -248,7 +248,7 @@ class _UnknownMethods(grpc.GenericRpcHandler):  # type: ignore[misc]  # grpc has
 
 class _Method:
     """Handles the calls of one flow. Messages come and leave as bytes, so that a malformed one
-    gets the answer that any other wrong input gets.
+    gets the response that any other wrong input gets.
     """
 
     def __init__(
@@ -267,10 +267,10 @@ class _Method:
         self.server: Any = None  # it would end with the last reference to it
 
     async def call(self, data: bytes, context: Context) -> bytes:
-        """Answer a call that has one result."""
+        """Serve a call that has one result."""
         call = await self._call_of(data, context)
         if call.idempotency_key is None:
-            answer = await self._begun(call)
+            answer = await self._started(call)
         else:
             call.convert = self._as_sent
             answer = await quiet_shield(self._flows.detach(call))
@@ -290,7 +290,7 @@ class _Method:
         raise AssertionError  # `abort` has raised
 
     async def stream(self, data: bytes, context: Context) -> None:
-        """Answer a call of a generator. Its next item is asked for when this one was taken."""
+        """Serve a call of a generator. Its next item is asked for when this one was taken."""
         is_first = True
 
         async def put(item: Any) -> None:
@@ -312,7 +312,7 @@ class _Method:
             await _abort(answer, self._served.name, context, call.span or call.trace)
         context.set_trailing_metadata(_trace_metadata(call.span))
 
-    async def _begun(self, call: Call) -> Answer:
+    async def _started(self, call: Call) -> Answer:
         """Return what `FlowServer.answer` would, sooner."""
         answered: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
 

@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from holon_actors.serving.jobs import StoreSetting
 
 
-STOP_S = 1.0  # for answers on their way, and for those who watch the health
+STOP_S = 1.0  # for responses in flight, and for those who watch the health
 _READY_POLL_S = 0.1
 _INT_MAX = 2**31 - 1  # of an option
 
@@ -56,7 +56,7 @@ class KeepAlive:
 
     - `interval`: the server pings a connection that has been idle for this long, so that proxies
       keep it and a dead client is noticed.
-    - `timeout`: it closes the connection if a ping is not answered within this time.
+    - `timeout`: it closes the connection if a ping is not acknowledged within this time.
     - `min_client_interval`: clients may ping this often, also without a call. One that keeps
       pinging more often is disconnected.
     - `max_connection_age`: the server asks a client to reconnect after this time, so that new

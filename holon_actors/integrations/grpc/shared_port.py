@@ -1,7 +1,7 @@
 """A gRPC server in one of several processes, which all listen on one port.
 
 `grpc.aio` can stop listening only together with the server, and then cancels the calls that have
-arrived but not begun. So a server that retires takes its listening sockets away by itself, and
+arrived but not started. So a server that retires takes its listening sockets away by itself, and
 waits until its connections have reached their maximum age, at which clients reconnect without loss.
 """
 
@@ -37,7 +37,7 @@ class SharedPortGrpcServer(GrpcServer):
         """Stop listening, and serve until all clients have been asked to reconnect."""
         self._drain_delay_s = 0.0
         for descriptor in self._sockets(psutil.CONN_LISTEN):
-            # gRPC goes on using the descriptor, so a socket that nobody knows takes its place.
+            # gRPC goes on using the descriptor, so an unused socket takes its place.
             with socket.create_server(("127.0.0.1", 0)) as unused:
                 unused.setblocking(False)
                 os.dup2(unused.fileno(), descriptor, inheritable=False)

@@ -27,7 +27,7 @@ from holon_actors.serving import Answer, AuthenticationFailed, Code
 from holon_actors.serving.entity_failures import entity_failure
 
 _DOMAIN = "holon"
-_TEXT_MAX = 1000  # bytes; the headers of an answer have room for 8 kB, and some are sent thrice
+_TEXT_MAX = 1000  # bytes; the headers of a response can hold 8 kB, and some are sent thrice
 _CODES = {
     Code.NOT_FOUND: code_pb2.UNIMPLEMENTED,
     Code.INVALID_INPUT: code_pb2.INVALID_ARGUMENT,
@@ -54,7 +54,7 @@ _OF_ENTITIES = {
 }
 _SCHEMA_CHANGED = "schema-changed"
 _VIOLATIONS_MAX = 8
-# What gRPC itself answers, and proxies. Nobody knows there whether the flow has run.
+# What gRPC itself and proxies return. With these it is unknown whether the flow has run.
 _FOREIGN = {
     code_pb2.UNIMPLEMENTED: Code.NOT_FOUND,
     code_pb2.INVALID_ARGUMENT: Code.INVALID_INPUT,
@@ -85,10 +85,10 @@ def status_of(answer: Answer, flow: str) -> Any:
     _add(status, error_details_pb2.ErrorInfo(reason=answer.code.value, domain=_DOMAIN))
     if (is_rejected or answer.code is Code.INVALID_INPUT) and isinstance(error, FlowInputError):
         errors = (error, *error.others)[:_VIOLATIONS_MAX]
-        room = _TEXT_MAX // len(errors)
+        space = _TEXT_MAX // len(errors)
         violations = [
             error_details_pb2.BadRequest.FieldViolation(
-                field=_short(each.parameter or "", room), description=_short(each.reason, room)
+                field=_short(each.parameter or "", space), description=_short(each.reason, space)
             )
             for each in errors
         ]
@@ -133,7 +133,7 @@ def error_of(flow: str, error: Any) -> GrpcCallError:
 
 
 def _short(text: str, size: int = _TEXT_MAX) -> str:
-    """Return a text that fits in headers. Half surrogate pairs cannot be encoded."""
+    """Return a string that fits in headers. Half surrogate pairs cannot be encoded."""
     data = text.encode("utf-8", "replace")
     if len(data) <= size:
         return data.decode()

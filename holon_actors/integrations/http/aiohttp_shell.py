@@ -22,7 +22,7 @@ class Shell:
     """Handles all requests of an application, or of a server without a router."""
 
     def __init__(self, answer: Answer, limits: BodyLimits, *, is_routed: bool) -> None:
-        self._answer = answer
+        self._respond = answer
         self._limits = limits
         self._is_routed = is_routed
         self.in_flight = 0  # requests, from their headers to the end of a streamed response
@@ -49,7 +49,7 @@ class Shell:
             request.remove_prefix(request.prefix)
         self.in_flight += 1
         try:
-            response = await self._answer(request)
+            response = await self._respond(request)
             if not isinstance(response.body, bytes):
                 return await _stream(given, response, response.body)
         finally:
@@ -109,7 +109,7 @@ def _date_line(seconds: int) -> str:
 
 
 class _Body:
-    """The body of a request. If it `is_routed`, the application around has answered `Expect`, and
+    """The body of a request. If it `is_routed`, the application around has handled `Expect`, and
     decompresses it.
     """
 
@@ -140,7 +140,7 @@ class _Body:
         expects = given.headers.get("expect", "").lower() == "100-continue"
         if not self._is_routed and expects and given.version == HttpVersion11:
             await given.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
-            given.writer.output_size = 0  # the response has not begun
+            given.writer.output_size = 0  # the response has not started
         encoding = "" if self._is_routed else given.headers.get("content-encoding", "")
         try:
             await pass_within(limits, given.content.iter_any(), take, encoding)

@@ -1,4 +1,4 @@
-"""Answers HTTP requests with flows. Knows no HTTP server: `aiohttp` and ASGI are shells around
+"""Serves HTTP requests with flows. Knows no HTTP server: `aiohttp` and ASGI are shells around
 it.
 """
 
@@ -43,9 +43,9 @@ from holon_actors.integrations.http.job_events import JobEvents
 from holon_actors.integrations.http.jobs import (
     JOBS,
     accepted,
-    answer_about_job,
     job_problem,
     preferred_wait,
+    respond_about_job,
 )
 from holon_actors.integrations.http.messages import (
     BodyTooLarge,
@@ -74,7 +74,7 @@ _CODES_OF_JOBS = {404: Code.NOT_FOUND, 500: Code.FAILED, 503: Code.OVERLOADED, 5
 _log = logging.getLogger("holon_actors")
 
 
-# Reads the body of a request as what its content type and its flow say that it is.
+# Reads the body of a request as what its content type and its flow declare.
 
 
 @lru_cache(maxsize=64)
@@ -136,8 +136,8 @@ async def with_digests(value: Any) -> Any:
 
 
 class FlowApp:
-    """Maps requests to calls of a `FlowServer`, and answers to responses. `timeout` limits all
-    calls and streams; without it, `timeout_max` limits what a caller asks for.
+    """Maps requests to calls of a `FlowServer`, and their results to responses. `timeout` limits
+    all calls and streams; without it, `timeout_max` limits what a caller asks for.
     """
 
     def __init__(
@@ -156,10 +156,10 @@ class FlowApp:
         self._timeout_max_s = timeout_max
 
     async def answer(self, request: Request) -> Response:
-        """Return the response to a request. Raises `CallerLeft` if there is nobody to read it."""
+        """Return the response to a request. Raises `CallerLeft` if no client is left to read it."""
         if self._job_events is not None and request.path.startswith(JOBS):
             assert self._server.jobs is not None
-            response = await answer_about_job(self._server.jobs, self._job_events, request)
+            response = await respond_about_job(self._server.jobs, self._job_events, request)
             return self.counted(
                 request, response, _CODES_OF_JOBS.get(response.status, Code.INVALID_INPUT)
             )
@@ -253,7 +253,7 @@ class FlowApp:
         writing: Format,
         files: ExitStack | None,
     ) -> Response:
-        """Run the call. What goes on after the response has begun takes the files with it."""
+        """Run the call. What goes on after the response has started takes the files with it."""
         if files is not None:
             files.callback(call._when_input_is_unused, files.pop_all().close)
         if endpoint.served.streams:

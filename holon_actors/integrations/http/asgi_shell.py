@@ -60,7 +60,7 @@ async def _live(receive: Receive, send: Send, stop: Stop, start: Stop | None) ->
 
 
 class _Exchange:
-    """A request and its response. A caller that leaves cancels the answer."""
+    """A request and its response. A caller that leaves cancels the response."""
 
     def __init__(
         self, scope: dict[str, Any], receive: Receive, send: Send, limits: BodyLimits
@@ -77,7 +77,7 @@ class _Exchange:
         self._is_read = asyncio.Event()  # from then on there is no message but the caller's leaving
 
     async def run(self, answer: Answer) -> None:
-        """Answer the request."""
+        """Serve the request."""
         scope = self._scope
         root = scope.get("root_path", "")
         request = self._request = Request(
@@ -97,7 +97,7 @@ class _Exchange:
         if self._has_no_body:
             self._is_read.set()
         loop = asyncio.get_running_loop()
-        answering = loop.create_task(self._answer(request, answer))
+        answering = loop.create_task(self._respond(request, answer))
         leaving = loop.create_task(self._left(answering))
         try:
             await answering
@@ -133,13 +133,13 @@ class _Exchange:
             yield message.get("body", b"")
 
     async def _left(self, answering: asyncio.Task[None]) -> None:
-        """Cancel the answer once the caller has left."""
+        """Cancel the response once the caller has left."""
         await self._is_read.wait()
         while (await self._receive())["type"] != "http.disconnect":
             pass
         answering.cancel()
 
-    async def _answer(self, request: Request, answer: Answer) -> None:
+    async def _respond(self, request: Request, answer: Answer) -> None:
         try:
             response = await answer(request)
         except CallerLeft:

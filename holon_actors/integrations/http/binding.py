@@ -49,7 +49,7 @@ class Binding:
         self.is_declared = route is not None
         self.in_path = () if route is None else route.fields
         body = _first_function(flow, in_branches=self.is_declared)
-        self.is_opaque = body is None  # a `map`, say: there is one input, and it has no name
+        self.is_opaque = body is None  # such as a `map`: there is one input, and it has no name
         self.parameters = parameters = _NONE if body is None else body.parameters
         self.is_named = parameters.shape == "many"
         passes = all(each.body.kind in _PASS_SETTINGS for each in entry_chain(flow))

@@ -30,9 +30,9 @@ class BodyLimits:
         if size > self.size_max:
             raise BodyTooLarge(f"the body exceeds the limit of {self.size_max} bytes")
 
-    def ends_at(self, began: float, size: int) -> float:
+    def ends_at(self, started: float, size: int) -> float:
         """Return when more has to be there than the `size` bytes so far."""
-        return began + self.wait_s + size / self.rate_min
+        return started + self.wait_s + size / self.rate_min
 
 
 async def pass_within(
@@ -54,15 +54,15 @@ async def pass_within(
 
 
 async def _pass_within(limits: BodyLimits, chunks: AsyncIterator[bytes], take: Take) -> None:
-    began = asyncio.get_running_loop().time()
+    started = asyncio.get_running_loop().time()
     size = 0
     try:
-        async with asyncio.timeout_at(limits.ends_at(began, 0)) as limit:
+        async with asyncio.timeout_at(limits.ends_at(started, 0)) as limit:
             async for chunk in chunks:
                 size += len(chunk)
                 limits.check_size(size)
                 take(chunk)
-                limit.reschedule(limits.ends_at(began, size))
+                limit.reschedule(limits.ends_at(started, size))
     except TimeoutError:
         raise BodyTooSlow(f"the body arrived too slowly: {size} bytes so far") from None
 
@@ -76,7 +76,7 @@ class _Decompressor:
         self._may_be_raw = may_be_raw
         self._size = 0
         self._members = 0
-        self.member: zlib._Decompress | None = None  # that has begun; gzip may have several
+        self.member: zlib._Decompress | None = None  # that has started; gzip may have several
 
     def take(self, data: bytes) -> None:
         """Take the next piece of the compressed data."""

@@ -50,7 +50,7 @@ _PAUSE_S = 0.2  # where the server names none
 _POLL_MAX_S = 1.0
 _WAIT_MAX_S = 20  # for a job in one request: proxies end those that are silent for long
 _DOCUMENT_S = 10.0  # for how long the server's schema is kept: a deployment may change it
-_AGAIN = (Code.OVERLOADED, Code.DRAINING, Code.KEY_IN_USE)  # the call has not begun, or goes on
+_AGAIN = (Code.OVERLOADED, Code.DRAINING, Code.KEY_IN_USE)  # the call has not started, or goes on
 
 
 class _Job(NamedTuple):
@@ -104,7 +104,7 @@ class _Request:
                 self.content_type = JSON_STRING
 
     def depends_on_schema(self, sent: Any) -> bool:
-        """Return whether only the server's schema tells how to send these JSON values."""
+        """Return whether only the server's schema shows how to send these JSON values."""
         if self.method in _WITHOUT_BODY:
             return has_unset(sent) or not all(map(_is_plain_text, (sent or {}).values()))
         return sent is None or has_unset(sent) or _may_be_file(sent)
@@ -236,7 +236,7 @@ class HttpClient(ClosedByBlock):
         again: bool = True,
     ) -> Any:
         """Return the result of a flow, or the bytes of a file. With `again=False` the call is never
-        retried. `path` may begin with a method, as in "GET /documents/7". For GET and DELETE,
+        retried. `path` may start with a method, as in "GET /documents/7". For GET and DELETE,
         `data` is a dict of query fields. One that is None is left out if its parameter takes no
         None. For a durable flow it waits for the job, which continues after a timeout. It follows
         redirects.
@@ -268,7 +268,7 @@ class HttpClient(ClosedByBlock):
             is_job = is_job and isinstance(value, dict) and value.keys() >= {"id", "flow", "status"}
             return _Job(value) if is_job else value
 
-        found = await self._answered(request, read)
+        found = await self._response_of(request, read)
         return await self._result_of(request, found.fields) if isinstance(found, _Job) else found
 
     async def _fill(self, request: _Request, data: Any) -> None:
@@ -359,13 +359,13 @@ class HttpClient(ClosedByBlock):
         to the flow. Raises the same errors as `call`, possibly after some items.
         """
 
-        async def begun(response: aiohttp.ClientResponse) -> aiohttp.ClientResponse:
+        async def started(response: aiohttp.ClientResponse) -> aiohttp.ClientResponse:
             return response
 
         # Among lines of JSON, an error would look like an item, and a lost end like the end.
         request = _Request(path, to_seconds("timeout", timeout), None, again, accept=_EVENTS)
         await self._fill(request, data)
-        response = await self._answered(request, begun)
+        response = await self._response_of(request, started)
         events = EventReader()
         try:
             if response.content_type != _EVENTS:
@@ -385,10 +385,10 @@ class HttpClient(ClosedByBlock):
         finally:
             response.release()  # closes the connection if more would come
 
-    async def _answered(
+    async def _response_of(
         self, request: _Request, read: Callable[[aiohttp.ClientResponse], Awaitable[T]]
     ) -> T:
-        """Send a request until the server takes it, and return what `read` makes of the answer."""
+        """Send a request until the server accepts it, and return `read(response)`."""
         self._opened()
         while True:
             try:
@@ -465,7 +465,7 @@ class HttpClient(ClosedByBlock):
 
 
 def _is_of_proxy(error: HttpCallError) -> bool:
-    """Return whether an error is a 503 that does not say what became of the call."""
+    """Return whether an error is a 503 that does not report what became of the call."""
     return error.status == 503 and error.instance is None
 
 

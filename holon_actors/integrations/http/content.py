@@ -10,17 +10,17 @@ from holon_actors.integrations.content import BYTES, JSON, MSGPACK, ContentError
 
 __all__ = ["JSON", "MSGPACK", "Format", "format_of", "text_value", "wanted_format"]
 
-# What a file is sent as. Its answer is JSON.
+# What a file is sent as. Its response is JSON.
 _FILE = Format(JSON.content_type, BYTES.read, JSON.write)
 # From `HttpClient`. For an upload, the string is the content, and its JSON is not.
 JSON_STRING = "application/json; value=string"
 # A header that lists the query fields which are not lists: `?x=a` is also how ["a"] is written.
 SINGLE_FIELDS = "holon-single-fields-1"
 _FORMATS = {
-    "": JSON,  # callers that say nothing send JSON
+    "": JSON,  # callers that declare no type send JSON
     "application/json": JSON,
     "text/json": JSON,
-    "application/x-www-form-urlencoded": JSON,  # what curl -d says of anything
+    "application/x-www-form-urlencoded": JSON,  # what curl -d declares for any body
     "application/octet-stream": _FILE,
     "application/msgpack": MSGPACK,
     "application/x-msgpack": MSGPACK,

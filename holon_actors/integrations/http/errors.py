@@ -19,7 +19,7 @@ class HttpCallError(HolonError):
     identifies this occurrence in the server's log, or is None.
 
     If a flow fails because of a call to an entity, the problem's `type` is that of a failed flow,
-    and the status tells the cause. The flow has run up to that call, so `HttpClient` does not retry
+    and the status gives the cause. The flow has run up to that call, so `HttpClient` does not retry
     it.
 
     | Error | Status | gRPC |

@@ -2,8 +2,8 @@
 
 The first item decides the status: an error before it is an ordinary problem. A later error is the
 last event, or the last line, and the stream ends. Server-sent events wait for their first item only
-as long as for any other, and then begin without it. The first item may be a `Response`, whose
-settings count if the response has not begun.
+as long as for any other, and then start without it. The first item may be a `Response`, whose
+settings count if the response has not started.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ Frame = Callable[[str, bytes], bytes]
 ALIVE_S = 15.0  # between two signs of life: proxies end connections that are silent for a minute
 COMMENT = b":\n\n"  # readers of events ignore it
 _UNBUFFERED = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}  # headers for proxies
-# They end a line for some readers, such as `str.splitlines`, and JSON allows them in a text.
+# They end a line for some readers, such as `str.splitlines`, and JSON allows them in a string.
 _BREAKS = {text.encode(): f"\\u{ord(text):04x}".encode() for text in "\x85\u2028\u2029"}
 
 
@@ -123,7 +123,7 @@ class _Items:
         self._results = results
         self._problem_of = problem_of
         self._alive_s = ALIVE_S if frame is server_sent_event else None
-        self._item: bytes | None = None  # that the flow has made, and nobody has read
+        self._item: bytes | None = None  # that the flow has made, and the client has not read
         self._changed = asyncio.Event()  # there is an item, or no more will come
         self._taken = asyncio.Event()
         self._ended = False
@@ -145,7 +145,7 @@ class _Items:
         self._changed.set()
 
     async def begin(self) -> Answer:
-        """Wait for the first item, or for the answer if there is none."""
+        """Wait for the first item, or for the result if there is none."""
         try:
             await self._wait(self._alive_s)
         except TimeoutError:

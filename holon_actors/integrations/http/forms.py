@@ -37,7 +37,7 @@ class FormFields(dict[str, Any]):
 
 
 def looks_like_form(body: bytes) -> bool:
-    """Return whether a body begins with `name=`. `curl -d` declares JSON as a form, too."""
+    """Return whether a body starts with `name=`. `curl -d` declares JSON as a form, too."""
     return _FORM_START.match(body) is not None
 
 
@@ -90,7 +90,7 @@ class MultipartForm:
             "on_header_field": self._on_head,
             "on_header_value": self._on_value,
             "on_header_end": self._on_header_end,
-            "on_headers_finished": self._on_content_begin,
+            "on_headers_finished": self._on_content_start,
             "on_part_data": self._on_content,
             "on_part_end": self._on_content_end,
             "on_end": self._on_end,
@@ -137,7 +137,7 @@ class MultipartForm:
         self._head += b"\r\n"
         self._is_in_value = False
 
-    def _on_content_begin(self) -> None:
+    def _on_content_start(self) -> None:
         if len(self._found) >= _FIELDS_MAX:
             raise ContentError("the form has too many fields")
         lines = (line.partition(":") for line in self._head.decode(errors="replace").split("\r\n"))

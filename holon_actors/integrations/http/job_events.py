@@ -36,7 +36,7 @@ _DRAINING = Answer(Code.DRAINING, error=ServerDraining(DRAIN_RETRY_S), retry_aft
 class JobEvents:
     """The open streams of one server, at most `limit`.
 
-    An ASGI server waits for its connections before it tells the application of a shutdown, so it
+    An ASGI server waits for its connections before it notifies the application of a shutdown, so it
     would wait for ever. With `observes_signals`, SIGTERM and Ctrl-C close the streams.
     """
 

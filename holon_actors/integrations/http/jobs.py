@@ -55,7 +55,7 @@ async def accepted(state: JobState, request: Request, writing: Format) -> Respon
     return response
 
 
-async def answer_about_job(jobs: Jobs, streams: JobEvents, request: Request) -> Response:
+async def respond_about_job(jobs: Jobs, streams: JobEvents, request: Request) -> Response:
     """Return the response to a request for a path below `/jobs/`."""
     below = request.raw_path[1:].partition("/")[2]
     job_id, is_stream = unquote(below.removesuffix(_STREAM)), below.endswith(_STREAM)

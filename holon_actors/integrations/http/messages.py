@@ -83,7 +83,7 @@ class Request:
         self.raw_path = "/" + "/".join(self.raw_path.split("/")[prefix.count("/") + 1 :])
 
     def origin(self) -> Origin:
-        """Return what `current_call()` tells of the request."""
+        """Return what `current_call()` returns for the request."""
         return Origin(JoinedLater(self.headers), self.peer or None)
 
     def trace_id(self) -> str:

@@ -68,7 +68,7 @@ PAGES = OPEN_PAGES | {"/openapi.json", "/metrics"}
 
 # `/docs`: Swagger UI, from the package `swagger-ui-py`. It loads nothing from elsewhere.
 #
-# The page and its files say nothing about the flows, so they need no token. If `/openapi.json`
+# The page and its files reveal nothing about the flows, so they need no token. If `/openapi.json`
 # does, the page shows only the button that asks for one, and loads the document with it.
 
 
@@ -121,7 +121,7 @@ class Observed(Protocol):
 
 
 class Pages:
-    """Answers the requests for `PAGES`."""
+    """Serves the requests for `PAGES`."""
 
     def __init__(
         self, title: str, version: str, routes: RouteTable, has_tokens: bool, server: Observed

@@ -1,7 +1,7 @@
 """Errors as RFC 9457 wants them: `application/problem+json`.
 
-`instance` names one occurrence, in the problem and in the server's log. So a caller can say which
-error it has met, though it never sees the text of a flow's exception.
+`instance` names one occurrence, in the problem and in the server's log. So a caller can report
+which error it has met, though it never sees the text of a flow's exception.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from holon_actors.serving.entity_failures import entity_failure
 from holon_actors.serving.errors import ServingError, StoreUnavailable
 
 KIND = "application/problem+json"
-# A status for each code of an answer.
+# A status for each code of an `Answer`.
 CODES = {
     Code.NOT_FOUND: 404,
     Code.INVALID_INPUT: 422,
@@ -59,7 +59,7 @@ _REJECTIONS = {
 _OF_ENTITIES = {"timeout": 504, "unavailable": 503, "reused": 422}
 _TITLES = {status.value: status.phrase for status in HTTPStatus}
 _MISFITS_MAX = 20
-_KEPT = (Code.FAILED, Code.OUTCOME_UNKNOWN)  # what all calls with the same key are told
+_KEPT = (Code.FAILED, Code.OUTCOME_UNKNOWN)  # what all calls with the same key get
 
 
 def new_instance(key: str | None = None) -> str:
@@ -155,7 +155,7 @@ def _spread(seconds: float) -> int:
 
 
 def code_of(status: int, kind: str) -> Code:
-    """Return what became of a call, as its problem tells."""
+    """Return what became of a call, as its problem reports."""
     known_names = {f"urn:holon:{code.value}": code for code in Code}
     if kind in known_names:
         return known_names[kind]
@@ -167,7 +167,7 @@ def code_of(status: int, kind: str) -> Code:
 def _misfits(
     error: FlowInputError, sent: Any, names: Sequence[str] | None, whole: str | None
 ) -> list[dict[str, str]]:
-    """Return each place of the body that does not fit, with a JSON pointer to it."""
+    """Return each invalid part of the body, with a JSON pointer to it."""
     above: list[Any] = []
     if whole is not None and error.parameter == whole and isinstance(sent, dict):
         sent = sent.get(whole)

@@ -1,4 +1,4 @@
-"""The routes of a server: which flow answers a method and a path."""
+"""The routes of a server: which flow serves a method and a path."""
 
 from __future__ import annotations
 

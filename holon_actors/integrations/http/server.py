@@ -58,7 +58,7 @@ if TYPE_CHECKING:
     from holon_actors.serving.jobs import StoreSetting
 
 
-AnswerRequest = Callable[[Request], Awaitable[Response]]
+RequestHandler = Callable[[Request], Awaitable[Response]]
 TRACE_ID = "X-Trace-Id"
 _EXPOSED = f"Content-Disposition, ETag, Location, Retry-After, {TRACE_ID}"
 
@@ -67,20 +67,20 @@ _FOR = re.compile(r'(?:^|;)\s*for\s*=\s*"?([^";]*)', re.IGNORECASE)
 _WITH_PORT = re.compile(r"\[(.*)\](?::\d+)?|([\d.]+):\d+")
 
 IDLE_S = 75.0  # of a connection between requests, or within the headers of one
-LINGER_S = 2.0  # for the rest of a request that was refused, so that its sender reads why
-SEND_S = 3.0  # for answers that are still being read once all flows have ended
+LINGER_S = 2.0  # for the rest of a request that was rejected, so that its sender reads why
+SEND_S = 3.0  # for responses that are still being read once all flows have ended
 
 _log = logging.getLogger("holon_actors.access")
 
 
 # What may stand around the application: CORS, and a log of requests.
 #
-# Each function takes what answers requests, and returns the same with one thing more.
+# Each function takes what serves requests, and returns the same with one thing more.
 
 
 def with_cors(
-    answer: AnswerRequest, origins: Collection[str], *, credentials: bool = False
-) -> AnswerRequest:
+    answer: RequestHandler, origins: Collection[str], *, credentials: bool = False
+) -> RequestHandler:
     """Let pages from other origins call the flows, with `credentials` also with their cookies.
     `"*"` is any origin. Raises `ConfigError` if credentials are not limited to named origins.
     """
@@ -139,19 +139,19 @@ def _varied(response: Response) -> Response:
     return response
 
 
-def with_access_log(answer: AnswerRequest, routes: RouteTable) -> AnswerRequest:
+def with_access_log(answer: RequestHandler, routes: RouteTable) -> RequestHandler:
     """Log a line for each request: who, what, status, duration, trace, and the instance of a
     problem.
     """
 
     async def logged(request: Request) -> Response:
         clock = asyncio.get_running_loop().time
-        began, status, instance = clock(), 499, ""
+        started, status, instance = clock(), 499, ""
         try:
             response = await answer(request)
             status, instance = response.status, response.instance
         finally:
-            took_ms = 1000 * (clock() - began)
+            took_ms = 1000 * (clock() - started)
             # `!r` keeps control characters of a path out of the log.
             what = (
                 request.peer or "-",
@@ -165,7 +165,7 @@ def with_access_log(answer: AnswerRequest, routes: RouteTable) -> AnswerRequest:
     return logged
 
 
-# What a reverse proxy says about a request: the client's address, and the path in front of ours.
+# What a reverse proxy reports about a request: the client's address, and the path in front of ours.
 
 
 class TrustedProxies:
@@ -205,8 +205,10 @@ class TrustedProxies:
         return peer
 
 
-def with_proxies(answer: AnswerRequest, root_path: str, trusted: Collection[str]) -> AnswerRequest:
-    """Answer below `root_path`, whether or not the proxy has removed it from the path, and believe
+def with_proxies(
+    answer: RequestHandler, root_path: str, trusted: Collection[str]
+) -> RequestHandler:
+    """Serve below `root_path`, whether or not the proxy has removed it from the path, and believe
     the forwarded headers of trusted proxies. Raises `ConfigError`.
     """
     if not _PREFIX.fullmatch(root_path):
@@ -220,8 +222,8 @@ def with_proxies(answer: AnswerRequest, root_path: str, trusted: Collection[str]
         if trusted and proxies.trusts(request.peer):
             headers = joined(request.headers.items())
             request.peer = proxies.client_of(request.peer, _hops(headers))
-            said = headers.get("x-forwarded-prefix", "")
-            prefix = root or (said.rstrip("/") if _PREFIX.fullmatch(said) else "")
+            sent = headers.get("x-forwarded-prefix", "")
+            prefix = root or (sent.rstrip("/") if _PREFIX.fullmatch(sent) else "")
         if not request.prefix.startswith(prefix):
             request.prefix = prefix + request.prefix
         return await answer(request)
@@ -339,7 +341,7 @@ class HttpServer(FlowServing):
         self._shell: Shell | None = None
         self._closes_connections = False
         self._pages = Pages(title, version, self._routes, self._is_guarded, self)
-        answer = with_cors(self._answer, cors, credentials=cors_credentials)
+        answer = with_cors(self._respond, cors, credentials=cors_credentials)
         self.answer = _wrapped(
             answer, self._routes if access_log else None, root_path, trusted_proxies
         )
@@ -347,7 +349,7 @@ class HttpServer(FlowServing):
 
     # --- requests ---
 
-    async def _answer(self, request: Request) -> Response:
+    async def _respond(self, request: Request) -> Response:
         """Return the response to a request, whichever server has received it."""
         app = self._app
         if app is None or asyncio.get_running_loop() is not self._loop:
@@ -356,7 +358,7 @@ class HttpServer(FlowServing):
         is_page = request.path in PAGES and not self._routes.has(request.method, request.path)
         response = None
         if self._is_guarded and not (is_page and request.path in OPEN_PAGES):
-            response = await self._refusal(request, app)
+            response = await self._rejection(request, app)
         if response is None:
             response = await (self._pages.answer(request) if is_page else app.answer(request))
         response.headers[TRACE_ID] = request.trace_id()
@@ -364,12 +366,12 @@ class HttpServer(FlowServing):
             response.headers["Connection"] = "close"  # the next request is for another server
         return response
 
-    async def _refusal(self, request: Request, app: FlowApp) -> Response | None:
+    async def _rejection(self, request: Request, app: FlowApp) -> Response | None:
         """Note who the caller is, or return the response for one that is not admitted."""
         if self._tokens and not self._tokens.accept(request.headers.get("authorization", "")):
             headers = {"WWW-Authenticate": "Bearer"}
-            refusal = problem(401, "a valid bearer token is required", headers=headers)
-            return app.counted(request, refusal, Code.REJECTED)
+            rejection = problem(401, "a valid bearer token is required", headers=headers)
+            return app.counted(request, rejection, Code.REJECTED)
         if self._authenticator is None:
             return None
         certificate = None if request.certificate is None else request.certificate()
@@ -382,9 +384,9 @@ class HttpServer(FlowServing):
             return None
         instance = new_instance()
         log_failure("authenticate", found, request.trace_id(), instance)
-        refusal = problem_of(found, "authenticate", instance=instance)
-        app.counted(request, refusal, found.code)
-        return reconnection(found, request) or refusal
+        rejection = problem_of(found, "authenticate", instance=instance)
+        app.counted(request, rejection, found.code)
+        return reconnection(found, request) or rejection
 
     async def _metrics_page(self) -> str:
         return self.metrics()
@@ -410,7 +412,7 @@ class HttpServer(FlowServing):
             await self._prepare()
 
     def _open(self) -> FlowApp:
-        """Answer calls from now on."""
+        """Serve calls from now on."""
         self._memory = self._memory or MemoryStore(_loop_time)
         loop, store = asyncio.get_running_loop(), self._store or self._memory
         server = flow_server(
@@ -437,7 +439,7 @@ class HttpServer(FlowServing):
         return self._app
 
     def _follow_loop(self) -> None:
-        """Begin, or begin anew: test clients have an event loop for each request."""
+        """Start or restart: test clients have an event loop for each request."""
         loop = asyncio.get_running_loop()
         if self._loop is not None and (self._loop is loop or not self._loop.is_closed()):
             return
@@ -582,8 +584,8 @@ class HttpServer(FlowServing):
 
 
 def _wrapped(
-    answer: AnswerRequest, logged: RouteTable | None, root_path: str, proxies: Collection[str]
-) -> AnswerRequest:
+    answer: RequestHandler, logged: RouteTable | None, root_path: str, proxies: Collection[str]
+) -> RequestHandler:
     if logged is not None:
         answer = with_access_log(answer, logged)
     return with_proxies(answer, root_path, proxies) if root_path or proxies else answer
@@ -595,7 +597,7 @@ def _loop_time() -> float:
 
 async def _ending_with_loop(end: Callable[[], Awaitable[None]]) -> AsyncGenerator[None, None]:
     """End an engine before its event loop closes, which would leave its threads behind. Nothing
-    tells a mounted server of that, but a loop closes the generators that have begun in it.
+    notifies a mounted server of that, but a loop closes the generators that have started in it.
     """
     try:
         yield

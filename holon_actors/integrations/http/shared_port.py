@@ -51,9 +51,9 @@ class SharedPortHttpServer(HttpServer):
         server, clock = self._runner.server, asyncio.get_running_loop().time
         self._closes_connections, self._drain_delay_s = True, 0.0
         self._close_job_streams()
-        began = clock()
-        while server is not None and server.connections and clock() < began + timeout:
-            if clock() > began + _IDLE_S and not self._shell.in_flight:
+        started = clock()
+        while server is not None and server.connections and clock() < started + timeout:
+            if clock() > started + _IDLE_S and not self._shell.in_flight:
                 server.pre_shutdown()
                 return
             await asyncio.sleep(_CHECK_S)

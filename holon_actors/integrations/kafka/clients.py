@@ -21,7 +21,7 @@ STOP_S = 5.0  # a client whose broker is unreachable may not return
 
 REQUEST_MAX = 1_048_576  # bytes, the default of aiokafka
 _TLS = ("cafile", "certfile", "keyfile", "password")
-_REFUSING_ALERTS = ("CERTIFICATE", "UNKNOWN_CA")  # parts of the names that OpenSSL has for them
+_REJECTING_ALERTS = ("CERTIFICATE", "UNKNOWN_CA")  # parts of the names that OpenSSL has for them
 OnPartitions = Callable[[set[Any]], Awaitable[None]]
 
 _logger = logging.getLogger("holon_actors")
@@ -146,7 +146,7 @@ async def _uninterrupted(task: asyncio.Future[Any]) -> None:
 
 
 def unreachable_errors() -> tuple[type[Exception], ...]:
-    """Return the errors that say that a broker is unreachable, and may come back."""
+    """Return the errors that mean that a broker is unreachable, and may come back."""
     from aiokafka import errors  # noqa: PLC0415  # an extra, which is there
 
     return (
@@ -197,7 +197,7 @@ def checked_settings(
 def _without_arguments(
     client: Mapping[str, Any], bootstrap: str, group: str | None
 ) -> dict[str, Any]:
-    """Return the settings without those that repeat what the arguments say."""
+    """Return the settings without those that repeat what the arguments contain."""
     settings = dict(client)
     own = {
         "bootstrap_servers": (bootstrap, "differs from bootstrap="),
@@ -270,7 +270,7 @@ class Clients:
 
     async def start(self) -> None:
         """Connect the client for the administration. Raises `ConfigError` if the login or a
-        certificate is refused.
+        certificate is rejected.
         """
         from aiokafka.admin import AIOKafkaAdminClient  # noqa: PLC0415  # an extra, which is there
 
@@ -366,7 +366,7 @@ class Clients:
 
 
 def listener_of(revoked: OnPartitions, assigned: OnPartitions) -> Any:
-    """Return what aiokafka tells of partitions that go and come."""
+    """Return what aiokafka reports about partitions that go and come."""
     from aiokafka import ConsumerRebalanceListener  # noqa: PLC0415  # an extra, which is there
 
     class Listener(ConsumerRebalanceListener):  # type: ignore[misc]
@@ -381,7 +381,7 @@ def listener_of(revoked: OnPartitions, assigned: OnPartitions) -> Any:
 
 async def explained(error: Exception, settings: Mapping[str, Any]) -> Exception:
     """Return `ConfigError` if a broker was not reached because of the login or a certificate. The
-    client says only that it has reached none.
+    client reports only that it has reached none.
     """
     from aiokafka import errors  # noqa: PLC0415  # an extra, which is there
     from aiokafka.conn import create_conn  # noqa: PLC0415  # as above
@@ -392,7 +392,7 @@ async def explained(error: Exception, settings: Mapping[str, Any]) -> Exception:
     names = {"ssl_context", "security_protocol", "sasl_mechanism"}
     names |= {"sasl_plain_username", "sasl_plain_password"}
     known = {name: settings[name] for name in names & settings.keys()}
-    refusals = (
+    rejections = (
         errors.AuthenticationFailedError,
         errors.AuthenticationMethodNotSupported,
         errors.SaslAuthenticationFailed,
@@ -400,15 +400,15 @@ async def explained(error: Exception, settings: Mapping[str, Any]) -> Exception:
     )
     try:
         (await create_conn(host.strip("[]"), int(port), **known)).close()
-    except refusals as refused:
-        return ConfigError(f"Kafka at {first} rejected the login: {refused}")
+    except rejections as rejected:
+        return ConfigError(f"Kafka at {first} rejected the login: {rejected}")
     except ssl.SSLCertVerificationError as wrong:
         why = f"{wrong.verify_message.rstrip('.')}; set ssl_cafile to its certificate authority"
         return ConfigError(f"the certificate of Kafka at {first} is not trusted: {why}")
     except (errors.KafkaError, OSError, ValueError, TypeError) as failed:
         alert = failed if isinstance(failed, ssl.SSLError) else failed.__cause__
         reason = getattr(alert, "reason", None) or ""
-        if "ALERT" in reason and any(part in reason for part in _REFUSING_ALERTS):
+        if "ALERT" in reason and any(part in reason for part in _REJECTING_ALERTS):
             why = f"{reason}; see ssl_certfile and ssl_keyfile"
             return ConfigError(f"Kafka at {first} rejected the client certificate: {why}")
     return error

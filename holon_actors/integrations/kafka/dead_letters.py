@@ -23,11 +23,11 @@ from holon_actors.integrations.kafka.letters import (
     retry_topic,
     texts_of,
 )
-from holon_actors.integrations.kafka.refusals import permissions_named
+from holon_actors.integrations.kafka.rejections import permissions_named
 from holon_actors.integrations.kafka.topics import Topics, no_topic
 
 POLL_MS = 200
-_MARK = "holon-letter"  # of a record that was given back: which letter it was
+_MARK = "holon-letter"  # of a record that was given back: which dead letter it was
 
 _logger = logging.getLogger("holon_actors")
 
@@ -82,7 +82,9 @@ class KafkaDeadLetters:
         found: dict[int, list[DeadLetter]] = {}
         async for record in self._records(self._letters):
             if self._is_own(record):
-                letter = _letter(record, is_replayed=not replayed.isdisjoint(self._marks(record)))
+                letter = _dead_letter(
+                    record, is_replayed=not replayed.isdisjoint(self._marks(record))
+                )
                 found.setdefault(record.partition, []).append(letter)
         # A partition keeps its order, which `drop` needs, though its writers have several clocks.
         return list(heapq.merge(*found.values(), key=lambda letter: letter.time))[:limit]
@@ -94,7 +96,7 @@ class KafkaDeadLetters:
         return is_group and headers.get("holon-topic") in sources
 
     def _mark(self, record: Any) -> bytes:
-        """With the time, as the offsets of a topic that is made anew begin at 0 again."""
+        """With the time, as the offsets of a recreated topic start at 0 again."""
         return f"{self._letters}/{record.partition}:{record.offset}@{record.timestamp}".encode()
 
     def _marks(self, record: Any) -> tuple[bytes, bytes]:
@@ -201,7 +203,7 @@ class KafkaDeadLetters:
                 await self._clients.admin.delete_records({partition: RecordsToDelete(end)})
 
 
-def _letter(record: Any, *, is_replayed: bool) -> DeadLetter:
+def _dead_letter(record: Any, *, is_replayed: bool) -> DeadLetter:
     texts = texts_of(record.headers)
     return DeadLetter(
         id=f"{record.partition}:{record.offset}",

@@ -1,8 +1,8 @@
 """Commits the results of a partition with its offset, and keeps them until that has succeeded.
 
-After a failure nobody knows whether the transaction was committed. A new producer ends it, and the
-committed offset then tells: the transaction has succeeded, or is repeated with the same results,
-or another member has had the partition meanwhile.
+After a failure it is unknown whether the transaction was committed. A new producer ends it, and the
+committed offset then shows the outcome: the transaction has succeeded, or is repeated with the same
+results, or another member has had the partition meanwhile.
 """
 
 from __future__ import annotations

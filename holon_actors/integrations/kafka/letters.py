@@ -1,4 +1,4 @@
-"""Headers of records, and what dead letters say in theirs."""
+"""Headers of records, and what dead letters record in theirs."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from holon_actors.util.headers import joined
 
 KEYLESS = "holon-keyless"  # the record had no key, and its dead letter needed one
 SECRETS = "holon-secrets"  # see `DeadLetter.secrets`
-# What letters have in addition to the headers of their record.
+# What dead letters have in addition to the headers of their record.
 LETTER_HEADERS = frozenset(
     f"holon-{name}"
     for name in ("error", "stack", "attempts", "topic", "partition", "offset", "group", "letter")
@@ -25,7 +25,7 @@ _HEADER_OVERHEAD = 8
 
 
 def retry_topic(topic: str, group: str) -> str:
-    """Return the topic with letters that are given back to a group, and to no other."""
+    """Return the topic with dead letters that are given back to a group, and to no other."""
     return f"{topic}.{group}.retry"
 
 
@@ -42,22 +42,22 @@ def original_key(letter: Any) -> bytes | None:
 
 def letter_headers(record: Any, group: str, settled: Settled, size_max: int) -> Headers:
     """Return the headers of a dead letter: those of the record, and why it is one. Stack and reason
-    are cut so that the letter has at most `size_max` bytes.
+    are cut so that the dead letter has at most `size_max` bytes.
     """
     attempts = settled.message.attempts
-    room = max(0, size_max - least_letter_size(record, group, attempts))
-    # The overheads leave room for the shortest form of this header.
-    secrets = settled.secrets if len(settled.secrets) <= room else ALL_SECRET
-    room = max(0, room - len(secrets))
-    reason = (settled.reason or "").encode("utf-8", "replace")[: min(room, _REASON_MAX)]
+    space = max(0, size_max - least_dead_letter_size(record, group, attempts))
+    # The overheads leave space for the shortest form of this header.
+    secrets = settled.secrets if len(settled.secrets) <= space else ALL_SECRET
+    space = max(0, space - len(secrets))
+    reason = (settled.reason or "").encode("utf-8", "replace")[: min(space, _REASON_MAX)]
     stack = settled.stack.encode("utf-8", "replace")
-    too_many = max(0, len(reason) + len(stack) - room)
+    too_many = max(0, len(reason) + len(stack) - space)
     headers = _headers(record, group, attempts, reason, stack[too_many:])
     return [*headers, (SECRETS, secrets.encode())] if secrets else headers
 
 
-def least_letter_size(record: Any, group: str, attempts: int) -> int:
-    """Return the bytes of a record's letter, without reason and stack."""
+def least_dead_letter_size(record: Any, group: str, attempts: int) -> int:
+    """Return the bytes of a record's dead letter, without reason and stack."""
     size = _RECORD_OVERHEAD + len(record.key or b"") + len(record.value or b"")
     for name, value in _headers(record, group, attempts, b"", b""):
         size += _HEADER_OVERHEAD + len(name.encode()) + len(value or b"")

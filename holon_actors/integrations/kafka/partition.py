@@ -23,7 +23,7 @@ class Partition:
     name: Any  # as aiokafka has it
     progress: PartitionProgress
     transactions: PartitionTransactions | None
-    buffer: deque[Any] = field(default_factory=deque)  # records that nobody has seen
+    buffer: deque[Any] = field(default_factory=deque)  # records that no member has read
     due: list[Message] = field(default_factory=list)
     is_retry: bool = False  # of the retry topic
     is_leaving: bool = False
@@ -34,7 +34,7 @@ class Partition:
     halted_by: dict[int, Message] = field(default_factory=dict)
     # Only with transactions:
     uncommitted: dict[int, Settled] = field(default_factory=dict)
-    in_doubt: tuple[int, str] | None = None  # a commit that nobody has seen succeed
+    in_doubt: tuple[int, str] | None = None  # a commit whose outcome is unknown
     retry_at: float = 0.0
     is_taken: bool = False  # another member has committed
 
@@ -73,23 +73,23 @@ class Partition:
 
     @property
     def is_waiting(self) -> bool:
-        """Whether this begins carefully, and can go on after a commit."""
+        """Whether this starts carefully, and can go on after a commit."""
         return self.progress.is_careful and bool(self.buffer or self.due)
 
     def has_suspect(self, slots: int) -> bool:
-        """Return whether the next record may have ended several processes, and could begin now."""
+        """Return whether the next record may have ended several processes, and could start now."""
         if not self.buffer:
             return False
         offset = self.buffer[0].offset
-        return self.progress.is_suspect(offset) and self.progress.may_begin(offset, slots)
+        return self.progress.is_suspect(offset) and self.progress.may_start(offset, slots)
 
-    def begin_carefully(self, slots: int) -> None:
-        """Count an attempt for each record that may begin. If the flow may run only once, that is
+    def start_carefully(self, slots: int) -> None:
+        """Count an attempt for each record that may start. If the flow may run only once, that is
         left until the record has its key and a slot.
         """
-        while self.buffer and self.progress.may_begin(self.buffer[0].offset, slots):
+        while self.buffer and self.progress.may_start(self.buffer[0].offset, slots):
             message = self._message()
-            message.has_begun = message.is_counted = not self.progress.stays_careful
+            message.has_started = message.is_counted = not self.progress.stays_careful
             self.due.append(message)
 
     def take_due(self) -> list[Message]:
@@ -102,11 +102,11 @@ class Partition:
         return [self._message() for _ in range(len(self.buffer))]
 
     def leave(self) -> None:
-        """Begin nothing more."""
+        """Start no more records."""
         self.is_leaving = True
         self.buffer.clear()
         for message in self.take_due():
-            message.has_begun = False
+            message.has_started = False
 
     def _message(self) -> Message:
         record = self.buffer.popleft()

@@ -4,9 +4,9 @@ Records end in any order. Only what all before it are done with may be committed
 repeats records, and loses none. Offsets have gaps, as a topic also has marks of transactions.
 
 A committed offset comes with the attempts of the records behind it, as a process that a record has
-ended can tell nobody. The next owner of the partition begins carefully: it commits the attempts of
-the first records before they run. An owner that leaves in order also commits which records behind
-the offset are done, and so does every owner whose flow may run only once.
+crashed cannot report that. The next owner of the partition starts carefully: it commits the
+attempts of the first records before they run. An owner that leaves in order also commits which
+records behind the offset are done, and so does every owner whose flow may run only once.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ from holon_actors.integrations.consuming.source import Message
 _PREFIX = "done1:"
 _TEXT_MAX = 2_000  # characters; the attempts take the other half of what a broker accepts
 
-_TOLD_MAX = 100  # attempts that fit into that
-_METADATA_MAX = 2_000  # characters; a broker refuses more than 4,096 bytes
+_REPORTED_MAX = 100  # attempts that fit into that
+_METADATA_MAX = 2_000  # characters; a broker rejects more than 4,096 bytes
 
 
 # Records that are done behind the committed offset, as an entry of that offset's metadata.
 #
-# When a partition changes its owner, records may be done behind one that has not begun, which
+# When a partition changes its owner, records may be done behind one that has not started, which
 # waited for its key. The next owner skips them. Versions without this entry ignore it, and run them
 # again.
 #
@@ -89,20 +89,20 @@ class Finished:
 class PartitionProgress:
     """The records of one partition that have come.
 
-    Invariant: `_open` begins with a record that is not done.
+    Invariant: `_open` starts with a record that is not done.
     """
 
     def __init__(
         self, committed: int | None, metadata: str | None = "", *, stays_careful: bool = False
     ) -> None:
         self._committed = committed
-        self._told = metadata or ""
+        self._reported = metadata or ""
         self._next = committed  # after the last record that came
         self._open: OrderedDict[int, Message] = OrderedDict()
         self._done: set[int] = set()
-        # Attempts that an earlier owner had begun, and of which nobody knows the end.
-        self.finished = Finished.read(self._told)  # by an earlier owner
-        self._earlier = {each: n for each, n in _read(self._told) if each not in self.finished}
+        # Attempts that an earlier owner had started, and whose outcome is unknown.
+        self.finished = Finished.read(self._reported)  # by an earlier owner
+        self._earlier = {each: n for each, n in _read(self._reported) if each not in self.finished}
         self.is_careful = True  # until an offset was committed from here
         self.stays_careful = stays_careful  # for flows that may run only once
 
@@ -110,13 +110,13 @@ class PartitionProgress:
         """Return whether a record has to run alone, as it may have ended several processes."""
         return self._earlier.get(offset, 0) >= 2
 
-    def may_begin(self, offset: int, slots: int) -> bool:
-        """Return whether a record may begin beside those that are open, of a partition that begins
+    def may_start(self, offset: int, slots: int) -> bool:
+        """Return whether a record may start beside those that are open, of a partition that starts
         carefully. The more processes have ended with it, the fewer run together.
         """
         earlier = self._earlier.get(offset, 0)
         if self.stays_careful:
-            slots = min(slots, _TOLD_MAX)
+            slots = min(slots, _REPORTED_MAX)
         most = (slots, max(1, slots // 4), 1)[min(earlier, 2)]
         return len(self._open) < most
 
@@ -149,7 +149,7 @@ class PartitionProgress:
 
     def assume(self, offset: int, metadata: str) -> None:
         """Take in that the broker has another offset than the one that this has started from."""
-        self._committed, self._told = offset, metadata
+        self._committed, self._reported = offset, metadata
 
     def __len__(self) -> int:
         return len(self._open)
@@ -165,7 +165,7 @@ class PartitionProgress:
         done = self._done_ranges() if is_last or self.stays_careful else ()
         ranges = [*self.finished.behind(reached), *done]
         metadata = self._metadata() + Finished(ranges).text()
-        if reached == self._committed and not (attempts and metadata != self._told):
+        if reached == self._committed and not (attempts and metadata != self._reported):
             return None
         return reached, metadata
 
@@ -179,7 +179,7 @@ class PartitionProgress:
 
     def _metadata(self) -> str:
         begun = {
-            offset: message.attempts - (not message.has_begun)
+            offset: message.attempts - (not message.has_started)
             for offset, message in self._open.items()
             if self.stays_careful or offset not in self._done  # those that are done come again
         }
@@ -195,7 +195,7 @@ class PartitionProgress:
         """Take in what was committed."""
         if offset != self._committed and not self._earlier:
             self.is_careful = self.stays_careful
-        self._committed, self._told = offset, metadata
+        self._committed, self._reported = offset, metadata
 
 
 def _read(metadata: str) -> Iterable[tuple[int, int]]:

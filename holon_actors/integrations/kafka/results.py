@@ -16,7 +16,7 @@ from holon_actors.integrations.consuming.source import Settled
 from holon_actors.integrations.kafka.clients import Clients
 from holon_actors.integrations.kafka.letters import KEYLESS, letter_headers, letter_value
 from holon_actors.integrations.kafka.partition import Partition
-from holon_actors.integrations.kafka.refusals import record_fault
+from holon_actors.integrations.kafka.rejections import record_fault
 from holon_actors.integrations.kafka.topics import Topics
 from holon_actors.integrations.kafka.transactions import Sent, send
 

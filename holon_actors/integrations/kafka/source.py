@@ -20,10 +20,10 @@ from holon_actors.integrations.kafka.clients import (
     unreachable_errors,
 )
 from holon_actors.integrations.kafka.exactly_once import ExactWriter
-from holon_actors.integrations.kafka.letters import least_letter_size
+from holon_actors.integrations.kafka.letters import least_dead_letter_size
 from holon_actors.integrations.kafka.partition import Partition
 from holon_actors.integrations.kafka.progress import PartitionProgress
-from holon_actors.integrations.kafka.refusals import missing_permission, permissions_named
+from holon_actors.integrations.kafka.rejections import missing_permission, permissions_named
 from holon_actors.integrations.kafka.results import Results, Writer
 from holon_actors.integrations.kafka.topics import Topics, consumer_defaults, no_topic, revoke_s
 from holon_actors.integrations.kafka.transactions import PartitionTransactions
@@ -32,12 +32,12 @@ from holon_actors.util.asyncio_private import quiet_shield
 POLL_MS = 200
 FULL_POLL_S = 0.5  # between polls while some partitions are full, which are paused then
 COMMIT_S = 1.0
-LAST_COMMIT_S = 5.0  # for a commit that is under way at the end
+LAST_COMMIT_S = 5.0  # for a commit that is in flight at the end
 LAG_S = 5.0
 ASK_S = 10.0  # for the response to a question about topics or offsets
-REFUSAL_S = 3.0  # a refused fetch is repeated sooner, so after this time the refusal is over
+REJECTION_S = 3.0  # a rejected fetch is repeated sooner, so after this time the rejection is over
 READ_MAX = 500
-AHEAD = 1_000  # records of a partition that wait to begin
+AHEAD = 1_000  # records of a partition that wait to start
 OPEN_MAX = 10_000  # from the first that is not done
 
 _logger = logging.getLogger("holon_actors")
@@ -53,7 +53,7 @@ class Reset:
     """Where to continue, and what to report."""
 
     offset: int
-    lost: int  # offsets that were skipped, or 0 if nobody knows how many records are gone
+    lost: int  # offsets that were skipped, or 0 if it is unknown how many records are gone
     text: str
 
 
@@ -97,7 +97,7 @@ def reset_of(partition: Any, offset: int, first: int, end: int, policy: str) -> 
 
 
 class KafkaSource:
-    """Reads a topic, and the letters that were given back to the group."""
+    """Reads a topic, and the dead letters that were given back to the group."""
 
     # From `open` on:
     _session: Session
@@ -117,7 +117,7 @@ class KafkaSource:
         self.name = f"topic {topics.source}"
         self.unreachable_errors = unreachable_errors()
         self.lag: int | None = None
-        self.last_answer: float | None = None  # no poll tells: it takes what was fetched before
+        self.last_response: float | None = None  # not set by polls, which read a buffer
         self._topics = topics
         self._settings = settings
         self._is_exact = is_exact  # results and offsets are committed together
@@ -132,7 +132,7 @@ class KafkaSource:
         self._revoke_s = revoke_s(settings, grace_s)
         self._defaults = consumer_defaults(settings, grace_s)
         self._read_max = settings.get("max_poll_records") or READ_MAX
-        self._refused_until = 0.0
+        self._rejected_until = 0.0
         self._committing = asyncio.Lock()
         self._commits: set[asyncio.Future[set[Any]]] = set()  # kept, as nobody may wait for them
         self._is_closed = True
@@ -154,7 +154,7 @@ class KafkaSource:
         self._writer = Writer(clients, results)
         await clients.start()
         await topics.prepare(clients.admin, self._settings["bootstrap_servers"])
-        self._note_answer()
+        self._note_response()
         if self._is_exact:
             self._writer = ExactWriter(clients, results, session, self._explain)
         elif topics.written:
@@ -166,7 +166,7 @@ class KafkaSource:
         with permissions_named("Read", ConfigError):
             listener = listener_of(self.revoked, self.assigned)
             await clients.join([topics.source, topics.retry], listener, self._defaults)
-            with suppress(BrokerRefused, *self.unreachable_errors):  # the reader tries again
+            with suppress(BrokerRefused, *self.unreachable_errors):  # the reader retries
                 await self._open_partitions()
 
     async def flush(self) -> None:
@@ -193,8 +193,8 @@ class KafkaSource:
             self._session.note_problem("login", str(error))
             raise
 
-    def _note_answer(self) -> None:
-        self.last_answer = asyncio.get_running_loop().time()
+    def _note_response(self) -> None:
+        self.last_response = asyncio.get_running_loop().time()
         self._session.note_problem("login", None)
 
     # --- partitions ---
@@ -226,7 +226,7 @@ class KafkaSource:
             _logger.warning("%s: offsets were not committed: %r", self.name, error)
 
     def _leave(self, partitions: Iterable[Any]) -> None:
-        """Begin no more records of partitions. The reader may be at work on them."""
+        """Start no more records of partitions. The reader may be at work on them."""
         for partition in partitions:
             self._unopened.discard(partition)
             if partition in self._partitions:
@@ -240,14 +240,14 @@ class KafkaSource:
         await asyncio.gather(*(each.stop() for each in owned if each is not None))
 
     async def assigned(self, partitions: set[Any]) -> None:
-        """Begin with the offsets and the attempts that earlier owners have committed.
+        """Start with the offsets and the attempts that earlier owners have committed.
 
-        aiokafka would log an error, and read on. So the reader tries again, before it reads.
+        aiokafka would log an error, and read on. So the reader retries, before it reads.
         """
         if self._is_closed:  # its producers would fence the next owner
             return
         self._is_revoking = False
-        self._note_answer()
+        self._note_response()
         self._session.pauses_until = asyncio.get_running_loop().time() + ASK_S
         self._unopened |= partitions
         try:
@@ -277,7 +277,7 @@ class KafkaSource:
                 for each in due:
                     if each in self._unopened:  # else it has just gone to another member
                         saved = known[each].offset, known[each].metadata or ""
-                        progress = await self._begin_at(each, saved)
+                        progress = await self._start_at(each, saved)
                         if each in self._unopened:
                             self._add(
                                 Partition(each, progress, fenced.pop(each, None), saved=saved)
@@ -293,7 +293,7 @@ class KafkaSource:
         if not state.is_retry:
             self._session.intake.know(state.name)
 
-    async def _begin_at(self, partition: Any, saved: tuple[int, str]) -> PartitionProgress:
+    async def _start_at(self, partition: Any, saved: tuple[int, str]) -> PartitionProgress:
         """Seek to the first record to run. If no other member has committed since this one failed
         to, what it has done does not run again.
         """
@@ -349,7 +349,7 @@ class KafkaSource:
     # --- reading ---
 
     async def read(self, session: Session) -> Sequence[Message]:
-        """See `Source`. Polls go on while no partition has room."""
+        """See `Source`. Polls go on while no partition has capacity."""
         with permissions_named("Read", BrokerRefused):
             return await self._read(session)
 
@@ -399,7 +399,7 @@ class KafkaSource:
         from aiokafka import errors  # noqa: PLC0415  # an extra, which is there
 
         clock, consumer = asyncio.get_running_loop().time, self._clients.consumer
-        if clock() >= self._refused_until:
+        if clock() >= self._rejected_until:
             self._session.note_problem("fetch", None)
         try:
             with permissions_named("Read", BrokerRefused):
@@ -414,18 +414,18 @@ class KafkaSource:
                     pass  # the partition is not open yet
                 else:
                     return found
-        except BrokerRefused as refused:
-            if clock() >= self._refused_until:
-                _logger.error("%s: %s", self.name, refused)  # the text says all
-            self._session.note_problem("fetch", str(refused))
-            self._refused_until = clock() + REFUSAL_S
+        except BrokerRefused as rejected:
+            if clock() >= self._rejected_until:
+                _logger.error("%s: %s", self.name, rejected)  # the text is enough
+            self._session.note_problem("fetch", str(rejected))
+            self._rejected_until = clock() + REJECTION_S
             self._session.pauses_until = max(self._session.pauses_until, clock() + ASK_S)
             await asyncio.sleep(POLL_MS / 1000)
         return {}
 
     def _full(self, session: Session) -> set[Any]:
         """Return the partitions that have enough to do."""
-        if not session.has_room:
+        if not session.has_capacity:
             return set(self._partitions)
         return {
             partition
@@ -444,15 +444,15 @@ class KafkaSource:
             consumer.resume(*(paused - full) & consumer.assignment())
 
     async def _next(self, session: Session) -> list[Message]:
-        """Return the messages that may begin. Those that may have ended several processes come one
-        by one, when nothing else is under way.
+        """Return the messages that may start. Those that may have ended several processes come one
+        by one, when nothing else is in flight.
         """
         careful = [each for each in self._partitions.values() if each.is_waiting]
         suspects = [each for each in careful if each.has_suspect(self._slots)]
         if suspects and session.is_busy:
             return []
         for each in suspects[:1] or careful:
-            each.begin_carefully(self._slots)
+            each.start_carefully(self._slots)
         failed = await self._commit(attempts=True) if any(each.due for each in careful) else ()
         # Some may have gone meanwhile. Another member may have those that have failed.
         partitions = [each for name, each in self._partitions.items() if name not in failed]
@@ -482,7 +482,7 @@ class KafkaSource:
                 return
             raise
         if any(each.topic == self._topics.source for each in partitions):
-            self._note_answer()
+            self._note_response()
             session.note_problem("topic", None)
         else:
             await self._is_topic_missing()
@@ -495,15 +495,15 @@ class KafkaSource:
         """Ask for the source topic, and report if it has gone. False if no broker responds."""
         source = self._topics.source
         try:
-            async with asyncio.timeout(REFUSAL_S):
+            async with asyncio.timeout(REJECTION_S):
                 is_missing = not await self._clients.has_topic(source)
         except Exception:  # noqa: BLE001  # aiokafka raises errors of many kinds
             return False
-        self._note_answer()
+        self._note_response()
         self._session.note_problem("topic", f"Kafka has {no_topic(source)}" if is_missing else None)
         return is_missing
 
-    async def begin_again(self, message: Message) -> bool:
+    async def record_attempt(self, message: Message) -> bool:
         """See `Source`. An attempt after the first is committed with the next offsets."""
         if message.is_counted:
             return True
@@ -516,9 +516,9 @@ class KafkaSource:
 
     # --- what is done ---
 
-    def letter_refusal(self, message: Message) -> str | None:
+    def dead_letter_rejection(self, message: Message) -> str | None:
         """See `Source`."""
-        size = least_letter_size(message.origin[1], self._topics.group, message.attempts)
+        size = least_dead_letter_size(message.origin[1], self._topics.group, message.attempts)
         if size <= record_max(self._settings):
             return None
         return (
@@ -538,7 +538,7 @@ class KafkaSource:
         why = missing_permission(error, "Write", *self._topics.written)
         if why is None:
             try:
-                async with asyncio.timeout(REFUSAL_S):
+                async with asyncio.timeout(REJECTION_S):
                     missing = self._topics.missing(set(await self._clients.admin.list_topics()))
             except Exception:  # noqa: BLE001  # aiokafka raises errors of many kinds
                 why = "the broker is unreachable"
@@ -594,7 +594,7 @@ class KafkaSource:
         except (CommitFailedError, IllegalStateError) as error:  # they are another member's by now
             _logger.warning("%s: offsets were not committed: %r", self.name, error)
             return False
-        self._note_answer()
+        self._note_response()
         for partition, change in changes.items():
             states[partition].committed(*change)
         return True

@@ -62,7 +62,7 @@ def consumer_defaults(settings: Mapping[str, Any], grace_s: float) -> dict[str, 
     return {
         "isolation_level": "read_committed",
         "rebalance_timeout_ms": rebalance_ms,
-        # The request to join is answered only when all members have finished their flows.
+        # The request to join returns only when all members have finished their flows.
         "request_timeout_ms": max(_REQUEST_MS, min(rebalance_ms + 5_000, JOIN_MAX_MS)),
         "max_poll_interval_ms": max(_POLL_INTERVAL_MS, 2 * needed_ms),  # a drain does not poll
     }
@@ -98,7 +98,7 @@ class Topics:
 
     @property
     def retry(self) -> str:
-        """The topic with letters that are given back to the group."""
+        """The topic with dead letters that are given back to the group."""
         return retry_topic(self.source, self.group)
 
     @property
@@ -112,7 +112,7 @@ class Topics:
         return next((no_topic(name) for name in names if name not in there), None)
 
     async def prepare(self, admin: Any, bootstrap: str) -> None:
-        """Make the retry topic. Raises `ConfigError` if that is refused, or one of the others is
+        """Make the retry topic. Raises `ConfigError` if that is rejected, or one of the others is
         missing.
         """
         there = set(await admin.list_topics())
@@ -131,7 +131,7 @@ class Topics:
 
         (described,) = await admin.describe_topics([self.source])
         copies = len(described["partitions"][0]["replicas"])
-        # Its records tell which letters were given back, as long as those are there.
+        # Its records show which dead letters were given back, as long as those are there.
         kept = {"retention.ms": "-1"}
         answer = await admin.create_topics([NewTopic(self.retry, 1, copies, topic_configs=kept)])
         ((_, code, *why),) = answer.topic_errors

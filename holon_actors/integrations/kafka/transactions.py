@@ -14,7 +14,7 @@ from typing import Any
 
 from holon_actors.integrations.kafka.clients import made, start_client, stop_client
 from holon_actors.integrations.kafka.progress import Finished
-from holon_actors.integrations.kafka.refusals import record_fault
+from holon_actors.integrations.kafka.rejections import record_fault
 
 LIMIT_S = 30.0  # an idempotent producer never gives up by itself
 
@@ -51,7 +51,7 @@ class PartitionTransactions:
         self._settings = settings
         self._written: dict[int, Sent | None] = {}
         self._producer: Any = None
-        self._is_in_doubt = False  # a commit has begun, and nobody has seen it succeed
+        self._is_in_doubt = False  # a commit has started, and its outcome is unknown
         self._is_trying = False  # a transaction is open that will not be committed
         self.suspects: list[int] = []  # offsets whose records were in a rejected batch
         self.sends_alone = False  # each record is a batch of its own
@@ -91,7 +91,7 @@ class PartitionTransactions:
 
     async def commit(self, offset: int, metadata: str) -> None:
         """Write an offset and what the records that it covers have left, or nothing at all. After
-        an error the outcome may be unknown: further commits are refused until `restart`.
+        an error the outcome may be unknown: further commits are rejected until `restart`.
         """
         from aiokafka.errors import IllegalStateError  # noqa: PLC0415  # an extra
         from aiokafka.structs import OffsetAndMetadata  # noqa: PLC0415  # an extra

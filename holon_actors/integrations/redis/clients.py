@@ -30,7 +30,7 @@ from holon_actors.integrations.redis.failures import (
     classified,
     name_command,
     note_denied,
-    refusal,
+    rejection,
 )
 from holon_actors.integrations.redis.sentinel import PrimaryWatcher
 from holon_actors.integrations.redis.urls import RedisUrl
@@ -38,9 +38,9 @@ from holon_actors.util.loop_states import LoopStates
 
 RESPONSES_PER_TIMEOUT = 32
 
-ANSWER_S = 10.0  # also of reads that wait for entries, which are asked to wait for less
+RESPONSE_S = 10.0  # also of reads that wait for entries, which are asked to wait for less
 TRIES = 3
-CONNECTIONS_MAX = 2**31  # each call in flight has one, and a pool that is full refuses the next
+CONNECTIONS_MAX = 2**31  # each call in flight has one, and a pool that is full rejects the next
 ROLE_CHECK_S = 1.0
 # Options that a connection to one node does not take.
 _OF_CLUSTER = {
@@ -333,7 +333,7 @@ def _of_discovery(error: exceptions.RedisClusterException) -> Exception:
         return denied
     if "Cluster mode is not enabled" in str(error) and not isinstance(response, OUTAGES):
         return ConfigError("the server of a redis+cluster:// URL is not in a cluster: use redis://")
-    return exceptions.ConnectionError(refusal(error) or str(error))
+    return exceptions.ConnectionError(rejection(error) or str(error))
 
 
 def _pool(kind: type[AbstractConnection], options: dict[str, Any]) -> ConnectionPool:
@@ -345,8 +345,8 @@ def _pool(kind: type[AbstractConnection], options: dict[str, Any]) -> Connection
 def make_client(url: RedisUrl) -> Redis:
     """Return a client. Raises `TypeError` or `ValueError` for an option that it cannot use."""
     options = {  # the defaults of redis-py differ between its versions
-        "socket_timeout": ANSWER_S,
-        "socket_connect_timeout": ANSWER_S,
+        "socket_timeout": RESPONSE_S,
+        "socket_connect_timeout": RESPONSE_S,
         "max_connections": CONNECTIONS_MAX,
         "retry": Retry(FullJitterBackoff(cap=1.0, base=0.05), TRIES),
         **url.options,

@@ -68,20 +68,20 @@ def _without_password(url: str) -> str:
 
 def error_kinds() -> tuple[type[Exception], ...]:
     """Return the errors of an outage: the server is unreachable, loading, full or a replica, or
-    rejects writes for another reason that passes. A rejected login is among them: see `refusal`.
+    rejects writes for another reason that passes. A rejected login is among them: see `rejection`.
     """
     from holon_actors.integrations.redis import failures  # noqa: PLC0415  # needs the extra
 
     return failures.OUTAGES
 
 
-def refusal(error: BaseException) -> str | None:
+def rejection(error: BaseException) -> str | None:
     """Return what Redis denied, if the error is about a login or a permission."""
     from holon_actors.integrations.redis import failures  # noqa: PLC0415  # needs the extra
 
-    return failures.refusal(error)
+    return failures.rejection(error)
 
 
 def is_outage(error: BaseException) -> bool:
     """Return whether the cause of an error ends without a change to the program's settings."""
-    return isinstance(error, error_kinds()) and refusal(error) is None
+    return isinstance(error, error_kinds()) and rejection(error) is None

@@ -35,7 +35,7 @@ class RedisStreamConsumer(Consumer):
     - `consumer`: the consumer's name in the group; by default a unique one.
     - `output`: the stream for results, which go into the field `data`.
     - `output_maxlen`, `dlq_maxlen`: the maximum number of entries in those streams. A new entry
-      deletes the oldest one, even if nobody has read it. By default there is no limit.
+      deletes the oldest one, even if no group has read it. By default there is no limit.
     - `format`: the format of inputs and results: "json", "msgpack" or "bytes".
     - `concurrency`: the number of entries that are processed concurrently.
     - `timeout`: the flow's time limit, such as 30 or "30s".
@@ -108,7 +108,7 @@ class RedisStreamConsumer(Consumer):
             halts=False,
         )
         super().__init__(settings, engine, idempotency_store, store)
-        connect(url, "RedisStreamConsumer")  # a wrong address is refused here; nothing is sent yet
+        connect(url, "RedisStreamConsumer")  # a wrong address is rejected here; nothing is sent yet
         self._url = url
         self._name = consumer
         self._member: Membership | None = None  # from the start on: a fork may come before that
@@ -119,7 +119,7 @@ class RedisStreamConsumer(Consumer):
             output=output,
             output_maxlen=output_maxlen,
             letters=dlq,
-            letters_maxlen=dlq_maxlen,
+            dead_letters_maxlen=dlq_maxlen,
             min_idle_s=min_idle,
             slots=settings.slots,
             runs_once=settings.runs_once,

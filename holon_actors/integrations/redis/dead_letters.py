@@ -32,11 +32,11 @@ PAGE = 500
 _logger = logging.getLogger("holon_actors")
 
 
-# The fields of dead letters: those of the entry, and some that say why it is a letter.
+# The fields of dead letters: those of the entry, and some that explain why it is a dead letter.
 #
 # A field of the entry with the name of one of those gets a prefix, so that nothing is lost. A
-# letter that is given back keeps the prefixes, as it has the field `letter`. Its consumer removes
-# them.
+# dead letter that is given back keeps the prefixes, as it has the field `letter`. Its consumer
+# removes them.
 
 
 def letter_fields(settled: Settled, stream: str, group: str) -> Fields:
@@ -64,7 +64,7 @@ def letter_fields(settled: Settled, stream: str, group: str) -> Fields:
 
 
 def original_fields(letter: Fields) -> Fields:
-    """Return the fields that the entry of a letter had."""
+    """Return the fields that the entry of a dead letter had."""
     return {
         name.removeprefix(_PREFIX) if _TAKEN.fullmatch(name) else name: value
         for name, value in letter.items()
@@ -103,7 +103,9 @@ class RedisDeadLetters:
                 break
             own = fields.get(b"source"), fields.get(b"group")
             if own == (self._stream.encode(), self._group.encode()):
-                found.append(self._letter(each, fields, is_replayed=self._mark(each) in replayed))
+                found.append(
+                    self._dead_letter(each, fields, is_replayed=self._mark(each) in replayed)
+                )
         return found
 
     async def _entries(self, stream: str, last: str = "+") -> AsyncIterator[tuple[bytes, Fields]]:
@@ -118,10 +120,12 @@ class RedisDeadLetters:
         return await self._client.xrange(stream, first, last, count=PAGE)
 
     def _mark(self, letter: bytes) -> bytes:
-        """Return what tells in the other stream which letter was given back."""
+        """Return the mark by which the other stream records that a dead letter was replayed."""
         return self._letters.encode() + b"/" + letter
 
-    def _letter(self, each: bytes, fields: dict[bytes, bytes], *, is_replayed: bool) -> DeadLetter:
+    def _dead_letter(
+        self, each: bytes, fields: dict[bytes, bytes], *, is_replayed: bool
+    ) -> DeadLetter:
         others = original_fields(fields)
         content = others.pop(b"data", b"")
         return DeadLetter(

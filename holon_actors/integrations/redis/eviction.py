@@ -56,7 +56,7 @@ class EvictionCheck:
         more = evicted - self._evicted.get(server, evicted)
         self._evicted[server] = evicted
         if is_new and policy == "?":
-            _logger.info("Redis does not answer INFO: make sure that it does not evict keys")
+            _logger.info("Redis does not respond to INFO: make sure that it does not evict keys")
         elif is_new and policy != "noeviction":
             _logger.warning(
                 "Redis has maxmemory-policy %s: when it is full, it evicts %s. Use a server with "

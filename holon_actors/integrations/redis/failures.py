@@ -33,8 +33,8 @@ _DENIED_IN_SCRIPT = ("The user executing the script can't", "ACL failure in scri
 
 
 def classified(error: exceptions.ResponseError) -> exceptions.RedisError:
-    """Return an error response as the class that says what to do. After a `ConnectionError` the
-    connection is of no use: its server is no longer the primary.
+    """Return an error response as the class that determines what to do. After a `ConnectionError`
+    the connection is of no use: its server is no longer the primary.
     """
     text = str(error)
     code = found[1] if (found := _CODE.search(text)) else ""
@@ -80,7 +80,7 @@ def response_of(error: exceptions.NoPermissionError) -> str:
     return str(vars(error).get(_RESPONSE, error))
 
 
-def refusal(error: BaseException) -> str | None:
+def rejection(error: BaseException) -> str | None:
     """Return what Redis denied, if the error is about a login or a permission."""
     cause: BaseException | None = error
     while cause is not None:

@@ -63,7 +63,7 @@ class RedisLock:
         self._lost_at = 0.0
         self._id = secrets.token_hex(8)
         self._holding: asyncio.Task[None] | None = None
-        self._user: asyncio.Task[object] | None = None  # in the block, and not told of a loss
+        self._user: asyncio.Task[object] | None = None  # in the block, and not notified of a loss
         self._cancelling = 0  # of that task, when it entered the block
         self._loss = ""
         self._turn = asyncio.Lock()  # of tasks that share this object, and so its connection
@@ -111,7 +111,7 @@ class RedisLock:
             await asyncio.sleep(LOOK_S)
 
     async def _hold(self, asked_at: float) -> None:
-        """Renew the lock. A timer tells of its end, as the client may try for longer."""
+        """Renew the lock. A timer signals its end, as the client may try for longer."""
         renew = self._client.register_script(RENEW)
         loop, ttl_s = asyncio.get_running_loop(), self._ttl_ms / 1000
         end = loop.call_at(self._lost_at, self._lose)

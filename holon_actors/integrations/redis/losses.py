@@ -13,11 +13,11 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from holon_actors.integrations.consuming.source import BrokerRefused
-from holon_actors.integrations.redis.refusals import Naming, is_temporary
+from holon_actors.integrations.redis.rejections import Naming, is_temporary
 from holon_actors.integrations.redis.scripts import SERVER_INFO
 
 CHECK_S = 0.1  # between two checks, unless trimming is near; shorter: fewer entries a second
-REFUSED_S = 60.0  # before a check that Redis has refused is tried again
+REJECTED_S = 60.0  # before a check that Redis has rejected is retried
 
 # For the group ARGV[1]. ARGV[2] is the last deleted id that the caller knows of. A loss is added to
 # the group's read counter, so that one member reports it, once. Returns the fields of `_State`.
@@ -103,7 +103,7 @@ class LossCheck:
         self._state: _State | None = None  # at the last check
         self._read_count = 0  # since then, by this consumer
         self._position = b"0-0"  # the last id that the group is known to have read
-        self._was_refused = False
+        self._was_rejected = False
 
     @property
     def unread(self) -> int:
@@ -128,12 +128,12 @@ class LossCheck:
         try:
             with Naming("EVAL", self._stream):
                 found = await self._client.eval(_CHECK, 1, self._stream, self._group, deleted)
-        except BrokerRefused as refused:  # the consumer works without this check
-            if is_temporary(refused):
+        except BrokerRefused as rejected:  # the consumer works without this check
+            if is_temporary(rejected):
                 return
-            if not self._was_refused:
-                _logger.warning("trimmed entries cannot be detected: %s", refused)
-            self._was_refused, self._check_at = True, now + REFUSED_S
+            if not self._was_rejected:
+                _logger.warning("trimmed entries cannot be detected: %s", rejected)
+            self._was_rejected, self._check_at = True, now + REJECTED_S
             return
         self._check_at = now + CHECK_S
         if not found:

@@ -18,7 +18,7 @@ from holon_actors.integrations.redis.connection import (
     connect,
     disconnect,
     is_outage,
-    refusal,
+    rejection,
     socket_timeout_s,
     subscription,
 )
@@ -55,7 +55,7 @@ class RedisPubSub(ClosedByBlock):
 
     After two seconds without a message, a subscription checks that its server responds, and
     reconnects if there is no response within `socket_timeout`. Messages that are published in the
-    meantime are lost, and the log says so.
+    meantime are lost, and that is logged.
     """
 
     def __init__(self, *, url: str) -> None:
@@ -100,10 +100,10 @@ class RedisPubSub(ClosedByBlock):
             except (RedisError, OSError) as error:
                 if not subscribed.done() and not is_outage(error):
                     if isinstance(error, AuthenticationError):
-                        raise ConfigError(f"channel {channel}: {refusal(error)}") from error
+                        raise ConfigError(f"channel {channel}: {rejection(error)}") from error
                     raise
                 if not is_failing:
-                    reason = refusal(error) or f"Redis is unreachable: {error}"
+                    reason = rejection(error) or f"Redis is unreachable: {error}"
                     _logger.warning("channel %s: %s", channel, reason)
                 failures, is_failing = failures + 1, True
                 await asyncio.sleep(RETRY_S)
@@ -147,7 +147,7 @@ class RedisPubSub(ClosedByBlock):
 
 
 class _Connects:
-    """Notices that redis-py has reconnected, which it does without an error."""
+    """Detects that redis-py has reconnected, which it does without an error."""
 
     is_new = True
 

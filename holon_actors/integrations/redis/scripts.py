@@ -61,7 +61,7 @@ redis.call('SET', KEYS[1], string.format('%.3f', free), 'PX', math.ceil(free - n
 return 0
 """
 
-# Take an idempotency key, or return its record: state, fingerprint and answer. ARGV: fingerprint,
+# Take an idempotency key, or return its record: state, fingerprint and result. ARGV: fingerprint,
 # hold, whether a lost call is taken over, how long a lost one is remembered, the owner, and an id
 # of the request, which the client sends again if the response was lost.
 BEGIN_KEY = """
@@ -102,7 +102,7 @@ local clock = redis.call('TIME')
 redis.call('HSET', KEYS[1], 'held', clock[1] * 1000 + clock[2] / 1000 + ARGV[2])
 return outcome
 """
-# Keep the answer ARGV[2] for ARGV[3].
+# Keep the result ARGV[2] for ARGV[3].
 FINISH_KEY = f"""{_RESTORE}{_IF_OWNER}
 redis.call('HSET', KEYS[1], 'state', 'done', 'answer', ARGV[2])
 redis.call('PEXPIRE', KEYS[1], ARGV[3])
@@ -119,7 +119,7 @@ _logger = logging.getLogger("holon_actors")
 
 async def free(client: Redis, key: str, owner: str) -> bool:
     """Free a key if `owner` has it. A failure would hide what became of the work under the lock, so
-    it is only logged. Returns False if Redis says that `owner` did not have it.
+    it is only logged. Returns False if Redis reports that `owner` did not have it.
     """
     try:
         async with asyncio.timeout(FREE_S):

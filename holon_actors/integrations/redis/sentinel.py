@@ -23,9 +23,9 @@ from holon_actors.telemetry.store_losses import count_loss
 POLL_S = 1.0  # events are quicker, but can be missed or denied
 RETRY_S = 0.25
 PAUSE_MAX_S = 3.0  # a promotion takes about a second
-_BEGINS = "+elected-leader"
+_STARTS = "+elected-leader"
 _ABORTS = ("-failover-abort-no-good-slave", "-failover-abort-slave-timeout")
-_EVENTS = (_BEGINS, "+promoted-slave", "+switch-master", *_ABORTS)
+_EVENTS = (_STARTS, "+promoted-slave", "+switch-master", *_ABORTS)
 
 _logger = logging.getLogger("holon_actors")
 
@@ -46,7 +46,7 @@ class PrimaryWatcher:
         self._sentinels = sentinels
         self._others_min = others_min
         self._on_switch = on_switch
-        self._answers: dict[int, tuple[int, Address] | Exception] = {}  # by Sentinel
+        self._responses: dict[int, tuple[int, Address] | Exception] = {}  # by Sentinel
         self._tasks: list[asyncio.Task[None]] = []
         self._changed = asyncio.Event()
         self._paused_until = 0.0
@@ -55,10 +55,10 @@ class PrimaryWatcher:
         """Return the address of the primary. Raises redis-py's `ConnectionError`."""
         if all(task.done() for task in self._tasks):
             self._start()
-        while self.current is None and len(self._answers) < len(self._sentinels):
+        while self.current is None and len(self._responses) < len(self._sentinels):
             await self._changed.wait()
         if self.current is None:
-            errors = [each for each in self._answers.values() if isinstance(each, Exception)]
+            errors = [each for each in self._responses.values() if isinstance(each, Exception)]
             text = f"no Sentinel names the primary {self._name!r}: {'; '.join(map(str, errors))}"
             if all(isinstance(each, exceptions.AuthenticationError) for each in errors):
                 raise exceptions.AuthenticationError(f"{text} (see sentinel_password)")
@@ -79,13 +79,13 @@ class PrimaryWatcher:
         tasks, self._tasks = self._tasks, []
         await end_tasks(*tasks)
         for number in range(len(self._sentinels)):  # ends the wait of `address`
-            self._answers.setdefault(number, exceptions.ConnectionError("the client was closed"))
+            self._responses.setdefault(number, exceptions.ConnectionError("the client was closed"))
         self._notify()
         for sentinel in self._sentinels:
             await sentinel.aclose()
 
     def _start(self) -> None:
-        self.current, self._answers, self._paused_until = None, {}, 0.0
+        self.current, self._responses, self._paused_until = None, {}, 0.0
         self._changed = asyncio.Event()  # the event loop may be another one
         self._tasks = [
             asyncio.get_running_loop().create_task(self._watch(n), context=contextvars.Context())
@@ -122,7 +122,7 @@ class PrimaryWatcher:
     def _on_event(self, event: str, words: list[str]) -> None:
         if words[:2] != ["master", self._name]:
             return
-        if event == _BEGINS and self.current == (words[2], int(words[3])):
+        if event == _STARTS and self.current == (words[2], int(words[3])):
             self._pause()
         elif event in _ABORTS:
             self._paused_until = 0.0
@@ -145,9 +145,9 @@ class PrimaryWatcher:
                 self._pause()  # the event came before the subscription
         return int(state["config-epoch"]), (host, int(port))
 
-    def _note(self, number: int, answer: tuple[int, Address] | Exception) -> None:
-        self._answers[number] = answer
-        known = [each for each in self._answers.values() if isinstance(each, tuple)]
+    def _note(self, number: int, response: tuple[int, Address] | Exception) -> None:
+        self._responses[number] = response
+        known = [each for each in self._responses.values() if isinstance(each, tuple)]
         if known:  # without any Sentinel, the last primary is the best guess
             _, latest = max(known, key=lambda each: (each[0], each[1] == self.current))
             before, self.current = self.current, latest

@@ -21,14 +21,14 @@ from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.integrations.consuming.session import Session
 from holon_actors.integrations.consuming.source import BrokerRefused, Message, Settled, exact_key
 from holon_actors.integrations.redis.connection import disconnect, error_kinds, socket_timeout_s
-from holon_actors.integrations.redis.connection import refusal as denial
+from holon_actors.integrations.redis.connection import rejection as denial
 from holon_actors.integrations.redis.dead_letters import letter_fields, original_fields
 from holon_actors.integrations.redis.losses import LossCheck, warn_of_eviction
-from holon_actors.integrations.redis.refusals import (
+from holon_actors.integrations.redis.rejections import (
     is_group_missing,
     is_not_permitted,
     is_temporary,
-    refusal,
+    rejection,
 )
 from holon_actors.integrations.redis.stream import Entry, GroupReader, Key, Pending
 
@@ -42,7 +42,7 @@ FINISHED_MAX = 10_000
 FINISHED_BYTES_MAX = 32 * 2**20
 _GENERATED = re.compile(r".*-\d+-[0-9a-f]{12}")
 
-WAIT_MS = 1_000  # for new entries: less than a connection waits for an answer
+WAIT_MS = 1_000  # for new entries: less than a connection waits for a response
 LAG_S = 5.0
 OUTAGE_S = 8.0  # without a response, though the client has hidden any error; more than `LAG_S`
 IDLE_MIN_S = 0.05  # with less, renewals would keep the consumer and the server busy
@@ -108,11 +108,11 @@ def released_counts(own: Iterable[Pending], attempted: Collection[Key] | None) -
     }
 
 
-def claimable(idle: Sequence[Pending], room: int) -> tuple[list[Pending], Pending | None]:
+def claimable(idle: Sequence[Pending], capacity: int) -> tuple[list[Pending], Pending | None]:
     """Return the entries to take over together, or else one that may have ended its processes. A
     delivery counts, so no entry is taken along with such a one.
     """
-    together = [each for each in idle if each.deliveries < SUSPECT_DELIVERIES][:room]
+    together = [each for each in idle if each.deliveries < SUSPECT_DELIVERIES][:capacity]
     return together, None if together or not idle else idle[0]
 
 
@@ -126,14 +126,14 @@ class StreamSettings:
     output: str | None
     output_maxlen: int | None
     letters: str | None
-    letters_maxlen: int | None
+    dead_letters_maxlen: int | None
     min_idle_s: float
     slots: int
     runs_once: bool
 
 
 class RedisSource:
-    """Reads a stream, and the letters that were given back to the group.
+    """Reads a stream, and the dead letters that were given back to the group.
 
     Entries that this consumer has are renewed, so that no other one takes them over.
     """
@@ -144,7 +144,7 @@ class RedisSource:
         self.name = f"stream {settings.stream}"
         self.unreachable_errors = error_kinds()
         self.lag: int | None = None
-        self.last_answer: float | None = None
+        self.last_response: float | None = None
         self._failures: tuple[type[Exception], ...] = (BrokerRefused, *self.unreachable_errors)
         self._connect = connect
         self._client = client = connect()
@@ -188,20 +188,20 @@ class RedisSource:
                 raise ConfigError(f"{self.name}: {denied}") from error
             self._has_failed = True
             raise
-        self._note_answer()
+        self._note_response()
         if self._keeping is None:
             self._keeping = asyncio.get_running_loop().create_task(self._keep())
 
     async def _check_targets(self) -> None:
-        """No flow starts while its result would be refused. Dead letters may never be needed."""
+        """No flow starts while its result would be rejected. Dead letters may never be needed."""
         if self._settings.output is not None:
             await self._reader.check_target(self._settings.output)
         if self._settings.letters is not None:
             try:
                 await self._reader.check_target(self._settings.letters)
-            except BrokerRefused as refused:
-                if is_not_permitted(refused):
-                    _logger.warning("%s: dead letters cannot be written: %s", self.name, refused)
+            except BrokerRefused as rejected:
+                if is_not_permitted(rejected):
+                    _logger.warning("%s: dead letters cannot be written: %s", self.name, rejected)
 
     async def probe(self) -> None:
         """See `Source`. In a cluster, the key leads to the server that has the stream."""
@@ -229,7 +229,7 @@ class RedisSource:
 
     async def _read(self, session: Session) -> list[Entry]:
         now = asyncio.get_running_loop().time()
-        await self._measure_lag(now)  # also shows whether the server answers
+        await self._measure_lag(now)  # also shows whether the server responds
         if now >= self._sweep_at:
             await self._release_unreceived()
             self._sweep_at = now + self._min_idle_s / 4
@@ -237,39 +237,39 @@ class RedisSource:
         self._runs_alone = self._runs_alone and not is_idle
         if self._reserved is not None and is_idle:
             return await self._deliver_reserved(self._reserved)
-        room = self._room(session)
-        if room <= 0:
+        capacity = self._capacity(session)
+        if capacity <= 0:
             await session.wait_for_change(WAIT_MS / 1000)
             if asyncio.get_running_loop().time() - now >= WAIT_MS / 2000:  # else a read comes soon
                 await self._losses.run_if_due(now)
             return []
-        return await (self._claim if now >= self._claim_at else self._read_new)(room, now)
+        return await (self._claim if now >= self._claim_at else self._read_new)(capacity, now)
 
-    async def _read_new(self, room: int, now: float) -> list[Entry]:
+    async def _read_new(self, capacity: int, now: float) -> list[Entry]:
         await self._losses.run_if_due(now)
         wait_s = min(WAIT_MS / 1000, self._timeout_s / 2, self._claim_at - now)
-        found = await self._reader.read_new(room, max(1, int(1000 * wait_s)))
-        self._note_answer()
+        found = await self._reader.read_new(capacity, max(1, int(1000 * wait_s)))
+        self._note_response()
         if ids := [each.id for each in found if each.stream == self._settings.stream]:
             self._losses.note_read(ids[0], ids[-1], len(ids))
         return found
 
-    def _room(self, session: Session) -> int:
-        if self._reserved is not None or self._runs_alone or not session.has_room:
+    def _capacity(self, session: Session) -> int:
+        if self._reserved is not None or self._runs_alone or not session.has_capacity:
             return 0
         slots, intake = self._settings.slots, session.intake
-        room = 2 * slots - len(self._held)
+        capacity = 2 * slots - len(self._held)
         if self._settings.runs_once:  # a crash would make dead letters of entries that only wait
-            return min(room, slots - intake.under_way - intake.count(self._settings.stream))
-        # Results that are being written make room soon, and one large read is cheaper than two.
-        return 0 if session.outbox and not intake.under_way else room
+            return min(capacity, slots - intake.in_flight - intake.count(self._settings.stream))
+        # Results that are being written free slots soon, and one large read is cheaper than two.
+        return 0 if session.outbox and not intake.in_flight else capacity
 
     async def _accept(self, found: Sequence[Entry]) -> list[Message]:
         """Return the messages of entries, without those that a failover has brought back."""
         messages, again = [], []
         now = asyncio.get_running_loop().time()
         for entry in found:
-            if entry.stream != self._settings.stream:  # a letter that was given back
+            if entry.stream != self._settings.stream:  # a dead letter that was given back
                 entry = replace(entry, fields=original_fields(entry.fields))
             held = self._held.get(entry.key)
             if held is not None and held.origin.fields == entry.fields:
@@ -285,29 +285,29 @@ class RedisSource:
         self._held.update((message.origin.key, message) for message in messages)
         return messages
 
-    def _note_answer(self) -> None:
+    def _note_response(self) -> None:
         now = asyncio.get_running_loop().time()
-        is_late = self.last_answer is not None and now - self.last_answer > OUTAGE_S
+        is_late = self.last_response is not None and now - self.last_response > OUTAGE_S
         if self._has_failed or is_late:
             # The other members could not renew their entries either, and get the time for that.
             self._renewals_until = now + self._min_idle_s / 2
             self._sweep_at = 0.0
         self._has_failed = False
-        self.last_answer = now
+        self.last_response = now
 
     async def _measure_lag(self, now: float) -> None:
         if now >= self._lag_at or self._has_failed:
             lag = await self._reader.lag()
-            self._note_answer()
+            self._note_response()
             self.lag, self._lag_at = lag, now + LAG_S
 
     # --- entries of other consumers, and of lost responses ---
 
-    async def _claim(self, room: int, now: float) -> list[Entry]:
-        """Take over entries that nobody has renewed for `min_idle`."""
+    async def _claim(self, capacity: int, now: float) -> list[Entry]:
+        """Take over entries that no member has renewed for `min_idle`."""
         idle_ms = int(1000 * self._min_idle_s)
-        idle = await self._reader.pending(idle_ms, room + len(self._held))
-        self._note_answer()
+        idle = await self._reader.pending(idle_ms, capacity + len(self._held))
+        self._note_response()
         if now < self._renewals_until:
             idle = [each for each in idle if each.is_released]
         # What this consumer works on may seem to be forgotten, if renewals have failed.
@@ -316,7 +316,7 @@ class RedisSource:
             self._claim_at = now + self._min_idle_s / 2
             return []
         gone = await self._drop_missing([each.key for each in idle])
-        together, suspect = claimable([each for each in idle if each.key not in gone], room)
+        together, suspect = claimable([each for each in idle if each.key not in gone], capacity)
         found = await self._reader.claim(together, idle_ms)
         if suspect is not None:
             reserved = await self._reader.claim([suspect], idle_ms, counts=False)
@@ -343,7 +343,7 @@ class RedisSource:
         idle_ms = int(500 * self._min_idle_s) if self._member.is_named else 0
         known = set(self._keys())  # those that are acknowledged meanwhile are not released
         own = await self._reader.pending(idle_ms, own=True)
-        self._note_answer()
+        self._note_response()
         if counts := released_counts([each for each in own if each.key not in known], ()):
             await self._release(counts)
             self._claim_at = 0.0
@@ -403,22 +403,22 @@ class RedisSource:
 
     # --- outcomes ---
 
-    async def begin_again(self, message: Message) -> bool:
+    async def record_attempt(self, message: Message) -> bool:
         """See `Source`. Redis counts the attempts."""
         is_ours = await self._reader.deliver_again(message.origin, message.attempts + 1)
         if not is_ours:
             self._held.pop(message.origin.key, None)
         return is_ours
 
-    def letter_refusal(self, message: Message) -> str | None:
+    def dead_letter_rejection(self, message: Message) -> str | None:
         """See `Source`. Redis limits each field, and not the entry."""
         return None
 
     async def settle(self, done: Sequence[Settled]) -> None:
         """See `Source`. What Redis has accepted is acknowledged, and is not written again, though
-        it has refused others.
+        it has rejected others.
         """
-        refused = await self._write([each for each in done if not each.written])
+        rejected = await self._write([each for each in done if not each.written])
         written = [each for each in done if each.written]
         if self._settings.runs_once:
             self._member.finished.add(written, asyncio.get_running_loop().time())
@@ -426,11 +426,11 @@ class RedisSource:
         await self._reader.acknowledge(keys)
         for key in keys:
             self._held.pop(key, None)
-        if refused is not None:
-            raise refused
+        if rejected is not None:
+            raise rejected
 
     async def _write(self, due: Sequence[Settled]) -> BrokerRefused | None:
-        settings, sent, refused = self._settings, [], None
+        settings, sent, rejected = self._settings, [], None
         for settled in due:
             target = settings.output if settled.reason is None else settings.letters
             if target is None:
@@ -443,19 +443,21 @@ class RedisSource:
         async with client.appending_pipeline() as commands:
             for settled, target in sent:
                 is_result = settled.reason is None
-                limit = settings.output_maxlen if is_result else settings.letters_maxlen
+                limit = settings.output_maxlen if is_result else settings.dead_letters_maxlen
                 commands.xadd(target, self._fields_of(settled), maxlen=limit, approximate=False)
             responses = await commands.execute(raise_on_error=False)
         for (settled, target), response in zip(sent, responses, strict=True):
             settled.written = not isinstance(response, Exception)
-            if not settled.written and refused is None:
-                refused = refusal(response, "XADD", target)
-        if settings.letters_maxlen and any(s.written and s.reason is not None for s, _ in sent):
-            await self._warn_of_full_letters()
-        return refused
+            if not settled.written and rejected is None:
+                rejected = rejection(response, "XADD", target)
+        if settings.dead_letters_maxlen and any(
+            s.written and s.reason is not None for s, _ in sent
+        ):
+            await self._warn_of_full_dlq()
+        return rejected
 
-    async def _warn_of_full_letters(self) -> None:
-        letters, limit = self._settings.letters, self._settings.letters_maxlen
+    async def _warn_of_full_dlq(self) -> None:
+        letters, limit = self._settings.letters, self._settings.dead_letters_maxlen
         assert letters is not None
         with suppress(Exception):  # only the warning is missed
             if await self._client.xlen(letters) == limit:
@@ -480,7 +482,7 @@ class RedisSource:
         """
         assert self._session is not None
         unwritten = set() if self._settings.runs_once else set(self._session.outbox)
-        begun = {key for key, m in self._held.items() if m.has_begun and m not in unwritten}
+        begun = {key for key, m in self._held.items() if m.has_started and m not in unwritten}
         return begun | ({self._reserved.key} if self._reserved else set())
 
     async def flush(self) -> None:

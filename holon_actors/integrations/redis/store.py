@@ -32,8 +32,8 @@ from holon_actors.serving.catalog import allow_hinted_classes
 from holon_actors.telemetry.store_losses import count_loss
 from holon_actors.util.forks import this_process
 
-HOLD_S = 10.0  # of a result that somebody computes; it is renewed while that goes on
-LOOK_S = 0.05  # between two looks at a result that somebody else computes
+HOLD_S = 10.0  # of a result that is being computed; it is renewed while that goes on
+LOOK_S = 0.05  # between two looks at a result that another process computes
 LOST_S = 24 * 3600.0  # how long the outcome of a lost call is remembered as unknown
 RETRY_S = 0.5  # between two attempts to store a response
 _RESTORED = 2  # see scripts.py
@@ -76,7 +76,7 @@ class RedisStore(ClosedByBlock):
         self._running: dict[str, str] = {}  # the fingerprints of this store's calls, by key
         self._unstored: dict[str, list[Any]] = {}  # arguments of FINISH_KEY, by key
         self._storing: asyncio.Task[None] | None = None
-        self._is_refusing = False  # Redis did not accept the last result
+        self._is_rejecting = False  # Redis did not accept the last result
 
     async def close(self) -> None:
         """Close the connections."""
@@ -112,7 +112,7 @@ class RedisStore(ClosedByBlock):
                 await asyncio.sleep(LOOK_S)
                 continue
             try:
-                known = await _marked(self._client.get(key))  # somebody may have been quicker
+                known = await _marked(self._client.get(key))  # another may have been quicker
                 if known is not None:
                     break
                 result = await self._held(lock, owner, compute())
@@ -129,17 +129,17 @@ class RedisStore(ClosedByBlock):
         except Exception as error:
             if not is_outage(error):
                 raise
-            self._note_refusal(error)
+            self._note_rejection(error)
         else:
-            self._is_refusing = False
+            self._is_rejecting = False
 
-    def _note_refusal(self, error: Exception) -> None:
-        if not self._is_refusing:
+    def _note_rejection(self, error: Exception) -> None:
+        if not self._is_rejecting:
             _logger.warning("results are not cached until Redis accepts writes again: %s", error)
-        self._is_refusing = True
+        self._is_rejecting = True
 
     async def _locked(self, lock: str, owner: str) -> bool | None:
-        """Take the lock of a result, unless somebody has it. None if Redis rejects writes."""
+        """Take the lock of a result, unless it is held. None if Redis rejects writes."""
         from redis.exceptions import ResponseError  # noqa: PLC0415  # an extra, which is there
 
         try:
@@ -150,7 +150,7 @@ class RedisStore(ClosedByBlock):
         except ResponseError as error:
             if not is_outage(error):
                 raise
-            self._note_refusal(error)
+            self._note_rejection(error)
             return None
 
     async def _held(self, lock: str, owner: str, work: Awaitable[Any]) -> Any:

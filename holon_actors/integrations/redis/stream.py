@@ -14,7 +14,7 @@ from itertools import count as numbers
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.integrations.consuming.source import BrokerRefused
-from holon_actors.integrations.redis.refusals import Naming, is_group_missing, refusal
+from holon_actors.integrations.redis.rejections import Naming, is_group_missing, rejection
 from holon_actors.integrations.redis.scripts import LEAVE
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ Key = tuple[str, bytes]  # a stream, and an id in it
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """An entry, and how often it was delivered to somebody."""
+    """An entry, and how often it was delivered."""
 
     stream: str
     id: bytes
@@ -100,14 +100,14 @@ class GroupReader:
         try:
             with Naming("XINFO GROUPS", stream):
                 groups = await self.client.xinfo_groups(stream)
-        except BrokerRefused as refused:
-            if is_group_missing(refused):
+        except BrokerRefused as rejected:
+            if is_group_missing(rejected):
                 return None
             raise
         return next((each for each in groups if each["name"] == self.group.encode()), None)
 
     async def create_groups(self) -> None:
-        """Create the missing groups, from the first entry on. A full Redis would refuse the command
+        """Create the missing groups, from the first entry on. A full Redis would reject the command
         also for a group that exists.
         """
         for stream in await self.missing_groups():
@@ -117,8 +117,8 @@ class GroupReader:
                     await self.client.xgroup_create(
                         stream, self.group, id="0", mkstream=True, entries_read=removed or None
                     )
-            except BrokerRefused as refused:
-                if "BUSYGROUP" not in str(refused):
+            except BrokerRefused as rejected:
+                if "BUSYGROUP" not in str(rejected):
                     raise
 
     async def _removed_from(self, stream: str) -> int:
@@ -130,7 +130,7 @@ class GroupReader:
         return int(info.get("entries-added", info["length"]) - info["length"])
 
     async def check_commands(self) -> None:
-        """Send the commands of a consumer in a form that changes nothing, to see any refusal."""
+        """Send the commands of a consumer in a form that changes nothing, to see any rejection."""
         for stream in self.streams:
             await self.acknowledge([(stream, _NO_ENTRY)])
             await self.keep([(stream, _NO_ENTRY)])
@@ -139,16 +139,16 @@ class GroupReader:
             await self.client.xreadgroup(self.group, self.consumer, nothing, count=1)
 
     async def check_target(self, stream: str) -> None:
-        """Raise what adding an entry to a stream would be refused for. Adds none."""
+        """Raise what adding an entry to a stream would be rejected for. Adds none."""
         try:
             with Naming("XADD", stream):
                 await self.client.xadd(stream, {"data": ""}, id=_NO_ENTRY, nomkstream=True)
-        except BrokerRefused as refused:
-            if "0-0" not in str(refused.__cause__):  # Redis checks the id last
+        except BrokerRefused as rejected:
+            if "0-0" not in str(rejected.__cause__):  # Redis checks the id last
                 raise
 
     async def lag(self) -> int | None:
-        """Return how many entries nobody in the group has had. None if Redis does not know."""
+        """Return how many entries no member of the group has had. None if Redis does not know."""
         total = 0
         for stream in self.streams:
             group = await self._group_of(stream)
@@ -178,7 +178,7 @@ class GroupReader:
     async def pending(
         self, idle_ms: int, count: int = _HELD_MAX, *, own: bool = False
     ) -> list[Pending]:
-        """Return up to `count` entries of each stream that nobody has renewed for a while."""
+        """Return up to `count` entries of each stream that no member has renewed for a while."""
         found = []
         for stream in self.streams:
             with Naming("XPENDING", stream):
@@ -220,8 +220,8 @@ class GroupReader:
                 rows = await self.client.xpending_range(
                     entry.stream, self.group, entry.id, entry.id, 1
                 )
-        except BrokerRefused as refused:
-            if not is_group_missing(refused):
+        except BrokerRefused as rejected:
+            if not is_group_missing(rejected):
                 raise
             rows = []
         if not rows:  # it is done, or was trimmed away: then this is the only copy of it
@@ -232,7 +232,7 @@ class GroupReader:
         return True
 
     async def keep(self, keys: Iterable[Key]) -> None:
-        """Let nobody take over entries that are still worked on."""
+        """Keep other members from taking over entries that are still worked on."""
         for stream, ids in _by_stream(keys).items():
             await self._claim_ids(stream, ids)
 
@@ -243,7 +243,7 @@ class GroupReader:
             )
 
     async def acknowledge(self, keys: Iterable[Key]) -> int:
-        """Say that entries are done. Returns how many of them were pending."""
+        """Acknowledge entries. Returns how many of them were pending."""
         count = 0
         for stream, ids in _by_stream(keys).items():
             with Naming("XACK", stream):
@@ -264,7 +264,7 @@ async def _responses(commands: Any, name: str, keys: Iterable[Key]) -> list[Any]
     found: list[Any] = await commands.execute(raise_on_error=False)
     for (stream, _), response in zip(keys, found, strict=True):
         if isinstance(response, Exception):
-            raise refusal(response, name, stream)
+            raise rejection(response, name, stream)
     return found
 
 

@@ -15,7 +15,7 @@ def add(progress: PartitionProgress, *offsets: int) -> list[Message]:
     messages = [Message("p", f"offset {offset}", b"", None) for offset in offsets]
     for offset, message in zip(offsets, messages, strict=True):
         progress.add(offset, message)
-        message.has_begun = True
+        message.has_started = True
     return messages
 
 
@@ -68,7 +68,7 @@ def test_an_attempt_that_nobody_saw_the_end_of_counts() -> None:
     first = PartitionProgress(None)
     messages = add(first, 0, 1, 2)
     messages[1].attempts += 1
-    messages[2].has_begun = False
+    messages[2].has_started = False
     change = first.to_commit()
     assert change is not None
     second = PartitionProgress(*change)
@@ -78,13 +78,13 @@ def test_an_attempt_that_nobody_saw_the_end_of_counts() -> None:
 
 def test_the_more_processes_a_record_may_have_ended_the_fewer_run_beside_it() -> None:
     progress = PartitionProgress(0, "1:1,2:2,")
-    assert progress.may_begin(0, 8)
+    assert progress.may_start(0, 8)
     add(progress, 0)
-    assert progress.may_begin(1, 8)
-    assert not progress.may_begin(1, 4)
-    assert not progress.may_begin(2, 8)
+    assert progress.may_start(1, 8)
+    assert not progress.may_start(1, 4)
+    assert not progress.may_start(2, 8)
     progress.finish(0)
-    assert progress.may_begin(2, 8)
+    assert progress.may_start(2, 8)
 
 
 def test_attempts_are_committed_before_their_records_run() -> None:

@@ -17,7 +17,7 @@ from holon_actors.integrations.redis.connection import (
     disconnect,
     error_kinds,
     is_outage,
-    refusal,
+    rejection,
 )
 from holon_actors.serving import Record
 from tests.support.ports import free_ports
@@ -101,7 +101,7 @@ async def test_a_wrong_password_for_sentinel_is_no_outage(sentinel: RedisWithSen
     with pytest.raises(error_kinds()) as caught:
         await client.ping()
     await disconnect(client)
-    assert "sentinel_password" in str(refusal(caught.value))
+    assert "sentinel_password" in str(rejection(caught.value))
 
 
 class Endpoint:
@@ -218,7 +218,7 @@ async def test_a_cluster_that_is_away_differs_from_a_wrong_login_and_a_wrong_ser
                 await store.take_turn("limit", 1.0, 1.0)
         found.append(caught.value)
     assert [is_outage(each) for each in found] == [True, False, False]
-    assert "rejected the login" in str(refusal(found[1]))
+    assert "rejected the login" in str(rejection(found[1]))
     assert "not in a cluster" in str(found[2])
 
 

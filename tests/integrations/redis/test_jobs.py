@@ -69,7 +69,7 @@ async def test_an_outage_of_the_store_is_no_attempt(redis_url, client, monkeypat
             patch.setattr(store_connection, "UNAVAILABLE_S", 0.05)
             patch.setattr(type(engine._store), "commit", fail)
             await client.xadd(stream, {"data": "1"})
-            await until(lambda: running._session.intake.resting and not running.ready)
+            await until(lambda: running._session.intake.in_backoff and not running.ready)
         await until(lambda: running.counts["done"])
         assert running.counts == {"done": 1, "failed": 0, "dead": 0}
         assert len(await engine.jobs()) == 1

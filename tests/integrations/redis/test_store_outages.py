@@ -19,7 +19,7 @@ from holon_actors.integrations.redis import (
     RedisStreamConsumer,
     eviction,
 )
-from holon_actors.integrations.redis.connection import connect, disconnect, is_outage, refusal
+from holon_actors.integrations.redis.connection import connect, disconnect, is_outage, rejection
 from holon_actors.integrations.redis.scripts import BEGIN_KEY, LOCK
 from holon_actors.integrations.store_outages import is_store_outage
 from holon_actors.serving import Record
@@ -208,4 +208,4 @@ async def test_a_denied_command_is_named_with_its_key(
         await client.xgroup_create("other", "g", mkstream=True)
     await disconnect(client)
     assert not is_outage(caught.value)
-    assert str(refusal(caught.value)).startswith("Redis denied permission for XGROUP CREATE")
+    assert str(rejection(caught.value)).startswith("Redis denied permission for XGROUP CREATE")

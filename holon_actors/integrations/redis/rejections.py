@@ -1,4 +1,4 @@
-"""Turns the error responses of Redis to a consumer into errors that name what was refused."""
+"""Turns the error responses of Redis to a consumer into errors that name what was rejected."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from holon_actors.integrations.redis.connection import is_outage
 _MISSING = ("NOGROUP", "no such key", "key no longer exists")
 
 
-def refusal(error: Exception, command: str, key: str) -> BrokerRefused:
+def rejection(error: Exception, command: str, key: str) -> BrokerRefused:
     """Return the error for a response of Redis, which becomes its cause."""
     from redis import exceptions  # noqa: PLC0415  # an extra, which is there
 
@@ -22,9 +22,9 @@ def refusal(error: Exception, command: str, key: str) -> BrokerRefused:
     elif isinstance(error, exceptions.NoPermissionError):
         verb = "denied permission for"
         text = response_of(error)
-    refused = BrokerRefused(f"Redis {verb} {command} on {key}: {text}")
-    refused.__cause__ = error
-    return refused
+    rejected = BrokerRefused(f"Redis {verb} {command} on {key}: {text}")
+    rejected.__cause__ = error
+    return rejected
 
 
 class Naming:
@@ -48,21 +48,21 @@ class Naming:
         from redis.exceptions import ResponseError  # noqa: PLC0415  # an extra, which is there
 
         if isinstance(error, ResponseError):
-            raise refusal(error, self._command, " and ".join(self._keys))
+            raise rejection(error, self._command, " and ".join(self._keys))
 
 
-def is_temporary(refused: BrokerRefused) -> bool:
-    """Return whether a refusal ends without a change of the consumer's settings."""
-    return refused.__cause__ is not None and is_outage(refused.__cause__)
+def is_temporary(rejected: BrokerRefused) -> bool:
+    """Return whether a rejection ends without a change of the consumer's settings."""
+    return rejected.__cause__ is not None and is_outage(rejected.__cause__)
 
 
-def is_not_permitted(refused: BrokerRefused) -> bool:
+def is_not_permitted(rejected: BrokerRefused) -> bool:
     """Return whether the user lacks a permission."""
     from redis.exceptions import NoPermissionError  # noqa: PLC0415  # an extra, which is there
 
-    return isinstance(refused.__cause__, NoPermissionError)
+    return isinstance(rejected.__cause__, NoPermissionError)
 
 
-def is_group_missing(refused: BrokerRefused) -> bool:
+def is_group_missing(rejected: BrokerRefused) -> bool:
     """Return whether the stream or its group does not exist."""
-    return any(text in str(refused.__cause__) for text in _MISSING)
+    return any(text in str(rejected.__cause__) for text in _MISSING)
