@@ -4,7 +4,7 @@
 and that is where plain pickle looks for them by name, also for `multiprocessing`. The names are
 therefore sent along and put there.
 
-Processes that a flow starts in the worker with the `spawn` method run the script anew, as those of
+Processes that a flow starts in the worker with the `spawn` method run the script again, as those of
 the script itself do. That is safe only if the script starts its work below
 `if __name__ == "__main__"`. The names of other scripts are not sent.
 """

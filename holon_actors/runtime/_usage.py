@@ -1,7 +1,7 @@
 """Measures this process and its descendants with psutil.
 
 To find the descendants, psutil reads the table of all processes, so this is done once a second; in
-between only the known processes are measured. The processor time of a process that ends is kept in
+between only the known processes are measured. The CPU time of a process that ends is kept in
 the sum, as last measured, so the total never falls.
 """
 

@@ -75,6 +75,6 @@ def surrounded(
             stack.callback(lambda: spans.extend(trace.spans))
         if request.trace is not None:
             trace_id, span_id, state, baggage, seed = request.trace
-            trace._begin_global(TraceContext(trace_id, span_id, state=state, baggage=baggage), seed)
+            trace._start_global(TraceContext(trace_id, span_id, state=state, baggage=baggage), seed)
         recorder = SpanRecorder(trace, clock, now, request.attempt)
         yield lambda value: recorder.run(flow, value)

@@ -2,7 +2,7 @@
 
 The program must start fast, so it imports little. The process must not outlive its engine: it ends
 when the engine closes the socket, and on Linux the kernel kills it when the engine dies, even in
-the middle of a flow. The limit of processor time is set for each request, relative to the past
+the middle of a flow. The limit of CPU time is set for each request, relative to the past
 usage of the process, and removed afterwards. The engine ends a process that uses too much memory.
 """
 
@@ -50,7 +50,7 @@ _READ_BYTES = 1 << 18
 
 
 class _CpuTimeUp(BaseException):
-    """Raised in the running flow when its processor time is used up. `except Exception` does not
+    """Raised in the running flow when its CPU time is used up. `except Exception` does not
     catch it.
     """
 
@@ -121,7 +121,7 @@ class _Worker:
         while data := self._link.recv(_READ_BYTES):
             for (body,) in self._reader.feed(data):
                 sent = self._logs.sent
-                reply = self._answer(WorkerRequest(*pickle.loads(body)))  # noqa: S301  # see processes.py
+                reply = self._reply_to(WorkerRequest(*pickle.loads(body)))  # noqa: S301  # see processes.py
                 if self._term.has_raised:  # and the flow's cleanup has replaced it
                     raise Terminated
                 flush_output()
@@ -130,7 +130,7 @@ class _Worker:
                 # As a plain tuple: a class would add its name to each message.
                 _send(self._link, tuple(reply))
 
-    def _answer(self, request: WorkerRequest) -> WorkerReply:
+    def _reply_to(self, request: WorkerRequest) -> WorkerReply:
         if request.is_served:
             self._term.ignore_others()
         if request.log_levels is not None:
@@ -156,7 +156,7 @@ class _Worker:
             raise
         except BaseException as error:  # noqa: BLE001  # sent to the engine
             return _describe(kind, error)
-        if resources.begin_request(request.overrides, common):
+        if resources.start_request(request.overrides, common):
             self._term.close_resources_first()
         reply = self._reply_of(flow, value, request)
         return reply._replace(resources=len(resources)) if len(resources) else reply
@@ -212,7 +212,7 @@ class _Worker:
         if request.output:
             current_output.set(self._logs.output_of(request.output))
         assert self._resources is not None
-        calls = self._resources.begin_flow(flow.meta.name)
+        calls = self._resources.start_flow(flow.meta.name)
         if request.action == "prepare":
             return self._resources.open_for(flow)
         if (
@@ -256,7 +256,7 @@ class _Worker:
 
 @contextmanager
 def _limited(request: WorkerRequest) -> Iterator[None]:
-    """Apply the limit of processor time of a request within the block."""
+    """Apply the limit of CPU time of a request within the block."""
     if request.cpu_time_s is None:
         yield
         return
@@ -282,7 +282,7 @@ def _set_soft(which: int, limit: int) -> None:
 
 def _memory_bytes() -> tuple[int, int]:
     """Return the most memory that this process has used at a time, and what it uses now, or zeros
-    if the system does not tell.
+    if the system does not report that.
     """
     try:
         with open("/proc/self/status", "rb") as status:  # noqa: PTH123  # pathlib is not loaded here

@@ -17,7 +17,7 @@ from holon_actors.runtime.workload import CommonResources
 from holon_actors.util.retry_log import cause_of
 
 if TYPE_CHECKING:
-    from holon_actors.runtime.process_hop import Stage
+    from holon_actors.runtime.process_stage import Stage
 
 
 # The token, the pickled resource, and the pickled value or the reason why there is none.
@@ -61,7 +61,7 @@ class WorkerResources:
     def __len__(self) -> int:
         return len(self._open)
 
-    def begin_request(
+    def start_request(
         self, overrides: tuple[Packed, ...], common: tuple[Resource[Any], ...]
     ) -> bool:
         """Set up for a flow that has been loaded. Returns whether any flow here has resources."""
@@ -74,7 +74,7 @@ class WorkerResources:
             OVERRIDES[:] = filter(None, self._overrides.values())
         return bool(common) or "holon_actors.flows._injection" in sys.modules
 
-    def begin_flow(self, name: str) -> FunctionCalls:
+    def start_flow(self, name: str) -> FunctionCalls:
         """Open the resources for all flows, in a request's context. Raises `ResourceError`."""
         if self._common.declared:
             self._open.open_all(self._common.declared, name)

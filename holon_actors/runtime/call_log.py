@@ -100,7 +100,7 @@ class CallCounts:
         return None
 
     def packed(self) -> str:
-        """Return the counts as a text, which needs a tenth of the memory."""
+        """Return the counts as a string, which needs a tenth of the memory."""
         pairs = (number for pair in self.buckets.items() for number in pair)
         return " ".join(map(str, (self.calls, self.failed, self.rejected, *pairs)))
 
@@ -231,7 +231,7 @@ class _InputRepr(reprlib.Repr):
 
 
 def input_text(value: Any) -> str:
-    """Return the beginning of an input, without its hidden fields."""
+    """Return the start of an input, without its hidden fields."""
     try:
         return _InputRepr().repr(value)[:_INPUT_MAX]
     except Exception:  # noqa: BLE001  # such as a value that another thread is changing
@@ -308,7 +308,7 @@ class CallLog:
 
     @property
     def id(self) -> str:
-        """Tells this log from all others, also from its copy in a forked process."""
+        """Distinguishes this log from all others, also from its copy in a forked process."""
         return f"{os.getpid()}-{self._id}"
 
     def serve(self) -> None:

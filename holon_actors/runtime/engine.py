@@ -47,7 +47,7 @@ from holon_actors.runtime.planner import Planner, SlotLease
 from holon_actors.runtime.process_pool import ProcessSettings
 from holon_actors.runtime.rate_limit import RateLimit, TokenBucket
 from holon_actors.runtime.recovery import ErrorRecovery
-from holon_actors.runtime.resources import ResourceGate, ResourceLimits, probe_of
+from holon_actors.runtime.resources import AdmissionCheck, ResourceLimits, probe_of
 from holon_actors.runtime.stats import EngineStats, LeaseInfo
 from holon_actors.runtime.streaming import stream, submit_stream
 from holon_actors.runtime.submission import make_execution
@@ -138,16 +138,16 @@ class Handle(concurrent.futures.Future[T]):
             yield
             return
         call_on_loop = self._workload.loop.call_soon_threadsafe
-        call_on_loop(self._wait_begins, parent)
+        call_on_loop(self._wait_starts, parent)
         try:
             yield
         finally:
             if not self.done():  # the wait timed out or was interrupted
                 call_on_loop(self._wait_ends, parent)
 
-    def _wait_begins(self, parent: Execution[object]) -> None:
+    def _wait_starts(self, parent: Execution[object]) -> None:
         if self._execution is not None:
-            self._workload.wait_begins(parent, self._execution)
+            self._workload.wait_starts(parent, self._execution)
 
     def _wait_ends(self, parent: Execution[object]) -> None:
         if self._execution is not None and parent in self._execution.waiters:
@@ -175,10 +175,10 @@ def snapshot(state: str, workload: Workload, engine_state: EngineState, now: flo
     held = list(planner.leases)
     leases = [*held, *workload.suspended]
     waiting = len(planner.queue)
-    # Until an executor begins with a lease, the lease holds all of its jobs. They are copied, as a
+    # Until an executor starts with a lease, the lease holds all of its jobs. They are copied, as a
     # worker thread may take jobs at the same time.
     granted = [job for lease in held for job in tuple(lease.jobs)]
-    queued = waiting + planner.gates.parked + sum(not job.withdrawn for job in granted)
+    queued = waiting + planner.permit_pools.parked + sum(not job.withdrawn for job in granted)
     running = sum(_runs(lease) for lease in held if lease.state == "running")
     return EngineStats(
         state=state,
@@ -297,7 +297,7 @@ class Engine:
         self._process_settings = ProcessSettings()
         self._releasing: asyncio.Task[list[BaseException]] | None = None
         self._calls = CallLog(time.monotonic)
-        self._flow_watch: FlowWatch | None = None  # while somebody watches this engine
+        self._flow_watch: FlowWatch | None = None  # while a client watches this engine
 
     # --- start and shutdown ---
 
@@ -357,7 +357,7 @@ class Engine:
             bucket=bucket,
             now=now,
         )
-        gate = ResourceGate(self._limits, probe_of(self._limits, loop.time))
+        admission = AdmissionCheck(self._limits, probe_of(self._limits, loop.time))
         has_threads = not is_simulated(loop)
         resources = ResourceSet(loop, threads=has_threads)
         self._calls.clock = precise_clock(loop)
@@ -373,14 +373,15 @@ class Engine:
         )
         self._engine_state = EngineState(
             self._workload,
-            gate,
+            admission,
             self._limits,
             self.max_concurrency,
             self._kill_grace_s,
             self._process_settings,
         )
+        offloader = self._engine_state.offloader
         self._isolations = IsolationResolver(
-            self.name, self._isolation, self._engine_state.hops, loop.time, has_threads=has_threads
+            self.name, self._isolation, offloader, loop.time, has_threads=has_threads
         )
         self.system = self._given_system or ActorSystem(self.name)
         async with AsyncExitStack() as undo:

@@ -78,7 +78,7 @@ class Scheduler(Actor):
         planner = workload.planner
         now = workload.loop.time()
         planner.reclaim_overdue(now)
-        over_limit = engine_state.gate.is_over(now) if len(planner.queue) else False
+        over_limit = engine_state.admission.is_over(now) if len(planner.queue) else False
         plan = planner.plan(now, over_limit)
         for execution in plan.expired:
             workload.expired(execution)
@@ -86,7 +86,7 @@ class Scheduler(Actor):
         engine_state.held_by = plan.held_by
         if plan.held_by is not None:
             self._plan_again(
-                plan.wait_s if plan.wait_s is not None else engine_state.gate.interval_s
+                plan.wait_s if plan.wait_s is not None else engine_state.admission.interval_s
             )
         if planner.has_slices and not self._checking:
             # A thread does not report the start of a job, so look later for slow jobs.
@@ -236,14 +236,14 @@ class EngineActor(Actor):
         except HolonError as error:  # the request is wrong; this actor need not restart
             reply.fail(error)
             return
-        execution.add_done_callback(partial(_answer, reply))
+        execution.add_done_callback(partial(_send_reply, reply))
 
 
 async def _wait_for(task: Any) -> None:
     await asyncio.wait([task])
 
 
-def _answer(reply: DeferredReply, execution: asyncio.Future[Any]) -> None:
+def _send_reply(reply: DeferredReply, execution: asyncio.Future[Any]) -> None:
     if execution.cancelled():
         reply.fail(ExecutionCancelled(repr(execution)))
     elif (error := execution.exception()) is not None:

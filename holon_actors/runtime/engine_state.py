@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
 from holon_actors.actors import ActorRef
 from holon_actors.runtime.errors import ExecutorCrashed
 from holon_actors.runtime.execution import Execution
-from holon_actors.runtime.hops import Hops
 from holon_actors.runtime.messages import AnyLease, Wake
+from holon_actors.runtime.offloading import Offloader
 from holon_actors.runtime.process_pool import ProcessPools, ProcessSettings
-from holon_actors.runtime.resources import ResourceGate, ResourceLimits
+from holon_actors.runtime.resources import AdmissionCheck, ResourceLimits
 from holon_actors.runtime.threads import Completions, ExitingThreads, WorkerThread
 from holon_actors.runtime.workload import Workload
 from holon_actors.util.loop_clock import precise_clock
@@ -120,14 +120,14 @@ class EngineState:
     def __init__(
         self,
         workload: Workload,
-        gate: ResourceGate,
+        admission: AdmissionCheck,
         limits: ResourceLimits | None,
         executors_max: int,
         kill_grace_s: float,
         process_settings: ProcessSettings | None = None,
     ) -> None:
         self.workload = workload
-        self.gate = gate
+        self.admission = admission
         self.limits = limits
         self.executors_max = executors_max
         self.kill_grace_s = kill_grace_s
@@ -141,7 +141,7 @@ class EngineState:
         self.scheduler: ActorRef[Any] | None = None
         self.waking = False  # the scheduler has an unread Wake
         self.held_by: Literal["rate", "admission"] | None = None
-        # Loop time. Each flow that begins at once moves it on by twice the time that it takes. Far
+        # Loop time. Each flow that starts at once moves it on by twice the time that it takes. Far
         # ahead of the clock, flows go through the scheduler, as many in a row hold up the loop.
         self.at_once_until = 0.0
         self.threads: dict[WorkerThread, None] = {}
@@ -152,7 +152,7 @@ class EngineState:
         self.flow_codes: FlowCodes | None = None  # made by the first worker slot
         self.processes = ProcessPools(executors_max + _STAGE_PROCESSES, self._new_worker_slot)
         self.exiting_threads = ExitingThreads()
-        self.hops = Hops(workload, self.processes, executors_max, self.exiting_threads)
+        self.offloader = Offloader(workload, self.processes, executors_max, self.exiting_threads)
         self._thread_count = 0
 
     def wake(self) -> None:

@@ -58,7 +58,7 @@ MOVES: Final[dict[Status, frozenset[Status]]] = {
 T = TypeVar("T")
 
 # More: deeper circles complete. Each waiting flow takes memory, and there may be many if a service
-# does not answer. Further ones keep their slots, so that the engine soon refuses work.
+# does not respond. Further ones keep their slots, so that the engine soon rejects work.
 WAITING_MAX = 1_000
 
 # Called for every execution, where the look-up by super() would cost a good part of the time.
@@ -113,7 +113,7 @@ async def without_slot(waiting: Awaitable[T]) -> T:
     task = asyncio.current_task()
     assert task is not None
     wait = OutsideWait(task)
-    flow.host.wait_begins(flow, wait)
+    flow.host.wait_starts(flow, wait)
     try:
         return await waiting
     finally:
@@ -203,7 +203,7 @@ class Execution(asyncio.Future[T]):
         # The time limit: in seconds as given by the caller, and as loop time.
         self.timeout: float | None = None
         self.deadline: float | None = None
-        # True once an executor has begun the current attempt.
+        # True once an executor has started the current attempt.
         self.started = False
         # No caller waits for the outcome any more. An attempt that has not started is dropped.
         self.withdrawn = False
@@ -287,7 +287,7 @@ class Execution(asyncio.Future[T]):
         """
         parent = current_execution.get()
         if parent is not None and parent is not self and parent.host is self.host:
-            self.host.wait_begins(parent, self)
+            self.host.wait_starts(parent, self)
         super().add_done_callback(fn, context=context)
 
     def remove_done_callback(self, fn: Callable[..., object], /) -> int:

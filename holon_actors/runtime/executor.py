@@ -112,7 +112,7 @@ class Executor(Actor):
         if lease is None:
             return
         if unread and lease.owner is not None and lease.owner.stop is not None:
-            lease.owner.stop()  # it began before this executor had the lease
+            lease.owner.stop()  # it started before this executor had the lease
         if thread is None or not thread.is_busy:
             engine_state.recover(lease, self.ref.path, reason)
         else:
@@ -150,9 +150,9 @@ class Executor(Actor):
             else:
                 engine_state.settle(execution, True, result)
             ended += 1
-            began, now = now, clock()
-            if now - began > slow_s:
-                self.system._log.blocking_flow(execution.flow.meta.name, now - began)
+            started, now = now, clock()
+            if now - started > slow_s:
+                self.system._log.blocking_flow(execution.flow.meta.name, now - started)
         self._finished(lease, ended)
 
     async def _run_on_loop(self, lease: AnyLease) -> None:
@@ -176,7 +176,7 @@ class Executor(Actor):
         self._finished(lease, 1)
 
     async def _supervise(self, lease: AnyLease, task: asyncio.Task[None]) -> None:
-        """Wait for a flow that began before this executor had the lease."""
+        """Wait for a flow that started before this executor had the lease."""
         try:
             await asyncio.wait((task,))
         except asyncio.CancelledError:  # this executor was killed, and the outcome is decided

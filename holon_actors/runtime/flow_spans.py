@@ -38,13 +38,13 @@ def offer_for_tracing(system: ActorSystem) -> None:
 
 
 def tracer_of(engine: Engine) -> Tracer | None:
-    """Return the tracer of an engine's system, or None if nobody wants traces of it."""
+    """Return the tracer of an engine's system, or None if it is not traced."""
     system: ActorSystem | None = getattr(engine, "system", None)  # none before the start
     return None if system is None else system._tracer
 
 
 def trace_execution(execution: Execution[Any], tracer: Tracer) -> None:
-    """Record the nodes of a new execution, if it belongs to a trace that is recorded or begins
+    """Record the nodes of a new execution, if it belongs to a trace that is recorded or starts
     one.
     """
     context = execution.context
@@ -58,7 +58,7 @@ def trace_execution(execution: Execution[Any], tracer: Tracer) -> None:
         return
     context.run(current_tracer.set, tracer)
     trace = execution.trace = Trace(execution.flow.meta.name)
-    trace._begin_global(above, tracer.rng.getrandbits(64))
+    trace._start_global(above, tracer.rng.getrandbits(64))
 
     def end(ended: Future[Any]) -> None:
         _record_nodes(execution, trace, above, tracer)
@@ -73,20 +73,20 @@ def _record_nodes(
     if trace._open:
         now_s = tracer.clock() - execution.submitted
         spans = (*trace._with_unfinished(now_s, _error_of(execution) or "unfinished"),)
-    if not spans:  # it never began, or its process was lost
+    if not spans:  # it never started, or its process was lost
         _record_whole(execution, trace._context_of(0), above.span_id, "node", tracer)
         return
     for span in spans:
-        began = execution.submitted + span.start
+        started = execution.submitted + span.start
         tracer.record(
             trace._context_of(span.id),
             above.span_id if span.parent is None else trace._context_of(span.parent).span_id,
             span.name,
             "node",
-            began,
+            started,
             span.error,
             {"flow": trace.flow, "path": span.path, "attempt": span.attempt},
-            ended=began + span.duration,
+            ended=started + span.duration,
         )
 
 
@@ -105,8 +105,8 @@ def _record_whole(
     execution: Execution[Any], own: TraceContext, parent_id: str, kind: SpanKind, tracer: Tracer
 ) -> None:
     error = _error_of(execution)
-    name, began = execution.flow.meta.name, execution.submitted
-    tracer.record(own, parent_id, name, kind, began, error, {"engine": execution.host.name})
+    name, started = execution.flow.meta.name, execution.submitted
+    tracer.record(own, parent_id, name, kind, started, error, {"engine": execution.host.name})
 
 
 def _error_of(execution: Execution[Any]) -> str | None:

@@ -1,9 +1,9 @@
-"""Measures the flows of an engine while somebody watches it, as `holon dashboard` does.
+"""Measures the flows of an engine while a client watches it, as `holon dashboard` does.
 
 Every execution is counted. Of the nodes, only those of a sample are timed, as a probe costs each
 node a microsecond or two. The `CallLog` keeps the traces of some failed and slow ones.
 
-The watch ends by itself when nobody has asked for a while.
+The watch ends by itself when no client has asked for a while.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ class FlowWatch:
 
     @property
     def is_over(self) -> bool:
-        """True if nobody has asked for a while."""
+        """True if no client has asked for a while."""
         return self._clock() - self._asked > IDLE_S
 
     def begins(self, execution: Execution[Any]) -> None:

@@ -1,4 +1,4 @@
-"""Decides how an engine runs a flow: where, under which limits, and with which hops.
+"""Decides how an engine runs a flow: where, under which limits, and with which offloaded stages.
 
 The argument of the call comes first, then the flow's own isolation, then the one that all its
 stages have, then the engine's. This takes longer than the start of a small flow, so the engine
@@ -22,15 +22,15 @@ from holon_actors.flows.stages import Limit, summary_of
 from holon_actors.flows.steps import as_in_thread
 from holon_actors.flows.wiring import rooted
 from holon_actors.runtime.errors import WrongIsolation
-from holon_actors.runtime.hop_threads import CancelScope, current_scope
 from holon_actors.runtime.nesting import current_execution
+from holon_actors.runtime.offload_threads import CancelScope, current_scope
 from holon_actors.runtime.planner import ExecutionLimits, Pace
-from holon_actors.runtime.process_hop import Stage, place_of_whole
+from holon_actors.runtime.process_stage import Stage, place_of_whole
 from holon_actors.typed_values.setting_checks import check_one_of
 
 if TYPE_CHECKING:
     from holon_actors.flows.resources import Resource
-    from holon_actors.runtime.hops import Call, Hops
+    from holon_actors.runtime.offloading import Call, Offloader
 
 
 AnyFlow = Flow[Any, Any]
@@ -54,7 +54,7 @@ class Placement:
     in_processes: tuple[tuple[Stage, Limit | None], ...] = ()
     loads: Stage | None = None  # itself, if it has resources and runs in a process
     is_one_function: bool = False
-    is_staged: bool = False  # `apply` makes hops
+    is_staged: bool = False  # `apply` offloads stages
     blocking_stages: set[str] = field(default_factory=set)  # that were reported
     pace: Pace = field(default_factory=Pace)
 
@@ -71,7 +71,7 @@ class IsolationResolver:
         "_clock",
         "_default",
         "_engine",
-        "_hops",
+        "_offloader",
         "_reported",
         "_resolved",
         "has_threads",
@@ -81,14 +81,14 @@ class IsolationResolver:
         self,
         engine: str,
         default: str,
-        hops: Hops,
+        offloader: Offloader,
         clock: Callable[[], float],
         *,
         has_threads: bool,
     ) -> None:
         self._engine = engine
         self._default = default
-        self._hops = hops
+        self._offloader = offloader
         self._clock = clock
         self.has_threads = has_threads  # false in a simulation
         self._resolved: dict[tuple[AnyFlow, str | None, bool], Placement] = {}
@@ -197,7 +197,9 @@ class IsolationResolver:
             placement.resources = summary.resources
         else:
             on_blocking = partial(self._on_blocking, flow.meta.name, placement.blocking_stages)
-            new = partial(staging.Compiler, self._hops, self._clock, on_blocking, self.has_threads)
+            new = partial(
+                staging.Compiler, self._offloader, self._clock, on_blocking, self.has_threads
+            )
             plain, home = new(), "thread" if isolation == "thread" else "loop"
             here = plain.place_of(flow, home, held)
             site = staging.Site(flow.label, here, home, held, sync_in_threads=sync_in_threads)
@@ -252,7 +254,7 @@ def _cancellable(apply: Call) -> Call:
     def run(value: Any) -> Any:
         execution = current_execution.get()
         if execution is None or execution.isolation != "thread":
-            return apply(value)  # in the thread of a hop, which has a scope
+            return apply(value)  # in the thread of an offloaded stage, which has a scope
         scope = CancelScope()
         current_scope.set(scope)
         execution.stop = scope.cancel

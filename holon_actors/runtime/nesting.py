@@ -4,7 +4,7 @@
   caller.
 - Only the outermost execution is retried, also if the others run on other nodes. With three retries
   for parent and child alike, three layers would make 64 calls of one.
-- A parent holds no slot while waiting for its children (see `Workload.wait_begins`), so any depth
+- A parent holds no slot while waiting for its children (see `Workload.wait_starts`), so any depth
   of nesting completes with a single slot. The rule includes parents that were cancelled or timed
   out, as they may be cleaning up. For waits outside of the engine see `execution.py`.
 

@@ -81,10 +81,10 @@ class NodeTimings(Trace):
         timing = self._timing(span.path)
         if timing is not None:
             timing.add(span.duration, span.status == "failed")
-        if self._has_room(span):
+        if self._has_capacity(span):
             self._spans.append(span)
 
-    def _has_room(self, span: Span) -> bool:
+    def _has_capacity(self, span: Span) -> bool:
         is_notable = span.parent is None or span.status == "failed"
         return len(self._spans) < SPANS_MAX + is_notable * _LATE_SPANS_MAX
 
@@ -103,7 +103,7 @@ class NodeTimings(Trace):
         base = self._next_id() if base is None else base
         for each in spans:
             if isinstance(each, Span):
-                if self._has_room(each):
+                if self._has_capacity(each):
                     super()._add_from([each], offset_s, attempt, base, below)
                 continue
             path, found = each

@@ -48,13 +48,13 @@ _SLICED = frozenset({"inline", "thread", "process"})
 _MEMORY_S = 10.0  # time constant of the exponential decay
 _SHORTEST_S = 0.01
 _LONGEST_S = 60.0
-_UNKNOWN_S = 1.0  # the answer before anything has finished
+_UNKNOWN_S = 1.0  # the result before anything has finished
 
 
 # Decides who may run a flow that has a `max_concurrency`.
 #
-# Each limit has a gate with that many permits, and one line for all who wait: executions of the
-# flow itself, which have not started, and executions that have reached it as a stage.
+# Each limit has a pool with that many permits, and one line for all who wait: executions of
+# the flow itself, which have not started, and executions that have reached it as a stage.
 
 
 class ExecutionLimits(NamedTuple):
@@ -65,7 +65,7 @@ class ExecutionLimits(NamedTuple):
 
 
 class Limited(Protocol):
-    """The fields that the gates use of a job."""
+    """The fields that the concurrency limits use of a job."""
 
     rank: tuple[float, int] | None
     waiting: bool
@@ -83,10 +83,10 @@ class Permit:
     have released it: a thread that goes on after a timeout is one of them.
     """
 
-    __slots__ = ("_gate", "_users", "is_granted", "on_granted")
+    __slots__ = ("_pool", "_users", "is_granted", "on_granted")
 
     def __init__(self) -> None:
-        self._gate: _Gate | None = None
+        self._pool: _PermitPool | None = None
         self._users = 1
         self.is_granted = False
         self.on_granted: Callable[[], object] | None = None  # called if it had to wait
@@ -98,17 +98,17 @@ class Permit:
     def release(self) -> None:
         """Remove a user. The last one frees the permit, or leaves the line."""
         self._users -= 1
-        if not self._users and self._gate is not None:
-            gate, self._gate = self._gate, None  # a task that the flow left may retain it again
-            gate.leave(self)
+        if not self._users and self._pool is not None:
+            pool, self._pool = self._pool, None  # a task that the flow left may retain it again
+            pool.leave(self)
 
 
-class _Gate:
-    """Invariant: nobody is in the line while a permit is free."""
+class _PermitPool:
+    """Invariant: the line is empty while a permit is free."""
 
     __slots__ = ("_changed", "_line", "at_stage", "backlog", "free", "limit")
 
-    def __init__(self, limit: Limit, changed: Callable[[_Gate], None]) -> None:
+    def __init__(self, limit: Limit, changed: Callable[[_PermitPool], None]) -> None:
         self.limit = limit
         self.free = limit.most
         self._line: OrderedDict[Permit, bool] = OrderedDict()  # True for a wait at a stage
@@ -117,7 +117,7 @@ class _Gate:
         self._changed = changed
 
     def enter(self, permit: Permit, *, at_stage: bool) -> None:
-        permit._gate = self
+        permit._pool = self
         if self.free:
             self.free -= 1
             permit.is_granted = True
@@ -139,32 +139,32 @@ class _Gate:
         self._changed(self)
 
 
-class Gates(Generic[L]):
-    """The gates of one engine. A job that may start again returns to its place in `queue`, and
-    `on_return` is called.
+class PermitPools(Generic[L]):
+    """The permit pools of one engine. A job that may start again returns to its place in
+    `queue`, and `on_return` is called.
     """
 
-    __slots__ = ("_gates", "_queue", "on_return", "parked")
+    __slots__ = ("_pools", "_queue", "on_return", "parked")
 
     def __init__(self, queue: ExecutionQueue[L]) -> None:
         self._queue = queue
-        self._gates: dict[Limit, _Gate] = {}  # those that are in use
+        self._pools: dict[Limit, _PermitPool] = {}  # those that are in use
         self.parked = 0  # jobs that wait here to start
         self.on_return: Callable[[], object] = lambda: None
 
     def request(self, permit: Permit, limit: Limit, *, at_stage: bool = True) -> bool:
         """Grant a permit and return True, or put it into the line."""
         if permit._users:  # else its caller has given up meanwhile
-            gate = self._gates.get(limit)
-            if gate is None:
-                gate = self._gates[limit] = _Gate(limit, self._on_changed)
-            gate.enter(permit, at_stage=at_stage)
+            pool = self._pools.get(limit)
+            if pool is None:
+                pool = self._pools[limit] = _PermitPool(limit, self._on_changed)
+            pool.enter(permit, at_stage=at_stage)
         return permit.is_granted
 
     def is_full(self, limits: ExecutionLimits) -> bool:
         """Return whether a new job with these limits would have to wait for one of them."""
-        gates = (self._gates.get(limit) for limit in (*limits.own, *limits.of_stages))
-        return any(gate is not None and not gate.free for gate in gates)
+        pools = (self._pools.get(limit) for limit in (*limits.own, *limits.of_stages))
+        return any(pool is not None and not pool.free for pool in pools)
 
     def park(self, job: L) -> bool:
         """Return False if a job has all it needs to start. Otherwise it has to wait here, and must
@@ -173,9 +173,9 @@ class Gates(Generic[L]):
         assert job.limits is not None
         assert job.rank is not None
         for limit in () if job.nested else job.limits.of_stages:
-            gate = self._gates.get(limit)
-            if gate is not None and gate.at_stage >= STAGE_LINE_MAX:
-                heappush(gate.backlog, (job.rank, job))
+            pool = self._pools.get(limit)
+            if pool is not None and pool.at_stage >= STAGE_LINE_MAX:
+                heappush(pool.backlog, (job.rank, job))
                 return self._park(job)
         for limit in job.limits.own[len(job.permits) :]:
             permit = Permit()
@@ -204,16 +204,16 @@ class Gates(Generic[L]):
         self._queue.put_back(job)
         self.on_return()
 
-    def _on_changed(self, gate: _Gate) -> None:
-        # A job that returns may never reach the stage, so all return once nobody waits there.
-        room = STAGE_LINE_MAX - gate.at_stage if gate.at_stage else len(gate.backlog)
-        while room > 0 and gate.backlog:
-            _, job = heappop(gate.backlog)
+    def _on_changed(self, pool: _PermitPool) -> None:
+        # A job that returns may never reach the stage, so all return once no job waits there.
+        capacity = STAGE_LINE_MAX - pool.at_stage if pool.at_stage else len(pool.backlog)
+        while capacity > 0 and pool.backlog:
+            _, job = heappop(pool.backlog)
             if job.parked:
                 self._return(job)
-                room -= 1
-        if gate.free == gate.limit.most:
-            del self._gates[gate.limit]
+                capacity -= 1
+        if pool.free == pool.limit.most:
+            del self._pools[pool.limit]
 
 
 # The queue in which executions wait for a slot of the engine.
@@ -347,7 +347,7 @@ class SlotLease(Generic[H]):
     executor: object = None  # the executor that runs the jobs
     state: LeaseState = "running"
     permits: tuple[Permit, ...] = ()  # of its only job, if that has a limit
-    hops: int = 0  # stages in threads and processes that have not ended; they keep the slot
+    offloads: int = 0  # stages in threads and processes that have not ended; they keep the slot
     ended: int | None = None  # the number of jobs, once the lease waits for those stages only
     worked_s: float | None = None  # of its thread, without the waits to hand it over and back
 
@@ -444,9 +444,9 @@ class Planner(Generic[J]):
         "_completion_rate",
         "_queue_size",
         "_slice_limit",
-        "gates",
         "leases",
         "paused",
+        "permit_pools",
         "queue",
     )
 
@@ -460,7 +460,7 @@ class Planner(Generic[J]):
         now: float,
     ) -> None:
         self.queue: ExecutionQueue[J] = ExecutionQueue(ageing_s)
-        self.gates: Gates[J] = Gates(self.queue)
+        self.permit_pools: PermitPools[J] = PermitPools(self.queue)
         self.paused = 0  # jobs that have started, and wait for a limit or a batch without a slot
         self.leases: LeaseTable[J] = LeaseTable(max_concurrency)
         self._queue_size = queue_size
@@ -468,12 +468,12 @@ class Planner(Generic[J]):
         self._completion_rate = CompletionRate(now)
         self._slice_limit = dict.fromkeys(_SLICED, 1)
 
-    def check_room(self, now: float, limits: ExecutionLimits | None = None) -> None:
+    def check_capacity(self, now: float, limits: ExecutionLimits | None = None) -> None:
         """Raise `EngineOverloaded` if another job would have to wait, and the queue has no place
         for it. Jobs that wait for a limit or a batch take places too.
         """
         waiting, leases = len(self.queue), self.leases
-        elsewhere = self.gates.parked + self.paused
+        elsewhere = self.permit_pools.parked + self.paused
         if waiting + elsewhere + _SLICE_MAX * len(leases) < self._queue_size:
             return
         # Jobs behind another job of their slice have left the queue, but are still waiting. Jobs
@@ -482,10 +482,10 @@ class Planner(Generic[J]):
         # A caller gets its outcome just before the slot and the permits are freed, and may submit
         # again in between.
         ending = [lease for lease in leases if _is_ending(lease)]
-        unparked = min(sum(bool(lease.permits) for lease in ending), self.gates.parked)
+        unparked = min(sum(bool(lease.permits) for lease in ending), self.permit_pools.parked)
         free = leases.free + len(ending)
         waiting, elsewhere = waiting + unparked, elsewhere - unparked
-        would_wait = waiting >= free or (limits is not None and self.gates.is_full(limits))
+        would_wait = waiting >= free or (limits is not None and self.permit_pools.is_full(limits))
         if would_wait and max(waiting - free, 0) + elsewhere >= self._queue_size:
             bucket = self._bucket
             raise EngineOverloaded(
@@ -500,14 +500,14 @@ class Planner(Generic[J]):
             self.queue.push(job, level, now)
             return
         self.queue.give_rank(job, level, now)
-        if not self.gates.park(job):
+        if not self.permit_pools.park(job):
             self.queue.put_back(job)
 
     def withdraw(self, job: J) -> None:
         """Remove a job that waits."""
         self.queue.withdraw(job)
         if job.limits is not None:
-            self.gates.withdraw(job)
+            self.permit_pools.withdraw(job)
 
     def plan(self, now: float, over_limit: bool) -> Plan[J]:
         """Decide which jobs start at `now`. `over_limit` is True if the process tree exceeds its
@@ -523,7 +523,7 @@ class Planner(Generic[J]):
                 queue.pop()
                 plan.expired.append(job)
                 continue
-            if job.limits is not None and self.gates.park(job):
+            if job.limits is not None and self.permit_pools.park(job):
                 queue.pop()
                 continue
             if over_limit and len(leases):
@@ -593,7 +593,7 @@ class Planner(Generic[J]):
         """Take back the jobs that wait behind a slow job. Returns True if there were any."""
         before = len(self.queue)
         for lease in self.leases:
-            # Without an owner the executor has not begun yet, so no job is slow.
+            # Without an owner the executor has not started yet, so no job is slow.
             if lease.jobs and lease.owner is not None and now - lease.since > SLICE_S:
                 self.reclaim(lease)
         return len(self.queue) > before
@@ -639,7 +639,7 @@ class Planner(Generic[J]):
 def _is_ending(lease: SlotLease[J]) -> bool:
     """Return whether the job of a lease is over, with all its threads and processes."""
     owner = lease.owner
-    return owner is not None and owner.done() and lease.state == "running" and not lease.hops
+    return owner is not None and owner.done() and lease.state == "running" and not lease.offloads
 
 
 class Pace:
@@ -679,8 +679,8 @@ class CompletionRate:
         """Return the seconds until a tenth of the queue, and at least one place, is expected to be
         free.
 
-        A tenth leaves room for all callers that are rejected meanwhile. With one free place, most
-        would find the queue full again.
+        A tenth leaves capacity for all callers that are rejected meanwhile. With one free place,
+        most would find the queue full again.
         """
         level = self._faded(now)
         if level < 1e-3:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows.errors import ResourceError
 from holon_actors.flows.stages import Limit
-from holon_actors.runtime.process_hop import Stage
+from holon_actors.runtime.process_stage import Stage
 
 if TYPE_CHECKING:
     from holon_actors.runtime.engine_state import EngineState
@@ -61,7 +61,9 @@ async def _prepare_processes(
 def has_to_release(state: EngineState) -> bool:
     """Return whether an engine has had resources, worker processes or threads for stages."""
     resources = state.workload.resources
-    return bool(state.hops.was_used or resources.was_used or len(resources) or len(state.processes))
+    return bool(
+        state.offloader.was_used or resources.was_used or len(resources) or len(state.processes)
+    )
 
 
 async def release(state: EngineState, grace_s: float) -> list[BaseException]:
@@ -69,8 +71,8 @@ async def release(state: EngineState, grace_s: float) -> list[BaseException]:
     that still use them get `grace_s` seconds. Returns the errors of closing.
     """
     workload = state.workload
-    state.hops.close()
-    if state.hops.was_used or workload.resources.was_used:
+    state.offloader.close()
+    if state.offloader.was_used or workload.resources.was_used:
         ended = asyncio.Event()
         workload.on_lease_end = ended.set
         with suppress(TimeoutError):

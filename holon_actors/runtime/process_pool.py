@@ -18,7 +18,7 @@ from holon_actors.flows.resources import Resource
 from holon_actors.runtime._main_script import dumps_flow
 from holon_actors.runtime._worker_codec import FlowWithResources
 from holon_actors.runtime.errors import UnpicklableFlow
-from holon_actors.runtime.process_hop import Stage
+from holon_actors.runtime.process_stage import Stage
 
 if TYPE_CHECKING:
     from holon_actors.flows.stages import Limit
@@ -127,7 +127,7 @@ class ProcessPool:
     def __init__(self, most: int, new_slot: Callable[[], WorkerSlot]) -> None:
         self._most = most
         self._new_slot = new_slot
-        self._room = asyncio.Semaphore(most)
+        self._capacity = asyncio.Semaphore(most)
         self._idle: list[WorkerSlot] = []  # the last used one last, so that few stay in use
         self.slots: list[WorkerSlot] = []
         self.preparing = asyncio.Lock()  # for who takes several slots at once
@@ -139,7 +139,7 @@ class ProcessPool:
 
     async def take(self, loads: Stage | None) -> WorkerSlot:
         """Return the best slot for a call with the resources of `loads`, once there is one."""
-        await self._room.acquire()
+        await self._capacity.acquire()
         best = max(reversed(self._idle), key=lambda slot: slot.fitness_for(loads), default=None)
         if best is not None and (best.fitness_for(loads) or len(self.slots) == self._most):
             self._idle.remove(best)
@@ -150,7 +150,7 @@ class ProcessPool:
     def give_back(self, slot: WorkerSlot) -> None:
         """Return a slot that `take` has given."""
         self._idle.append(slot)
-        self._room.release()
+        self._capacity.release()
 
 
 class ProcessPools:

@@ -2,7 +2,8 @@
 
 There are two kinds of limits. `memory` and `cpu` hold back *new* work while the whole process tree
 exceeds them. With isolation "process", `memory` and `cpu_time` are also limits of each execution.
-The probe that measures the processes (`_usage.py`) is an argument of the gate, which does no I/O.
+The probe that measures the processes (`_usage.py`) is an argument of the admission check, which
+does no I/O.
 """
 
 from __future__ import annotations
@@ -84,7 +85,7 @@ class ResourceLimits:
 class Usage:
     """The resources that the process tree has used up to a moment."""
 
-    cpu_s: float  # processor time of all processes together; never decreases
+    cpu_s: float  # CPU time of all processes together; never decreases
     memory_bytes: int  # resident memory of all processes together
 
 
@@ -101,8 +102,8 @@ class UsageProbe(Protocol):
         ...
 
 
-class ResourceGate:
-    """Tells if new work has to wait. Measures no more often than the limits say."""
+class AdmissionCheck:
+    """Decides if new work has to wait. Measures no more often than the limits allow."""
 
     __slots__ = ("_at", "_last", "_limits", "_over", "_probe", "interval_s")
 

@@ -40,8 +40,8 @@ from holon_actors.flows.wiring import (
     located,
     reported,
 )
-from holon_actors.runtime.hops import Call, Hop, Hops
-from holon_actors.runtime.process_hop import Stage, place_of_whole
+from holon_actors.runtime.offloading import Call, Offload, Offloader
+from holon_actors.runtime.process_stage import Stage, place_of_whole
 from holon_actors.util.cgroups import available_cores
 
 AnyFlow = Flow[Any, Any]
@@ -92,7 +92,7 @@ class Compiler:
     called with the name of a stage that has blocked the loop, and for how many seconds.
     """
 
-    hops: Hops
+    offloader: Offloader
     clock: Callable[[], float]
     on_blocking: Callable[[str, float], None]
     has_threads: bool
@@ -122,14 +122,14 @@ class Compiler:
             blocking = _blocking_parts(flow) if self.has_threads else frozenset()
             call = body.asynchronous(Wiring(flow.label, calls, blocking=blocking))
             if blocking and _is_unbounded_in_processes(flow):
-                return partial(self.hops.with_process_quota, processes_at_once(), call)
+                return partial(self.offloader.with_process_quota, processes_at_once(), call)
             return call
         if site.here == "loop":
             return body.sync(Wiring(flow.label, calls))
         if isinstance(body, TimeoutBody) and _has_to_wait(flow, site.held):
-            hop = partial(self.hops.within, body.limit_s, body.flow.label, calls[0])
-            return partial(body.with_items, partial(self.hops.blocking, hop))
-        wait = self.hops.wait if _has_to_wait(flow, frozenset()) else None
+            offload = partial(self.offloader.within, body.limit_s, body.flow.label, calls[0])
+            return partial(body.with_items, partial(self.offloader.blocking, offload))
+        wait = self.offloader.wait if _has_to_wait(flow, frozenset()) else None
         return body.sync(Wiring(flow.label, calls, self._together(flow, site), wait))
 
     def _together(self, flow: AnyFlow, site: Site) -> Any:
@@ -142,7 +142,7 @@ class Compiler:
             usual = processes_at_once() if in_processes else _THREADS_AT_ONCE
             limit = body.flow.settings.limit
             most = body.concurrency or (usual if limit is None else limit.most)
-        return partial(self.hops.together, concurrent, most)
+        return partial(self.offloader.together, concurrent, most)
 
     def _part(self, parent: AnyFlow, part: Part, site: Site) -> Any:
         pipe = parent.body if isinstance(parent.body, PipeBody) else None
@@ -157,13 +157,13 @@ class Compiler:
             # Calls that have had their turns would otherwise start together once permits are free.
             call = self._stage(part.flow, replace(at, held=at.held | limits), awaited=True)
             call = body.after_limit.asynchronous(Wiring(parent.label, [call]))
-            call = partial(self.hops.limited_async, in_order(limits), call)
+            call = partial(self.offloader.limited_async, in_order(limits), call)
         else:
             call = self._stage(part.flow, at, awaited=parent.is_async)
         return located(call, parent, part, is_async=parent.is_async)
 
     def _pipe(self, pipe: AnyFlow, pieces: list[Part], site: Site) -> Call:
-        """Return the callable of a pipe in which adjacent stages share a hop."""
+        """Return the callable of a pipe in which adjacent stages are offloaded together."""
         calls = []
         for part in pieces:
             at = site if part is pieces[-1] else replace(site, is_read=True)
@@ -189,7 +189,7 @@ class Compiler:
             call = self._placed(flow, wanted, replace(site, held=site.held | limits), awaited)
         if not limits or (site.here == "loop" and not awaited):
             return call  # in a simulation: a sync call is never interrupted, so it runs alone
-        limited = self.hops.limited_async if awaited else self.hops.limited
+        limited = self.offloader.limited_async if awaited else self.offloader.limited
         return partial(limited, in_order(limits), call)
 
     def _limits_of(self, flow: AnyFlow, site: Site) -> frozenset[Limit]:
@@ -198,12 +198,12 @@ class Compiler:
             return summary_of(flow).limits - site.held
         return frozenset(() if flow.settings.limit is None else (flow.settings.limit,)) - site.held
 
-    def _in_process(self, flow: AnyFlow, site: Site) -> Hop:
+    def _in_process(self, flow: AnyFlow, site: Site) -> Offload:
         is_segment = isinstance(flow.body, SegmentBody)
         name = f"{site.path}[{_names(flow)}]" if is_segment else site.path
         stage, limit = Stage(flow, site.path, name, site.is_read), pool_of(flow)
         self.stages.append((stage, limit))
-        return partial(self.hops.in_process, stage, limit)
+        return partial(self.offloader.in_process, stage, limit)
 
     def _placed(self, flow: AnyFlow, wanted: str | None, site: Site, awaited: bool) -> Call:
         place = wanted if self.has_threads else None
@@ -218,15 +218,15 @@ class Compiler:
         elif site.is_recovered and awaited and target == "thread" and not flow.is_async:
             call = partial(started_in_thread, call)
         if target == "thread" and site.here == "loop":
-            hop = partial(self.hops.in_thread, call, is_async=flow.is_async)
-            return self._from(hop, awaited=awaited)
+            offload = partial(self.offloader.in_thread, call, is_async=flow.is_async)
+            return self._from(offload, awaited=awaited)
         moves = target != site.here
         if not flow.is_async and (awaited or moves):
             call = lifted(self._watched(call, flow) if target == "loop" else call, flow)
         elif not flow.is_async:
             return call
         if moves:
-            return self._from(partial(self.hops.on_loop, call), awaited=awaited)
+            return self._from(partial(self.offloader.on_loop, call), awaited=awaited)
         return call
 
     def place_of(self, flow: AnyFlow, home: str, held: frozenset[Limit]) -> str:
@@ -234,19 +234,19 @@ class Compiler:
         is_blocking = self.has_threads and not flow.is_async and _has_to_wait(flow, held)
         return "thread" if is_blocking else home
 
-    def _from(self, hop: Hop, *, awaited: bool) -> Call:
-        return partial(self.hops.awaited if awaited else self.hops.blocking, hop)
+    def _from(self, offload: Offload, *, awaited: bool) -> Call:
+        return partial(self.offloader.awaited if awaited else self.offloader.blocking, offload)
 
     def _watched(self, call: Call, flow: AnyFlow) -> Call:
         clock, on_blocking = self.clock, self.on_blocking
 
         def run(value: Any) -> Any:
-            began = clock()
+            started = clock()
             try:
                 return call(value)
             finally:
-                if clock() - began > _BLOCKING_S:
-                    on_blocking(_names(flow), clock() - began)
+                if clock() - started > _BLOCKING_S:
+                    on_blocking(_names(flow), clock() - started)
 
         return run
 
@@ -287,7 +287,7 @@ def _names(flow: AnyFlow) -> str:
 
 
 def _pieces_of(pipe: AnyFlow, site: Site) -> Iterator[Part]:
-    """Yield the stages of a pipe, with a segment in place of adjacent ones that share a hop."""
+    """Yield the stages of a pipe, with one segment for adjacent ones offloaded together."""
     assert isinstance(pipe.body, PipeBody)
     numbered = list(enumerate(pipe.body.parts, pipe.body.first))
     for place, group in groupby(numbered, lambda each: summary_of(each[1].flow).place):

@@ -33,7 +33,7 @@ _AHEAD = 16  # items that a flow may be ahead of its reader
 
 
 class _ReaderGone(Exception):
-    """Ends a generator in a thread. Nobody sees it."""
+    """Ends a generator in a thread. No caller sees it."""
 
 
 class _Items:
@@ -50,7 +50,7 @@ class _Items:
         self._changed.set()
 
     async def put(self, item: Any) -> None:
-        """Add an item, once there is room."""
+        """Add an item, once there is space."""
         while len(self._items) >= _AHEAD and not self.closed:
             self._changed.clear()
             await self._changed.wait()
@@ -123,7 +123,7 @@ class _Outlet:
         self._is_closed = False
 
     def open(self) -> None:
-        """Note that the running flow has begun. Called on the loop or in the flow's thread."""
+        """Note that the running flow has started. Called on the loop or in the flow's thread."""
         if not self._keeps_slot:
             execution = current_execution.get()
             assert execution is not None
@@ -136,10 +136,10 @@ class _Outlet:
         taken = self._taken = Future()
         if self._is_closed:
             raise _ReaderGone
-        self._loop.call_soon_threadsafe(self._begin_put, item, taken)
+        self._loop.call_soon_threadsafe(self._start_put, item, taken)
         taken.result()
 
-    def _begin_put(self, item: Any, taken: Future[None]) -> None:
+    def _start_put(self, item: Any, taken: Future[None]) -> None:
         async def put() -> None:
             try:
                 await self.put(item)
@@ -169,7 +169,7 @@ class _Outlet:
 def _free_slot(execution: Execution[Any], lease: object) -> None:
     """Let an attempt go on without a slot until it ends."""
     if execution.lease is lease and not execution.done():
-        execution.host.wait_begins(execution, OutsideWait(None))
+        execution.host.wait_starts(execution, OutsideWait(None))
 
 
 def is_in_process(streamed: Flow[Any, Any], placement: Placement) -> bool:
@@ -188,7 +188,7 @@ def _pump(
     engine: Engine,
     outlet: _Outlet,
 ) -> Flow[Any, None]:
-    name, hops = streamed.meta.name, engine._engine_state.hops
+    name, offloader = streamed.meta.name, engine._engine_state.offloader
     # The generator runs where it is read, not where its stage has made it.
     own = _own_isolations(streamed)
     if is_in_process(streamed, placement):
@@ -208,14 +208,14 @@ def _pump(
         outlet.open()
         value = next_input()
         if in_thread and placement.is_staged and not streamed.is_async:
-            made = await hops.awaited(partial(hops.in_thread, placement.apply), value)
+            made = await offloader.awaited(partial(offloader.in_thread, placement.apply), value)
         else:
             made = (streamed.apply if in_thread else placement.apply)(value)
         if inspect.isawaitable(made):
             made = await made
         is_blocking = "thread" in own and not isinstance(made, AsyncIterator)
         if is_blocking and engine._isolations.has_threads:
-            await hops.awaited(partial(hops.in_thread, pass_on), made)
+            await offloader.awaited(partial(offloader.in_thread, pass_on), made)
         else:
             await pass_on_from_loop(name, made, outlet.put)
 

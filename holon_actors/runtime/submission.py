@@ -2,7 +2,7 @@
 
 Usually the scheduler plans in the next turn of the event loop, and an executor runs the flow after
 that. `submit_now` leaves both out if there is a free slot and nothing that could come first. The
-flow then begins in the caller. One that ends without waiting has its result when `submit_now`
+flow then starts in the caller. One that ends without waiting has its result when `submit_now`
 returns. An executor takes over the rest of one that waits. On an idle engine, a sync flow goes
 straight to the thread of an executor.
 """
@@ -75,7 +75,7 @@ def make_execution(
     now = engine._loop.time()
     workload = engine._workload
     try:
-        workload.planner.check_room(now, where.limits)
+        workload.planner.check_capacity(now, where.limits)
     except EngineOverloaded:
         workload.counters.rejected += 1
         raise
@@ -140,7 +140,7 @@ def submit_now(
     priority: PriorityLevel = "normal",
     placement: Placement | None = None,
 ) -> Execution[T]:
-    """Like `Engine.submit`, but the flow may have begun, and ended, when this returns."""
+    """Like `Engine.submit`, but the flow may have started, and ended, when this returns."""
     engine._check_open()
     placement = placement or engine._isolations.placement_of(flow, None)
     where = placement.isolation
@@ -234,9 +234,9 @@ def _start_in_thread(engine: Engine, execution: Execution[Any]) -> None:
 
 def _start(engine: Engine, execution: Execution[Any], lease: AnyLease) -> None:
     state, workload, clock = engine._engine_state, engine._workload, engine.system._dispatcher.clock
-    began = execution.submitted
-    workload.enter(execution, began)
-    begin(execution, lease, began)
+    started = execution.submitted
+    workload.enter(execution, started)
+    begin(execution, lease, started)
     task = None
     try:
         if lease.isolation == "inline":
@@ -247,13 +247,13 @@ def _start(engine: Engine, execution: Execution[Any], lease: AnyLease) -> None:
         ended = clock()
         if task is None:
             workload.finish_first_step(lease, ended)
-    took_s = ended - began
-    state.at_once_until = max(state.at_once_until, began) + 2 * took_s
+    took_s = ended - started
+    state.at_once_until = max(state.at_once_until, started) + 2 * took_s
     placement = execution.placement
     if took_s > engine.system._dispatcher._slow_s and not (placement and placement.blocking_stages):
         engine.system._log.blocking_flow(execution.flow.meta.name, took_s)
     if not execution.done():
-        workload.watch_deadline(execution)  # it waits, or will be tried again
+        workload.watch_deadline(execution)  # it waits, or will be retried
     elif task is None:
         # They refer to each other, and would be left to the garbage collector.
         execution.context = _NO_CONTEXT
@@ -274,7 +274,7 @@ def _run_inline(state: EngineState, execution: Execution[Any]) -> None:
 
 async def _run_on_loop(state: EngineState, execution: Execution[Any], lease: AnyLease) -> None:
     """Run an async flow in the current task, and record its outcome."""
-    # The task has a context of its own. asyncio begins to wait for a future there, and a nested
+    # The task has a context of its own. asyncio starts to wait for a future there, and a nested
     # execution then looks for its parent.
     before = current_execution.get()
     current_execution.set(execution)

@@ -166,8 +166,8 @@ class WorkerThread:
                 post(execution, lease, True, result)
                 result = None
             ended += 1
-            began, now = now, clock()
+            started, now = now, clock()
             if execution.placement is not None:
-                execution.placement.pace.note(now - began)
+                execution.placement.pace.note(now - started)
         lease.worked_s = now - start
         return ended

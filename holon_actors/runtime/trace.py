@@ -54,7 +54,7 @@ class Trace:
         # Wall time, used only as the origin of exported spans.
         self.submitted_ns = wall_ns()
         self._spans: list[Span] = []
-        # Of a trace that goes on elsewhere: what it belongs to, and where its ids begin.
+        # Of a trace that goes on elsewhere: what it belongs to, and where its ids start.
         self._above: TraceContext | None = None
         self._seed = 0
         self._open: dict[int, Span] = {}  # of such a trace: the spans that have not ended
@@ -70,7 +70,7 @@ class Trace:
     def __len__(self) -> int:
         return len(self._spans)
 
-    def _begin_global(self, above: TraceContext, seed: int) -> None:
+    def _start_global(self, above: TraceContext, seed: int) -> None:
         """Give each span an id for other hosts, so that what a node calls there is below it."""
         self._above, self._seed = above, seed
 
@@ -85,7 +85,7 @@ class Trace:
         return above.trace_id, above.span_id, above.state, above.baggage, seed
 
     def _context_of(self, span_id: int) -> TraceContext:
-        """Return the context of a span. Needs `_begin_global`."""
+        """Return the context of a span. Needs `_start_global`."""
         above = self._above
         assert above is not None
         own = (self._seed + (span_id + 1) * _STRIDE) % 2**64 or 1

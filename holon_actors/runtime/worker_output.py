@@ -3,7 +3,7 @@
 No thread of the worker takes part, so a value arrives even if the step then holds the GIL or dies.
 Each value of the output is a message on the socket for log records. The progress is overwritten in
 a file without a name, which the engine polls, so a tight loop costs the engine nothing. The first
-byte of that file tells the worker whether it may emit.
+byte of that file shows the worker whether it may emit.
 
 Worker processes import this module, so it must stay light.
 """

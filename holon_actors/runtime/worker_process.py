@@ -143,7 +143,7 @@ class WorkerProcess:
             self.job_output = OutputReceiver(loop)
             on_failure.callback(self.job_output.close)
             self._logs.on_job_output = self.job_output.receive
-            # A byte on this socket tells the process that a SIGTERM is the engine's.
+            # A byte on this socket notifies the process that a SIGTERM is the engine's.
             self._term_notice, their_notice = socket.socketpair()
             on_failure.enter_context(self._term_notice)
             with their_notice:
@@ -212,7 +212,7 @@ class WorkerProcess:
 
     @property
     def is_ready(self) -> bool:
-        """True if the process can take a request: it is alive, and no call has begun to end it."""
+        """True if the process can take a request: it is alive, and no call is ending it."""
         return self.is_alive and self._kill_timer is None
 
     @property

@@ -56,8 +56,8 @@ from holon_actors.runtime.errors import (
 )
 from holon_actors.runtime.execution import AttemptOutcome, Execution
 from holon_actors.runtime.node_timings import NodeTimings
-from holon_actors.runtime.process_hop import ProcessHop, Stage
 from holon_actors.runtime.process_pool import FlowCodes
+from holon_actors.runtime.process_stage import ProcessCall, Stage
 from holon_actors.runtime.worker_process import WorkerDied, WorkerProcess
 from holon_actors.util.libraries import has_django
 from holon_actors.util.user_errors import add_note
@@ -71,7 +71,7 @@ if TYPE_CHECKING:
 # can take some gigabytes per second.
 _CPU_SAMPLE_S = 0.1
 _MEMORY_SAMPLE_S = 0.02
-# A worker that exceeds its processor time raises an error by itself, except in C code that does not
+# A worker that exceeds its CPU time raises an error by itself, except in C code that does not
 # check for signals. After these seconds it is killed.
 _CPU_GRACE_S = 2.0
 
@@ -80,7 +80,7 @@ _CLOSE_S = 30.0  # for the resources of a process to close
 _log = logging.getLogger("holon_actors.resources")
 
 # A whole flow, or a stage of one.
-Call: TypeAlias = "Execution[Any] | ProcessHop"
+Call: TypeAlias = "Execution[Any] | ProcessCall"
 
 
 class WorkerSlot:
@@ -207,7 +207,7 @@ class WorkerSlot:
         return await self._prepare(stage)
 
     async def _prepare(self, stage: Stage) -> AttemptOutcome:
-        call = ProcessHop(stage, None, None, self._loop.time())
+        call = ProcessCall(stage, None, None, self._loop.time())
         succeeded, error = await self._request(call, None, "prepare")
         if succeeded:
             self._loaded.update(stage.resources)

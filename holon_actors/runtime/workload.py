@@ -27,8 +27,8 @@ from holon_actors.flows.running import earlier_attempts
 from holon_actors.runtime.call_log import CallLog
 from holon_actors.runtime.errors import ExecutionTimeout, WorkerCrashed
 from holon_actors.runtime.execution import Execution, OutsideWait, Status
-from holon_actors.runtime.hop_threads import current_scope
 from holon_actors.runtime.nesting import current_execution, held_permits
+from holon_actors.runtime.offload_threads import current_scope
 from holon_actors.runtime.outcomes import error_of_run
 from holon_actors.runtime.planner import Planner, SlotLease
 from holon_actors.runtime.recovery import ErrorRecovery, RetryLedger
@@ -99,7 +99,7 @@ class SharedRuns:
         pause = execution.pause
         if pause is None or not pause.waiters:  # one for all waits: a `map` may have thousands
             pause = execution.pause = OutsideWait(None)
-            workload.wait_begins(execution, pause)
+            workload.wait_starts(execution, pause)
             workload.planner.paused += 1
         pause.users += 1
         try:
@@ -149,7 +149,7 @@ class SharedRuns:
             run.lease = None
             run._drop()
             workload.finish(lease, 0)
-            if lease.hops:
+            if lease.offloads:
                 for caller in (each for each in callers if each and each.host is workload):
                     workload.input_users.when_unused(run, workload.input_users.hold(caller))
 
@@ -237,7 +237,7 @@ class Workload:
         self._awaited_attempts: dict[Execution[Any], asyncio.Future[None]] = {}
         self.idle = asyncio.Event()
         self.idle.set()
-        self._wake = planner.gates.on_return = wake
+        self._wake = planner.permit_pools.on_return = wake
         self._rng = rng
         self._retry_log = RetryLog()
         budget = recovery.budget if recovery is not None else None
@@ -339,7 +339,7 @@ class Workload:
         context = execution.context = execution.context.copy()  # the last attempt may still run
         context.run(earlier_attempts.set, context.get(earlier_attempts, 0) + 1)
         self.retrying[execution] = None
-        execution.retry_timer = self.loop.call_later(delay_s, self._try_again, execution)
+        execution.retry_timer = self.loop.call_later(delay_s, self._requeue, execution)
         return True
 
     def _log_retry(
@@ -354,12 +354,12 @@ class Workload:
         # In the caller's context, where a worker finds the job whose log gets the line.
         execution.context.copy().run(self._retry_log.write, name, self.loop.time(), text)
 
-    def _try_again(self, execution: Execution[Any]) -> None:
+    def _requeue(self, execution: Execution[Any]) -> None:
         del self.retrying[execution]
         execution.retry_timer = None
         if execution.readers is not None:
             execution.value = execution.readers.next()
-        # Without `check_room`, as the execution has been accepted before.
+        # Without `check_capacity`, as the execution has been accepted before.
         self.planner.push(execution, execution.level, self.loop.time())
         self._wake()
 
@@ -447,7 +447,7 @@ class Workload:
 
     # --- nested executions ---
 
-    def wait_begins(self, parent: Execution[Any], child: Execution[Any] | OutsideWait) -> None:
+    def wait_starts(self, parent: Execution[Any], child: Execution[Any] | OutsideWait) -> None:
         """Free the slot of `parent` until all the executions that it waits for have ended."""
         lease = parent.lease
         if lease is None or child.done() or child in parent.waits_for:
@@ -486,11 +486,11 @@ class Workload:
                 self._returning.append((parent, wait))
                 await wait.slot
         finally:
-            if wait in parent.waits_for:  # else it has its slot, or was begun anew meanwhile
+            if wait in parent.waits_for:  # else it has its slot, or was restarted meanwhile
                 self.wait_ends(parent, wait)
 
     def _slot_is_free(self) -> None:
-        """Give free slots to flows that have begun, then to those in the queue."""
+        """Give free slots to flows that have started, then to those in the queue."""
         while self._returning and self.planner.leases.free:
             parent, wait = self._returning.popleft()
             assert wait.slot is not None
@@ -507,7 +507,7 @@ class Workload:
         """End a lease that an executor has finished, and plan again. While one of its stages still
         runs in a thread or a process, the lease keeps its slot and its permits.
         """
-        if lease.hops:
+        if lease.offloads:
             lease.ended = ended
             self.planner.reclaim(lease)
             if lease.state == "running":
@@ -521,15 +521,15 @@ class Workload:
         if self.on_lease_end is not None:
             self.on_lease_end()
 
-    def hop_ended(self, lease: SlotLease[Execution[Any]]) -> None:
+    def offload_ended(self, lease: SlotLease[Execution[Any]]) -> None:
         """Note that a stage of a lease has ended in its thread or process."""
-        lease.hops -= 1
-        if not lease.hops and lease.ended is not None:
+        lease.offloads -= 1
+        if not lease.offloads and lease.ended is not None:
             self.finish(lease, lease.ended)
 
     def finish_first_step(self, lease: SlotLease[Execution[Any]], now: float) -> None:
-        """End a lease whose only execution no executor had. Usually nobody waits for its slot."""
-        if lease.hops:
+        """End a lease whose only execution no executor had. Usually no job waits for its slot."""
+        if lease.offloads:
             self.finish(lease, 1)
             return
         self.suspended.pop(lease, None)

@@ -80,12 +80,12 @@ def test_a_job_that_is_over_makes_room_before_its_lease_is_finished(is_limited: 
     lease.owner = lease.jobs.pop()
     lease.owner.is_done, lease.state = True, "abandoned"  # its thread still runs
     with pytest.raises(EngineOverloaded):
-        planner.check_room(0.0, limits)
+        planner.check_capacity(0.0, limits)
     lease.state = "running"
-    planner.check_room(0.0, limits)
+    planner.check_capacity(0.0, limits)
     planner.push(Job(limits=limits), 0, 0.0)
     with pytest.raises(EngineOverloaded):
-        planner.check_room(0.0, limits)
+        planner.check_capacity(0.0, limits)
 
 
 def test_short_jobs_come_in_slices_that_leave_a_share_to_every_free_slot() -> None:
@@ -196,10 +196,10 @@ def test_without_a_token_the_plan_says_when_to_try_again() -> None:
 def test_a_full_queue_counts_free_slots_as_room() -> None:
     planner = make(max_concurrency=2, queue_size=3)
     for _ in range(5):
-        planner.check_room(0.0)
+        planner.check_capacity(0.0)
         fill(planner, 1)
     with pytest.raises(EngineOverloaded):
-        planner.check_room(0.0)
+        planner.check_capacity(0.0)
 
 
 def test_jobs_that_wait_in_a_slice_count_towards_the_queue() -> None:
@@ -211,10 +211,10 @@ def test_jobs_that_wait_in_a_slice_count_towards_the_queue() -> None:
     waiting = len(lease.jobs) + len(planner.queue)
     assert len(lease.jobs) > 0
     for _ in range(5 - waiting):
-        planner.check_room(1.0)
+        planner.check_capacity(1.0)
         fill(planner, 1)
     with pytest.raises(EngineOverloaded):
-        planner.check_room(1.0)
+        planner.check_capacity(1.0)
 
 
 class PlannerMachine(RuleBasedStateMachine):

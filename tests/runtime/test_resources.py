@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from holon_actors.errors import ConfigError
-from holon_actors.runtime.resources import ResourceGate, ResourceLimits, Usage
+from holon_actors.runtime.resources import AdmissionCheck, ResourceLimits, Usage
 
 
 class FakeTree:
@@ -25,13 +25,13 @@ class FakeTree:
 def test_without_limits_nothing_is_measured() -> None:
     tree = FakeTree()
     for limits in (None, ResourceLimits(), ResourceLimits(cpu_time="5s")):
-        assert not ResourceGate(limits, tree).is_over(0.0)
+        assert not AdmissionCheck(limits, tree).is_over(0.0)
     assert tree.looks == 0
 
 
 def test_memory_over_the_limit_closes_the_gate() -> None:
     tree = FakeTree()
-    gate = ResourceGate(ResourceLimits(memory="1KB"), tree)
+    gate = AdmissionCheck(ResourceLimits(memory="1KB"), tree)
     tree.usage = Usage(0.0, 1000)
     assert not gate.is_over(0.0)
     tree.usage = Usage(0.0, 1001)
@@ -40,7 +40,7 @@ def test_memory_over_the_limit_closes_the_gate() -> None:
 
 def test_the_processor_share_is_of_all_processors_since_the_last_sample() -> None:
     tree = FakeTree()
-    gate = ResourceGate(ResourceLimits(cpu=0.8), tree)
+    gate = AdmissionCheck(ResourceLimits(cpu=0.8), tree)
     tree.usage = Usage(100.0, 0)
     assert not gate.is_over(0.0)  # nothing to compare with yet
     tree.usage = Usage(101.5, 0)
@@ -51,7 +51,7 @@ def test_the_processor_share_is_of_all_processors_since_the_last_sample() -> Non
 
 def test_measurements_are_an_interval_apart() -> None:
     tree = FakeTree()
-    gate = ResourceGate(ResourceLimits(memory=1, sample_interval=0.5), tree)
+    gate = AdmissionCheck(ResourceLimits(memory=1, sample_interval=0.5), tree)
     for now in (0.0, 0.1, 0.4, 0.6, 0.7, 1.2):
         gate.is_over(now)
     assert tree.looks == 3

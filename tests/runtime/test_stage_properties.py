@@ -108,7 +108,7 @@ async def outcome_of(call):
 
 def is_idle(engine):
     stats = engine.stats()
-    return not (stats.leases or stats.queued or engine._planner.gates._gates)
+    return not (stats.leases or stats.queued or engine._planner.permit_pools._pools)
 
 
 CASES = [

@@ -21,8 +21,8 @@ if TYPE_CHECKING:
 
 
 def place_of_whole(flow: Flow[Any, Any]) -> str | None:
-    """Return where a flow runs as one piece, or None if its parts make their own hops. A `retry` or
-    `fallback` stays in the engine, as it would otherwise die with the process.
+    """Return where a flow runs as one piece, or None if its parts are offloaded one by one. A
+    `retry` or `fallback` stays in the engine, as it would otherwise die with the process.
     """
     place = summary_of(flow).place
     stays = flow.settings.isolation == "auto" and flow.body.handles(WorkerCrashed)
@@ -55,7 +55,7 @@ class Stage:
         return Stage, (self.flow, self.path, self.meta.name, self.is_read)
 
 
-class ProcessHop:
+class ProcessCall:
     """One call of a stage, with the fields that a `WorkerSlot` reads of an execution. Made in the
     context of the call.
     """

@@ -51,7 +51,7 @@ current_scope: ContextVar[CancelScope | None] = ContextVar("holon_cancel_scope",
 _Inbox = queue.SimpleQueue[tuple[Callable[[], Any], "asyncio.Future[Any]"] | None]
 
 
-class HopThreads:
+class OffloadThreads:
     """Daemon threads that are started when none is idle. At most `idle_max` are kept. Used on the
     event loop only.
     """
@@ -97,7 +97,7 @@ class HopThreads:
             self._completions.post(inbox, done, work())
             del order, work, done  # so that an idle thread keeps no objects alive
             if not self._idle_max:
-                return  # the loop may have closed, and would never answer
+                return  # the loop may have closed, and would never response
 
     def _on_done(self, inbox: _Inbox, done: asyncio.Future[Any], result: Any) -> None:
         if len(self._idle) < self._idle_max:

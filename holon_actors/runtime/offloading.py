@@ -1,9 +1,9 @@
-"""Hops: runs a stage on the event loop, in a thread or in a process, for a composition that runs
-elsewhere, and waits for the permits of stages with a limit.
+"""Offloaded stages: runs a stage on the event loop, in a thread or in a process, for a composition
+that runs elsewhere, and waits for the permits of stages with a limit.
 
-The event loop coordinates every hop. A composition in a thread starts it there and blocks. A hop
-that is cancelled returns at once. Its thread may go on and its process takes a moment to die, so
-until they are done the hop keeps the slot and the permits that it runs under.
+The event loop coordinates every offloaded stage. A composition in a thread starts it there and
+blocks. One that is cancelled returns at once. Its thread may go on and its process takes a moment
+to die, so until they are done the stage keeps the slot and the permits that it runs under.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ from holon_actors.flows.stages import StageCancelled
 from holon_actors.flows.stopping import Stop, stops
 from holon_actors.runtime.errors import EngineClosed
 from holon_actors.runtime.execution import AttemptOutcome
-from holon_actors.runtime.hop_threads import CancelScope, HopThreads, current_scope
 from holon_actors.runtime.nesting import current_execution, held_permits
+from holon_actors.runtime.offload_threads import CancelScope, OffloadThreads, current_scope
 from holon_actors.runtime.planner import Permit
-from holon_actors.runtime.process_hop import ProcessHop, Stage
+from holon_actors.runtime.process_stage import ProcessCall, Stage
 from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.interrupts import is_from_user
 
@@ -42,18 +42,18 @@ if TYPE_CHECKING:
 Call = Callable[[Any], Any]
 # To be awaited on the engine's loop. It returns the error of a stage and does not raise it, as
 # StopIteration, SystemExit and CancelledError cannot pass through a task.
-Hop = Callable[[Any], Coroutine[Any, Any, AttemptOutcome]]
+Offload = Callable[[Any], Coroutine[Any, Any, AttemptOutcome]]
 
 _IDLE_THREADS_MIN = 32
 
 # Bounds the shared worker processes that the items of an async `map` use at a time.
-_process_quota: ContextVar[tuple[Hops, asyncio.Semaphore] | None] = ContextVar(
+_process_quota: ContextVar[tuple[Offloader, asyncio.Semaphore] | None] = ContextVar(
     "holon_process_quota", default=None
 )
 
 
-class Hops:
-    """The hops of one engine."""
+class Offloader:
+    """The offloaded stages of one engine."""
 
     def __init__(
         self, workload: Workload, processes: ProcessPools, slots: int, exiting: ExitingThreads
@@ -63,14 +63,14 @@ class Hops:
         self._loop_thread = threading.get_ident()
         self._processes = processes
         name = f"holon-{workload.name}-stage"
-        self._threads = HopThreads(name, self._loop, max(slots, _IDLE_THREADS_MIN), exiting)
+        self._threads = OffloadThreads(name, self._loop, max(slots, _IDLE_THREADS_MIN), exiting)
         self._running: dict[
             asyncio.Future[AttemptOutcome], Callable[[], object]
         ] = {}  # how to stop each
         self._is_closed = False
         self.was_used = False
 
-    # --- the hops themselves, on the event loop ---
+    # --- the stages themselves, on the event loop ---
 
     @staticmethod
     async def on_loop(call: Callable[[Any], Awaitable[Any]], value: Any) -> AttemptOutcome:
@@ -107,11 +107,11 @@ class Hops:
         if self._is_closed:
             pool.give_back(slot)
             return False, EngineClosed(self._workload.name, "closed")
-        hop = ProcessHop(stage, value, current_execution.get(), self._loop.time())
-        done = self._loop.create_task(slot.run(hop, loads, hop.add_spans))
+        offload = ProcessCall(stage, value, current_execution.get(), self._loop.time())
+        done = self._loop.create_task(slot.run(offload, loads, offload.add_spans))
         done.add_done_callback(lambda _: pool.give_back(slot))
-        outcome = await self._until(done, hop.withdraw)
-        if hop.withdrawn and not outcome[0]:  # by `close`, as a cancelled caller does not get here
+        outcome = await self._until(done, offload.withdraw)
+        if offload.withdrawn and not outcome[0]:  # by `close`: a cancelled caller does not get here
             return False, EngineClosed(self._workload.name, "closed")
         return outcome
 
@@ -126,12 +126,12 @@ class Hops:
     async def _until(
         self, done: asyncio.Future[AttemptOutcome], stop: Callable[[], object]
     ) -> AttemptOutcome:
-        """Wait for a hop. It keeps the slot and the permits of this context until it is done."""
+        """Wait for an offloaded stage. It keeps this context's slot and permits until done."""
         self.was_used = True
         execution, permits = self._own_execution(), held_permits.get()
         lease = None if execution is None else execution.lease
         if lease is not None:
-            lease.hops += 1
+            lease.offloads += 1
         if execution is not None:
             done.add_done_callback(self._workload.input_users.hold(execution))
         for permit in permits:
@@ -142,7 +142,7 @@ class Hops:
             for permit in permits:
                 permit.release()
             if lease is not None:
-                self._workload.hop_ended(lease)
+                self._workload.offload_ended(lease)
 
         self._running[done] = stop
         done.add_done_callback(on_done)
@@ -157,7 +157,7 @@ class Hops:
         return execution if execution is not None and execution.host is self._workload else None
 
     def close(self) -> None:
-        """Stop the hops that are running, and start no more."""
+        """Stop the offloaded stages that are running, and start no more."""
         self._is_closed = True
         for stop in tuple(self._running.values()):
             stop()
@@ -165,21 +165,21 @@ class Hops:
 
     # --- from where a composition runs ---
 
-    def blocking(self, hop: Hop, value: Any) -> Any:
-        """Make a hop from a thread, and return the result of its stage or raise its error."""
-        return _unwrapped(_outcome_of(self._start(hop, value)))
+    def blocking(self, offload: Offload, value: Any) -> Any:
+        """Offload a stage from a thread, and return its result or raise its error."""
+        return _unwrapped(_outcome_of(self._start(offload, value)))
 
-    async def awaited(self, hop: Hop, value: Any) -> Any:
+    async def awaited(self, offload: Offload, value: Any) -> Any:
         """Like `blocking`, from the engine's event loop or from that of a thread."""
         if threading.get_ident() == self._loop_thread:
-            return _unwrapped(await hop(value))
-        return _unwrapped(await asyncio.wrap_future(self._start(hop, value)))
+            return _unwrapped(await offload(value))
+        return _unwrapped(await asyncio.wrap_future(self._start(offload, value)))
 
-    def _start(self, hop: Hop, value: Any) -> concurrent.futures.Future[AttemptOutcome]:
+    def _start(self, offload: Offload, value: Any) -> concurrent.futures.Future[AttemptOutcome]:
         scope = current_scope.get() or CancelScope()
         if scope.is_cancelled or self._is_closed:
             raise StageCancelled
-        future = asyncio.run_coroutine_threadsafe(hop(value), self._loop)
+        future = asyncio.run_coroutine_threadsafe(offload(value), self._loop)
         cancel = future.cancel
         scope.add(cancel)
         future.add_done_callback(lambda _: scope.remove(cancel))
@@ -216,7 +216,7 @@ class Hops:
         for limit, permit in zip(limits, permits, strict=True):
             turn = self._loop.create_future()
             permit.on_granted = partial(_set_unless_done, turn)
-            if not self._workload.planner.gates.request(permit, limit):
+            if not self._workload.planner.permit_pools.request(permit, limit):
                 await self._without_slot(turn)
         return True, None
 
@@ -237,7 +237,7 @@ class Hops:
             if threading.get_ident() == self._loop_thread:
                 permit.release()
             else:
-                with suppress(RuntimeError):  # the loop has closed, and nobody waits any more
+                with suppress(RuntimeError):  # the loop has closed, and no caller waits any more
                     self._loop.call_soon_threadsafe(permit.release)
 
     # --- concurrent branches ---
