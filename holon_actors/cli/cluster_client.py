@@ -61,7 +61,7 @@ async def cluster_at(
                 insecure=access.insecure,
             )
     cluster._plain = True
-    with only_errors("holon_actors.remote"):  # the final error says why a link was lost
+    with only_errors("holon_actors.remote"):  # the final error explains why a link was lost
         async with cluster:
             await cluster.wait_reachable(access.timeout_s)
             yield cluster

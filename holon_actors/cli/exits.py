@@ -30,7 +30,7 @@ class ExitCode(IntEnum):
 
 SIGNAL_BASE = 128
 
-# By the `kind` of a `Refused` answer; other kinds are plain failures.
+# By the `kind` of a `Refused` response; other kinds are plain failures.
 _DECLINED = {
     "not-found": ExitCode.NOT_FOUND,
     "rejected": ExitCode.USAGE,

@@ -33,9 +33,10 @@ def run_interruptible(
     is_supervised: bool = False,
     write: Callable[[str], None] | None = None,
 ) -> T:
-    """Run `body` on a new event loop and return its result. `notice` says what the first signal
-    has begun; an empty one is not printed. `write` prints it, from a signal handler. A process that
-    `is_supervised` ignores further signals: a service manager and its supervisor may each send one.
+    """Run `body` on a new event loop and return its result. `notice` describes what the first
+    signal has started; an empty one is not printed. `write` prints it, from a signal handler. A
+    process that `is_supervised` ignores further signals: a service manager and its supervisor may
+    each send one.
 
     Raises Interrupted if a signal ended it. Errors of `body` pass through.
     """

@@ -85,7 +85,7 @@ class Countdown(Actor):
 
 
 class Echo(Actor):
-    """Answers each message with the message itself."""
+    """Replies to each message with the message itself."""
 
     def receive(self, message: Any, _sender: Any) -> Any:
         return message

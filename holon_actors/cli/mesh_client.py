@@ -49,7 +49,7 @@ async def call_flow(endpoint: str, call: CallFlow, access: Access) -> Any:
 async def stream_flow(endpoint: str, call: CallFlow, access: Access) -> AsyncGenerator[Any, None]:
     """Yield the items of a flow that is a generator. Raises the errors of `call_flow`.
 
-    The node at `endpoint` tells which nodes have the flow. These are asked directly.
+    The node at `endpoint` reports which nodes have the flow. These are asked directly.
     """
     found = await describe(endpoint, access)
     address = found["address"]

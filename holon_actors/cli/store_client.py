@@ -24,7 +24,7 @@ async def client_at(
         raise click.UsageError("--store: no other process can use a store in memory")
     engine = DurableEngine(store)
     try:
-        with only_errors("holon_actors.durable"):  # the error says why the store is unavailable
+        with only_errors("holon_actors.durable"):  # the error explains why the store is unavailable
             async with responding(engine, timeout_s):
                 await engine.start()
         yield engine

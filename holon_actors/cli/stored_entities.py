@@ -32,11 +32,11 @@ _CONNECT_S = 5.0
 _EVENTS_PAGE = 200
 
 
-async def stored_letters(
+async def stored_dead_letters(
     address: str, action: str | None, ids: Sequence[str], limit: int | None
 ) -> list[dict[str, Any]]:
-    """Return the letters with some ids, or all, as JSON data. With the `action` "replay" or "drop",
-    return those to which it was applied. Raises `LetterNotFound` and `StoreUnavailable`.
+    """Return the dead letters with some ids, or all, as JSON data. With the `action` "replay" or
+    "drop", return those to which it was applied. Raises `LetterNotFound` and `StoreUnavailable`.
     """
     async with client_at(address, _CONNECT_S) as engine:
         connection = engine._jobs.connection

@@ -146,11 +146,11 @@ class StoredJobs:
             if is_by_name and (reason := (await self.store.peers()).why_queued(head)):
                 note(f"warning: the job is waiting for a worker: {reason}")
 
-    async def result(self, job_id: str, patience_s: float | None) -> None:
+    async def result(self, job_id: str, wait_timeout_s: float | None) -> None:
         """Wait for a job and print its result. Raises its error, or `JobPaused`."""
         async with responding(self.engine, self.timeout_s):
             flow = (await self.store.find(job_id)).head.flow
-        async with time_limit(f"job {job_id!r}", patience_s):
+        async with time_limit(f"job {job_id!r}", wait_timeout_s):
             try:
                 with job_progress(flow, partial(self._progress, job_id)):
                     result = await plain_result(self.engine, job_id)
@@ -159,9 +159,9 @@ class StoredJobs:
         form: Any = "json" if self.as_json else "auto"
         click.echo(render(result, form, compact=self.as_json, terminal_width=terminal_width()))
 
-    async def stream(self, job_id: str, after: int, patience_s: float | None) -> None:
+    async def stream(self, job_id: str, after: int, wait_timeout_s: float | None) -> None:
         """Print the output of a job until it has finished or paused."""
-        async with time_limit(f"job {job_id!r}", patience_s):
+        async with time_limit(f"job {job_id!r}", wait_timeout_s):
             await print_output(self.store, job_id, after, as_json=self.as_json)
 
     async def cancel(self, job_id: str, *, dry_run: bool) -> None:
@@ -222,9 +222,9 @@ class StoredJobs:
             job = await self.engine.fork(job_id, before=step, new_id=new_id, force=force)
         self.print({"id": job.id, "forked_from": job_id}, job.id)
 
-    async def delete(self, job_id: str, patience_s: float | None, *, dry_run: bool) -> None:
+    async def delete(self, job_id: str, wait_timeout_s: float | None, *, dry_run: bool) -> None:
         """Delete a job. Raises `ConfigError` if it or its parent is unfinished."""
-        async with time_limit(f"deleting job {job_id!r}", patience_s):
+        async with time_limit(f"deleting job {job_id!r}", wait_timeout_s):
             await self.store.selections.delete(job_id, dry_run=dry_run)
         verb = "would delete" if dry_run else "deleted"
         self.print({"count": 1, "dry_run": dry_run, "skipped": 0}, f"{verb} {job_id}")
@@ -290,27 +290,27 @@ def _require_not_finished(job: JobInfo) -> None:
 
 @dataclass(frozen=True)
 class Selection:
-    """Each method prints its output. An operation may take long, so only `patience_s` limits it."""
+    """Each method prints its output. Operations may be slow, so only `wait_timeout_s` applies."""
 
     selected: JobFilter
     dry_run: bool
-    patience_s: float | None
+    wait_timeout_s: float | None
 
     async def count(self, jobs: StoredJobs) -> None:
         """Print the number of jobs."""
-        async with time_limit("counting the jobs", self.patience_s):
+        async with time_limit("counting the jobs", self.wait_timeout_s):
             count = await jobs.store.listed.count(self.selected)
         jobs.print({"count": count}, str(count))
 
     async def cancel(self, jobs: StoredJobs) -> None:
         """Cancel the unfinished jobs."""
-        async with time_limit("cancelling the jobs", self.patience_s):
+        async with time_limit("cancelling the jobs", self.wait_timeout_s):
             count = await jobs.store.selections.cancel_all(self.selected, dry_run=self.dry_run)
         self._print(jobs, "would cancel" if self.dry_run else "cancelled", count, {})
 
     async def resume(self, jobs: StoredJobs, *, force: bool) -> None:
-        """Resume the failed and paused jobs. One that is refused does not stop the others."""
-        async with time_limit("resuming the jobs", self.patience_s):
+        """Resume the failed and paused jobs. One that is rejected does not stop the others."""
+        async with time_limit("resuming the jobs", self.wait_timeout_s):
             found = await resume_selected(
                 jobs.store, self.selected, force=force, dry_run=self.dry_run
             )
@@ -323,7 +323,7 @@ class Selection:
     async def delete(self, jobs: StoredJobs) -> None:
         """Delete the finished jobs, and report how many others match."""
         store = jobs.store
-        async with time_limit("deleting the jobs", self.patience_s):
+        async with time_limit("deleting the jobs", self.wait_timeout_s):
             count = await store.selections.delete_all(self.selected, dry_run=self.dry_run)
             matching = await store.listed.count(self.selected)
         skipped = max(matching - count, 0) if self.dry_run else matching

@@ -1,4 +1,4 @@
-"""The interface between `Flow` and the combinators: a body says what a flow does.
+"""The interface between `Flow` and the combinators: a body defines what a flow does.
 
 A body is an immutable description with parts, its child flows. The methods `sync` and
 `asynchronous` take the callables of the parts and return the callable of the whole. They run once

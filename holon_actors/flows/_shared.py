@@ -199,8 +199,8 @@ def _agreed_variables(callers: Sequence[VariableContext]) -> VariableContext:
 
 
 def _is_plumbing(variable: ContextVar[Any]) -> bool:
-    """Return True for Holon's own variables that say where a run takes place and is traced. The run
-    takes them from its first caller.
+    """Return True for Holon's own variables that record where a run takes place and is traced. The
+    run takes them from its first caller.
     """
     of_one_caller = (current_caller, current_origin, current_sink, running_function)
     return variable.name.startswith("holon_") and variable not in of_one_caller

@@ -31,7 +31,7 @@ def _has_own_name(flow: Flow[Any, Any]) -> bool:
 
 
 def _described(value: Any, above: tuple[int, ...]) -> str:
-    """Return a text without addresses. `above` has the ids of the values that contain this one."""
+    """Return a string without addresses. `above` has the ids of the enclosing values."""
     if id(value) in above:
         return "..."
     if isinstance(value, Flow) and _has_own_name(value):

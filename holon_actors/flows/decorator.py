@@ -1,6 +1,6 @@
 """`flow`: makes a flow of a function."""
 
-# A coroutine function also fits the overload for plain ones; mypy takes the first that fits.
+# A coroutine function also matches the overload for plain ones; mypy takes the first that matches.
 # mypy: disable-error-code="overload-overlap, overload-cannot-match"
 
 from __future__ import annotations
@@ -190,7 +190,7 @@ def changed_meta(meta: FlowMeta, changes: dict[str, Any]) -> FlowMeta:
     """Return `meta` with `changes` applied.
 
     Raises:
-        ConfigError: an option is unknown, or its value does not fit.
+        ConfigError: an option is unknown, or its value is invalid.
     """
     _check_options(changes)
     for name in changes.keys() - _FACTS:
@@ -212,7 +212,7 @@ def _check_options(options: dict[str, Any]) -> None:
 
 
 def _completed(options: dict[str, Any]) -> dict[str, Any]:
-    """Add what `idempotent` says about running a flow again, where it is given."""
+    """Add what `idempotent` declares about running a flow again, where it is given."""
     if "idempotent" in options and "at_most_once" not in options:
         return {**options, "at_most_once": options["idempotent"] is False}
     return options

@@ -1,4 +1,4 @@
-"""A short digest of a flow's code, by which a cluster notices that its processes differ.
+"""A short digest of a flow's code, by which a cluster detects that its processes differ.
 
 It covers the structure and arguments of a composition, each function, and whatever these use of
 the user's own modules: functions, classes and the statements that set globals. Libraries count by
@@ -115,7 +115,7 @@ class _Walk:
         return not is_installed(path) or path.startswith(self._homes)
 
     def _value(self, value: Any, is_fixed: bool = False) -> str:
-        """Return a text for a value. Mutable containers count only if `is_fixed`."""
+        """Return a string for a value. Mutable containers count only if `is_fixed`."""
         kind = type(value)
         if value is None or kind in (bool, float, complex, str, bytes, range):
             return ascii(value)

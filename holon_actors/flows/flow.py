@@ -1,16 +1,16 @@
 """`Flow`: an immutable, typed, composable function.
 
-A flow consists of a body, which says what it does, and metadata. It can be shared between threads,
-sent to other processes and called any number of times. There are two ways to call a flow. A direct
-call is plain Python. `apply` passes one input by the input rule (see `inputs`), as engines, the
-command line and the stages of a pipe do.
+A flow consists of a body, which defines what it does, and metadata. It can be shared between
+threads, sent to other processes and called any number of times. There are two ways to call a flow.
+A direct call is plain Python. `apply` passes one input by the input rule (see `inputs`), as
+engines, the command line and the stages of a pipe do.
 
 The type shows if a flow is async: a `SyncFlow` returns its result, an `AsyncFlow` an awaitable.
 `SyncFunction` and `AsyncFunction` also know the exact parameters of a direct call.
 """
 
-# The overloads below say more than a common supertype can: the class of a composition, and
-# that a coroutine function is not also a plain one. mypy takes the first overload that fits.
+# The overloads below express more than a common supertype can: the class of a composition, and
+# that a coroutine function is not also a plain one. mypy takes the first overload that matches.
 # mypy: disable-error-code="overload-overlap, no-overload-impl, override"
 
 from __future__ import annotations
@@ -452,7 +452,7 @@ AnyFlow = Flow[Any, Any]
 
 
 def build(body: Body, meta: FlowMeta | None = None, settings: Settings | None = None) -> Any:
-    """Return a flow with this body, in the class that fits."""
+    """Return a flow with this body, in the matching class."""
     attempt = body.per_attempt
     if isinstance(body if attempt is None else attempt.body, FunctionBody):
         return (AsyncFunction if body.is_async else SyncFunction)(body, meta, settings)

@@ -180,8 +180,8 @@ class Parameters:
 
     @cached_property
     def positional_bounds(self) -> tuple[int, int]:
-        """The least and the largest number of values that fit as positional arguments, or (0, -1)
-        if keyword arguments are needed.
+        """The least and the largest number of values that are valid as positional arguments, or
+        (0, -1) if keyword arguments are needed.
         """
         if self.shape != "many" or self.keyword_only & self.required:
             return 0, -1
@@ -227,7 +227,7 @@ def bind_input(name: str, parameters: Parameters, value: Any) -> CallArguments:
     """Return the arguments for a function with `parameters` when its input is `value`.
 
     Raises:
-        FlowInputError: the value does not fit; names the flow, the parameter and the reason.
+        FlowInputError: the value is invalid; names the flow, the parameter and the reason.
     """
     if type(value) is CallArguments:
         return value
@@ -259,10 +259,10 @@ def by_parameter(
 
 
 def _bind_call(name: str, parameters: Parameters, call: Args) -> CallArguments:
-    room = len(parameters.positional)
-    if len(call.args) > room and not parameters.takes_rest:
-        names = f" ({', '.join(parameters.positional)})" if room else ""
-        reason = f"takes at most {room} positional arguments{names}, got {len(call.args)}"
+    capacity = len(parameters.positional)
+    if len(call.args) > capacity and not parameters.takes_rest:
+        names = f" ({', '.join(parameters.positional)})" if capacity else ""
+        reason = f"takes at most {capacity} positional arguments{names}, got {len(call.args)}"
         raise FlowInputError(name, None, reason)
     given = set(parameters.positional[: len(call.args)])
     for key in call.kwargs:
@@ -295,9 +295,9 @@ def _bind_many(name: str, parameters: Parameters, value: Any) -> CallArguments:
 
 
 def _bind_positionals(name: str, parameters: Parameters, values: tuple[Any, ...]) -> CallArguments:
-    room = len(parameters.positional)
-    if len(values) > room and not parameters.takes_rest:
-        reason = f"takes at most {room} values ({', '.join(parameters.positional)})"
+    capacity = len(parameters.positional)
+    if len(values) > capacity and not parameters.takes_rest:
+        reason = f"takes at most {capacity} values ({', '.join(parameters.positional)})"
         raise FlowInputError(name, None, f"{reason}, got {len(values)}; {_SPREAD}")
     missing = _missing(parameters, parameters.positional[: len(values)])
     if missing:

@@ -1,7 +1,7 @@
-"""Fits JSON input to the types of a flow, before an engine coerces it.
+"""Converts JSON input to the types of a flow, before an engine coerces it.
 
 `InputTypes.fit` gives a `Decimal` all digits of its number and bytes their content, and finds the
-keys that no field takes. Values that do not fit are left for `coerce_input` to refuse.
+keys that no field takes. Invalid values are left for `coerce_input` to reject.
 """
 
 from __future__ import annotations
@@ -82,7 +82,7 @@ class InputTypes:
             found = fitting.fit(self.schema, value)
             if found is MISFIT:
                 return FittedInput(without_marks(value))
-        except RecursionError:  # pydantic refuses typed values that are nested as deeply
+        except RecursionError:  # pydantic rejects typed values that are nested as deeply
             return FittedInput(value)
         keys = (_unknown_key(*each) for each in fitting.unknown)
         return FittedInput(found, tuple(key for key in keys if key.meant or not key.kept))
@@ -129,7 +129,7 @@ def _schema_of_parameters(parameters: Parameters, hints: Mapping[str, Any]) -> M
     by_name = {
         "type": "typed-dict",
         "fields": fields,
-        "extra_behavior": "allow",  # the input rule refuses names that are no parameters
+        "extra_behavior": "allow",  # the input rule rejects names that are no parameters
         "extras_schema": _schema_of(others),
     }
     by_position: dict[str, Any] = {"type": "tuple", "items_schema": in_order}

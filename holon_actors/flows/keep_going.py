@@ -99,7 +99,7 @@ def failure(flow: AnyFlow, item: Any, error: BaseException) -> dict[str, str]:
 
 
 def excerpt(flow: AnyFlow, item: Any) -> str:
-    """Return the beginning of an item of a flow as JSON, without its secrets."""
+    """Return the start of an item of a flow as JSON, without its secrets."""
     item = masked_input(flow, item)
     try:
         text = json.dumps(item, ensure_ascii=False, default=str)

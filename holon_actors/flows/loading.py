@@ -51,7 +51,7 @@ _BY_ENDING = {
     ".yaml": "YAML data",
     ".yml": "YAML data",
 }
-_BY_BEGINNING = {
+_BY_PREFIX = {
     b"\xff\xfe": "text in UTF-16; save it as UTF-8",
     b"\xfe\xff": "text in UTF-16; save it as UTF-8",
     b"PK\x03\x04": "a zip archive",
@@ -66,7 +66,7 @@ _IMPORTERS = ("importlib", "holon_actors.flows.from_file")
 # Explains why a file has no flows: it is not Python, or they are skipped when it is loaded.
 #
 # These are guesses for error messages. They are made after a file could not be used, so that no
-# file is refused for its name.
+# file is rejected for its name.
 
 
 def other_kind(path: Path) -> str | None:
@@ -75,8 +75,8 @@ def other_kind(path: Path) -> str | None:
         data = path.read_bytes()
     except OSError:
         return None
-    by_beginning = (kind for begin, kind in _BY_BEGINNING.items() if data.startswith(begin))
-    kind = next(by_beginning, None) or _json_kind(data) or _BY_ENDING.get(path.suffix.lower())
+    by_prefix = (kind for prefix, kind in _BY_PREFIX.items() if data.startswith(prefix))
+    kind = next(by_prefix, None) or _json_kind(data) or _BY_ENDING.get(path.suffix.lower())
     return None if kind is None else kind.format(name=path.name)
 
 
@@ -248,8 +248,8 @@ def _load_module(name: str) -> ModuleType:
             raise _why_not(name, None, error) from error
         spec = None
     if spec is None:
-        is_folder = name and Path(name).is_dir()
-        what = "is a directory, not a file" if is_folder else "no such file or module"
+        is_directory = name and Path(name).is_dir()
+        what = "is a directory, not a file" if is_directory else "no such file or module"
         raise FlowFileNotFound(name, what)
     return _import(name, name, spec.origin)
 
@@ -258,7 +258,7 @@ def _is_missing(name: str, error: BaseException) -> bool:
     """Return whether the error means that there is no module `name`, or none of its packages."""
     if isinstance(error, ModuleNotFoundError):
         return f"{name}.".startswith(f"{error.name}.")
-    # `find_spec` refuses an empty name. A package can raise ValueError, too.
+    # `find_spec` rejects an empty name. A package can raise ValueError, too.
     return not all(name.split("."))
 
 

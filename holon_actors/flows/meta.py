@@ -35,7 +35,7 @@ class FlowMeta:
     # Running the flow twice does no harm.
     idempotent: bool = False
     # Never run the flow again by itself, for instance after the loss of its worker or node.
-    # `flow(idempotent=False)` says so too.
+    # `flow(idempotent=False)` declares that too.
     at_most_once: bool = False
     # How many calls of the flow may run at once on one engine. None for no limit.
     max_concurrency: int | None = None

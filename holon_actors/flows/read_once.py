@@ -251,7 +251,7 @@ class Readers:
         return Readers(value, self._label, True, lost).next(is_last=True) if lost else value
 
     def can_repeat(self, error: BaseException) -> bool:
-        """Return whether another attempt would get the whole input. If not, `error` says so."""
+        """Return whether another attempt would get the whole input. If not, `error` gets a note."""
         is_lost = any(source.is_lost(at) for source, at in self._starts)
         if is_lost or self.used():
             add_note(error, f"not retried: {_LOST if is_lost else _FOUND_LATE}")

@@ -3,7 +3,7 @@
 Each is opened once, however many threads and tasks ask for it, and closed where it was opened: an
 async resource in a task of its own, a sync one in the thread that asked or, for an engine, in a
 thread of its own, so that loading it does not block the event loop. A failure to open is not
-remembered: those who wait get the error, and the next call tries again.
+remembered: those who wait get the error, and the next call retries.
 """
 
 from __future__ import annotations

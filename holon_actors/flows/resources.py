@@ -5,7 +5,7 @@ This module has the declarations. `resource_set` keeps the instances, and `_inje
 to functions.
 """
 
-# A generator function also fits the overload for plain ones; mypy takes the first that fits.
+# A generator function also matches the overload for plain ones; mypy takes the first that matches.
 # mypy: disable-error-code="overload-overlap, overload-cannot-match"
 
 from __future__ import annotations
@@ -168,7 +168,7 @@ def check_sync_needs(where: str, needed: dict[str, Resource[Any]]) -> None:
 
 
 class Override:
-    """A value that stands for a resource. `token` tells it from others, also in other processes."""
+    """A value that stands for a resource. `token` identifies it, also in other processes."""
 
     __slots__ = ("failure", "pickled", "resource", "token", "value")
 

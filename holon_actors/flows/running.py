@@ -18,7 +18,7 @@ from holon_actors.util.wire_names import wire_named
 
 
 class Origin(NamedTuple):
-    """What the protocol says about a call. It stays with the server that has received the call."""
+    """What the protocol reports about a call. It stays with the server that received it."""
 
     headers: Mapping[str, str]  # names in lower case
     peer: str | None = None

@@ -145,7 +145,7 @@ def locate_async(call: AsyncCall, prefix: str, child: Flow[Any, Any]) -> AsyncCa
 def extend_path(error: Exception, prefix: str, child: Flow[Any, Any]) -> None:
     """Put `prefix` before the path that is recorded on `error`.
 
-    For a leaf the path starts anew: a path that the error already has is left from an earlier
+    For a leaf the path starts again: a path that the error already has is left from an earlier
     raise, or belongs to another flow that the leaf's code called.
     """
     known = failure_path(error) if child.body.parts else None

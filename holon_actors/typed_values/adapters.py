@@ -59,14 +59,14 @@ Check = Callable[[Any], Any]
 
 # Reads dates without separators, such as "20240301", as ISO 8601 does.
 #
-# pydantic takes a text of digits for seconds (or milliseconds) since 1970. This module puts a
-# function in front of each date in a pydantic schema. The function adds the separators to a text
-# that can be a date. It refuses a number that can be a date, because the number may also mean
+# pydantic takes a string of digits for seconds (or milliseconds) since 1970. This module puts a
+# function in front of each date in a pydantic schema. The function adds the separators to a string
+# that can be a date. It rejects a number that can be a date, because the number may also mean
 # seconds; all other numbers stay seconds.
 #
-# A text of four to eight other digits is refused, too. As seconds it would be a moment before 1974,
-# and files have it for years ("2024"), for other orders of day and month ("01032024"), and for the
-# days that spreadsheets count ("45352").
+# A string of four to eight other digits is rejected, too. As seconds it would be a moment before
+# 1974, and files have it for years ("2024"), for other orders of day and month ("01032024"), and
+# for the days that spreadsheets count ("45352").
 #
 # A `timedelta` is also read from the spellings that options of commands take, such as "1h30m".
 
@@ -145,9 +145,9 @@ def _read_duration(value: Any) -> Any:
     if type(value) is not str:
         return value
     try:
-        return f"PT{parse_duration(value):.6f}S"  # a text, so that `timedelta | str` stays one
+        return f"PT{parse_duration(value):.6f}S"  # a string, so that `timedelta | str` stays one
     except ConfigError:
-        return value  # pydantic may know it, or refuses it
+        return value  # pydantic may know it, or rejects it
 
 
 _READERS: dict[str, Callable[[Any], Any]] = {
@@ -237,7 +237,7 @@ def _twin_of(original: Any) -> Any:
 
     hints = resolved_hints(original)
     required = original.__required_keys__
-    # Whether a key with an unresolved hint is required is not known: the hint may say it.
+    # Whether a key with an unresolved hint is required is not known: the hint may declare it.
     keys = {
         key: _qualified(hints[key], key in required) if key in hints else NotRequired[Any]
         for key in original.__annotations__
@@ -264,7 +264,7 @@ def _qualified(hint: Any, required: bool) -> Any:
 
 
 def _is_qualified(hint: Any) -> bool:
-    """Return whether the hint itself says that its key is required, or that it is not."""
+    """Return whether the hint itself declares that its key is required, or that it is not."""
     origin = get_origin(hint)
     if origin is Annotated:
         return _is_qualified(get_args(hint)[0])
@@ -481,7 +481,7 @@ def _complete(adapter: TypeAdapter[Any]) -> TypeAdapter[Any] | None:
             if error.name is None or error.name in names:
                 return None
             names[error.name] = Any
-        except TypeError:  # the name is used as a generic type, say
+        except TypeError:  # such as a name that is used as a generic type
             return None
     return adapter
 

@@ -55,7 +55,7 @@ _LAYERS_MAX = 100  # `__wrapped__` may form a cycle, and a mock has it at any de
 
 def field_defaults(seen: Signature) -> dict[str, Any]:
     """Return the `FieldInfo` of each parameter that has one as its default."""
-    module = sys.modules.get("pydantic.fields")  # if it is not loaded, nobody has called `Field`
+    module = sys.modules.get("pydantic.fields")  # if it is not loaded, no code has called `Field`
     if module is None:
         return {}
     parameters = seen.parameters.values()
@@ -162,7 +162,7 @@ def hints_of(function: Callable[..., Any]) -> dict[str, Any]:
         return hints
     for name, parameter in seen.parameters.items():
         if parameter.default is None and hints.get(name, Any) not in (Any, object):
-            hints[name] = Optional[hints[name]]  # noqa: UP045  `|` refuses hints that are functions
+            hints[name] = Optional[hints[name]]  # noqa: UP045  `|` rejects hints that are functions
     for name, field in field_defaults(seen).items():
         hint = hints.get(name, Any)
         hints[name] = with_constraints(Optional[hint] if field.default is None else hint, field)  # noqa: UP045

@@ -100,7 +100,7 @@ class Fitting:
             self._changes += 1
             try:
                 return Decimal(value.text)
-            except InvalidOperation:  # the exponent is too large: the check refuses the text
+            except InvalidOperation:  # the exponent is too large: the check rejects the text
                 return value.text
         if type(value) is str and kind == "bytes":
             return bytes_of(value)

@@ -1,7 +1,7 @@
 """JSON values that keep what plain Python values lose: all digits of a number, and bytes.
 
 Bytes are written as base64 text. So that a reader can tell them from other text, the first
-character of such a text is written as an escape: `"\\u0061Gk="` instead of `"aGk="`. For other
+character of such a string is written as an escape: `"\\u0061Gk="` instead of `"aGk="`. For other
 programs both are the same text. A reader that needs the bytes calls `mark_bytes` before it parses
 the JSON. `InputTypes.fit` then replaces marked texts and `JsonFloat`s as the types of a flow need
 it.
@@ -16,7 +16,7 @@ import re
 from decimal import Decimal
 from typing import Any
 
-# Half surrogate pairs cannot be encoded, so no other text in a file begins with them.
+# Half surrogate pairs cannot be encoded, so no other text in a file starts with them.
 MARK = "\udcff\udcfe"
 _MARK_IN_JSON = r"\udcff\udcfe"
 
@@ -36,7 +36,7 @@ class ContentError(ValueError):
 
 
 def finite_float(text: str) -> float:
-    """Return the number in a text. Raises `ContentError` if no float is as large."""
+    """Return the number in a string. Raises `ContentError` if no float is as large."""
     number = float(text)
     if math.isinf(number):
         raise ContentError(f"the number {text:.40} is too large")
@@ -86,7 +86,7 @@ def mark_bytes(json_text: str) -> str:
 
 
 def with_marks(value: Any) -> Any:
-    """Return a JSON value in which each `BytesText` begins with `MARK`, for `escape_bytes`."""
+    """Return a JSON value in which each `BytesText` starts with `MARK`, for `escape_bytes`."""
     if type(value) is BytesText:
         return MARK + value if value else ""
     if type(value) is dict:

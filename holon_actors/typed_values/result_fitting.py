@@ -181,7 +181,7 @@ class ResultFitting:
         return fitted
 
     def _score(self, schema: Schema, value: Any) -> tuple[int, ...]:
-        """Return how well a value fits a member of a union. It begins with 0 if not at all."""
+        """Return how well a value fits a member of a union. It starts with 0 if not at all."""
         schema = self.innermost(schema)
         kind = schema["type"]
         if kind in _RECORDS:

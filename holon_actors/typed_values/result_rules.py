@@ -54,7 +54,7 @@ class ResultRules:
         self._keeps_bytes = keeps_bytes
         self.needs_pydantic = False  # else the untyped form is the same, and no slower
         self.has_bytes = False  # there may be marked text in the output
-        self.needs_fitting = False  # pydantic would not notice a value that is to be fitted
+        self.needs_fitting = False  # pydantic would not detect a value that is to be fitted
         self._given = {each["ref"]: each for each in declared.get("definitions", ())}
         self._made: dict[str, Schema] = {}
         self._config: Any = None  # of the model around the schema that is being rewritten
@@ -168,7 +168,7 @@ class ResultRules:
 
     def _order_choices(self, union: Schema) -> None:
         """Put members with more fields first: pydantic takes the first one that a value of a
-        subclass, or a dict with further keys, fits.
+        subclass, or a dict with further keys, is valid.
         """
 
         def size(choice: Any) -> int:

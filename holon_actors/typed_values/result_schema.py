@@ -46,7 +46,7 @@ class NumberedSchema(ResultSchema):
     """
 
     def generate_inner(self, schema: Any) -> dict[str, Any]:
-        """Follow the return annotation of a serializer, unless that says less than the fields."""
+        """Follow the return annotation of a serializer, unless it is vaguer than the fields."""
         serializer = schema.get("serialization", {})
         is_followed = is_users(serializer) and not _is_byte_size(schema)
         returned = serializer.get("return_schema") if is_followed else None

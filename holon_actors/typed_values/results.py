@@ -3,8 +3,8 @@
 The declared type decides which fields leave, and under which names. pydantic-core does the work,
 with a serializer that is made once for a type (`result_rules.py`). If a result is not made of the
 declared classes, as a dict in place of a model, `result_fitting.py` first
-makes it so. What has no declared type, or does not fit it at all, is written by its own type, as in
-`to_json.py`.
+makes it so. What has no declared type, or does not match it at all, is written by its own type, as
+in `to_json.py`.
 """
 
 from __future__ import annotations
@@ -44,9 +44,9 @@ _SCALARS = frozenset({str, int, float, bool, type(None)})
 _REPLACED: dict[Any, Any] = {Collection: Iterable, defaultdict: dict}
 
 
-# Tells whether a result can go to pydantic's serializer as it is.
+# Decides whether a result can go to pydantic's serializer as it is.
 #
-# The serializer notices most values of other types. But outside of unions it takes an object of any
+# The serializer detects most values of other types. But outside of unions it takes an object of any
 # class for a model, and any dict for a typed dict, and leaves out the fields that it does not find.
 
 
@@ -273,7 +273,7 @@ def _encoder_of(cls: type) -> ResultEncoder:
 
 
 def _untyped_json(value: Any) -> bytes:
-    if type(value) is int:  # the encoder takes long to begin
+    if type(value) is int:  # the encoder is slow to start
         return b"%d" % value
     try:
         text = _ENCODER.encode(value)

@@ -55,7 +55,7 @@ def served_json(value: Any) -> str:
     """Return JSON text from which Holon reads the same bytes again, see `json_values`. Raises
     `ResultNotJson` that names the place.
     """
-    if type(value) is int:  # the encoder takes long to begin
+    if type(value) is int:  # the encoder is slow to start
         return str(value)
     text = _ENCODER.encode(with_bytes(value))
     if _MARK not in text:

@@ -3,7 +3,7 @@
 Python code passes plain numbers (bytes, seconds); files and command lines pass text. Decimal
 prefixes are powers of 1000, binary ones (`KiB`, `MiB`, ...) powers of 1024; the "B" may be left
 out. Text that could mean two things ("1,500", "1:30", "1h30", "P1M") and any other text raises a
-`ConfigError` that quotes it and says what was expected, as a guess could set a wrong limit.
+`ConfigError` that quotes it and explains what was expected, as a guess could set a wrong limit.
 """
 
 from __future__ import annotations
@@ -70,9 +70,9 @@ def parse_size(size: str | int, what: str = "size") -> int:
     if isinstance(size, str):
         found = _QUANTITY.fullmatch(size)
         if found is None or found[2].lower() not in _BYTES:
-            raise _refused(size, what, _SIZES)
+            raise _rejected(size, what, _SIZES)
         number, factor = found[1], _BYTES[found[2].lower()]
-        # Whole numbers are not converted to floats, which are exact only up to 2**53.
+        # Integers are not converted to floats, which are exact only up to 2**53.
         count = int(number) * factor if "." not in number else int(float(number) * factor)
     elif isinstance(size, bool) or not isinstance(size, int):
         raise ConfigError(
@@ -141,12 +141,12 @@ def _seconds(text: str, what: str) -> float:
         parts = list(zip(found.groups("0"), ("week", "day", "h", "min", "s"), strict=True))
         return _sum(parts)
     else:
-        raise _refused(text, what, _TIMES)
+        raise _rejected(text, what, _TIMES)
 
     sizes = [_SECONDS.get(unit.lower(), 0.0) for _, unit in parts]
     from_large_to_small = all(one > other for one, other in itertools.pairwise(sizes))
     if not sizes[-1] or not from_large_to_small or any("." in number for number, _ in parts[:-1]):
-        raise _refused(text, what, _TIMES)
+        raise _rejected(text, what, _TIMES)
     return _sum(parts)
 
 
@@ -156,7 +156,7 @@ def _sum(parts: list[tuple[str, str]]) -> float:
     )
 
 
-def _refused(text: str, what: str, expected: str) -> ConfigError:
+def _rejected(text: str, what: str, expected: str) -> ConfigError:
     hint = ""
     if "," in text:
         hint = "; a comma is ambiguous (decimals or thousands): write 1.5 or 1500"

@@ -28,7 +28,7 @@ from holon_actors import ActorSystem
 from holon_actors.cli.attach import options
 from holon_actors.cli.main import main
 from holon_actors.cli.output import progress
-options._TIMEOUT_S = progress.PATIENCE_S = 40.0
+options._TIMEOUT_S = progress.DELAY_S = 40.0
 ActorSystem.__init__.__kwdefaults__["slow_handler"] = 40.0
 sys.argv[0] = "holon"
 main()

@@ -356,7 +356,7 @@ def test_a_command_that_waits_shows_a_bar_only_on_a_terminal(store, start_holon,
     store.submit("a", "wait")
     store.work()
     environment |= {"TERM": "xterm", "COLUMNS": "100"}
-    start = [sys.executable, "-c", START.replace("main()", "progress.PATIENCE_S = 0; main()")]
+    start = [sys.executable, "-c", START.replace("main()", "progress.DELAY_S = 0; main()")]
     result = [*start, "jobs", "result", "a", "--store", store.address]
     submit = [*start, "submit", "task", "--input", "wait", "--id", "a", "--wait", *result[-2:]]
     processes = [start_holon(executable_and_args=result)]

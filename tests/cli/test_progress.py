@@ -25,7 +25,7 @@ def _on_an_ordinary_terminal(monkeypatch):
 
 @pytest.fixture
 def _at_once(monkeypatch):
-    monkeypatch.setattr(progress, "PATIENCE_S", 0)
+    monkeypatch.setattr(progress, "DELAY_S", 0)
 
 
 @pytest.mark.usefixtures("_at_once")

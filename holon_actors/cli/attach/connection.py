@@ -45,7 +45,7 @@ class AdminConnection(Protocol):
     """A connection to the `/system/admin` actor of one system."""
 
     async def ask(self, request: Any, timeout_s: float) -> Any:
-        """Send a request and return the answer. Raises `NodeNotReached` and TimeoutError."""
+        """Send a request and return the response. Raises `NodeNotReached` and TimeoutError."""
         ...
 
 
@@ -59,11 +59,11 @@ class Attached:
         self._warned = False
         self._unlisted: set[str] = set()  # about which it has warned
         self.label = target.label
-        # Set if its event loop was blocked during the last answer.
+        # Set if its event loop was blocked during the last response.
         self.blocked: LoopBlocked | None = None
 
     async def ask(self, request: Any, timeout_s: float | None = None) -> Any:
-        """Send a request and return the answer. `timeout_s` is for requests that take long by
+        """Send a request and return the response. `timeout_s` is for requests that take long by
         themselves.
 
         Raises `Declined`, `NodeNotAnswering`, `NodeNotReached`.
@@ -90,7 +90,7 @@ class Attached:
         return answer
 
     async def _ask_locally(self, request: Any, limit: float) -> Any:
-        """Ask again through the local socket, if the node is on this machine: a thread answers
+        """Ask again through the local socket, if the node is on this machine: a thread responds
         there even while the node's event loop is blocked.
         """
         endpoint = self._target.endpoint
@@ -150,7 +150,7 @@ async def attached(target: AttachTarget, access: Access) -> AsyncIterator[Attach
             remote: AdminConnection = await _remote_link(system, target, access.timeout_s)
         except NodeNotReached:
             # A node whose loop is blocked completes no handshake, but its local socket still
-            # answers.
+            # responds.
             local = _local_system_at(target.endpoint or "")
             if local is None:
                 raise
@@ -171,8 +171,8 @@ def _local_system_at(endpoint: str) -> LocalSystem | None:
 
 
 class _LocalLink:
-    """A connection to a local socket, for one request at a time. After a timeout it is opened anew,
-    since the late answer may still arrive on the old one.
+    """A connection to a local socket, for one request at a time. After a timeout it is opened
+    again, since the late response may still arrive on the old one.
     """
 
     def __init__(self, system: LocalSystem) -> None:
@@ -242,7 +242,9 @@ class _RemoteLink:
     def __init__(self, admin: ActorRef[Any], label: str, sender: ActorRef[Any]) -> None:
         self._admin = admin
         self._label = label
-        self._sender = sender  # the node learns by it that nobody waits for an answer any more
+        self._sender = (
+            sender  # the node learns by it that the client no longer waits for a response
+        )
 
     async def ask(self, request: Any, timeout_s: float) -> Any:
         try:

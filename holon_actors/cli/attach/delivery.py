@@ -57,7 +57,7 @@ def read_message(words: tuple[str, ...], form: Format | None, limit: int) -> Mes
 
 
 def deliver(message: Message, access: Access, *, ask: bool) -> Any:
-    """Send a message. Returns the answer to an ask. Raises the errors of `run_attached`."""
+    """Send a message. Returns the response to an ask. Raises the errors of `run_attached`."""
     request = Deliver(message.path, message.text, ask, access.timeout_s)
 
     async def send(system: Attached) -> Any:

@@ -1,6 +1,6 @@
 """Collects the contents of a bug report from one node and from the members of its cluster.
 
-The dump also lists missing answers, with the node, the request and the time waited.
+The dump also lists missing responses, with the node, the request and the time waited.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ _QUESTIONS: dict[str, Any] = {
 
 @dataclass
 class Dump:
-    """The answers of the nodes, and a list of missing answers."""
+    """The responses of the nodes, and a list of missing responses."""
 
     nodes: list[dict[str, Any]] = field(default_factory=list)
     missing: list[dict[str, Any]] = field(default_factory=list)
@@ -63,7 +63,7 @@ class Dump:
         }
 
     def miss(self, node: str, what: str, after_s: float, reason: str) -> None:
-        """Record a missing answer."""
+        """Record a missing response."""
         lacking = {"node": node, "what": what, "after_s": round(after_s, 3), "reason": reason}
         self.missing.append(lacking)
 
@@ -71,7 +71,7 @@ class Dump:
 async def gather(system: Attached, access: Access, *, cluster: bool) -> Dump:
     """Return the dump of a system, and with `cluster` of every known member.
 
-    Raises `HolonError` if the system does not answer.
+    Raises `HolonError` if the system does not respond.
     """
     dump = Dump()
     facts = await _node(dump, system)
@@ -82,11 +82,11 @@ async def gather(system: Attached, access: Access, *, cluster: bool) -> Dump:
 
 
 async def _node(dump: Dump, system: Attached) -> dict[str, Any]:
-    """Add one node, and return its facts. Raises `HolonError` if the node does not answer."""
+    """Add one node, and return its facts. Raises `HolonError` if the node does not respond."""
     identity = await system.ask(GetIdentity())
     sections: dict[str, Any] = {"node": system.label, "identity": as_data(identity)}
     for what, question in _QUESTIONS.items():
-        answer = await _answer(dump, system, what, question)
+        answer = await _response_to(dump, system, what, question)
         if system.blocked is not None and "blocked" not in sections:
             sections["blocked"] = as_data(system.blocked) | {"answer": None}
         if answer is not None:
@@ -101,7 +101,7 @@ async def _node(dump: Dump, system: Attached) -> dict[str, Any]:
 
 
 def _gaps(what: str, answer: Any) -> list[str]:
-    """Describe what an answer lacks. "actors" lacks the same as "tree"."""
+    """Describe what a response lacks. "actors" lacks the same as "tree"."""
     if isinstance(answer, Stacks) and answer.tasks_left_out:
         return [f"{answer.tasks_left_out} tasks are left out"]
     if what == "actors" or not isinstance(answer, ActorPage):
@@ -117,17 +117,17 @@ def _gaps(what: str, answer: Any) -> list[str]:
 async def _details(dump: Dump, system: Attached, page: ActorPage) -> list[Any]:
     """Return the full details, with stacks, of the actors that are handling a message."""
     busy = [row.path for row in page.rows if row.current_message is not None]
-    answers = [await _answer(dump, system, f"actor {path}", Inspect(path)) for path in busy]
+    answers = [await _response_to(dump, system, f"actor {path}", Inspect(path)) for path in busy]
     return [as_data(answer) for answer in answers if answer is not None]
 
 
-async def _answer(dump: Dump, system: Attached, what: str, question: Any) -> Any:
+async def _response_to(dump: Dump, system: Attached, what: str, question: Any) -> Any:
     loop = asyncio.get_running_loop()
-    began = loop.time()
+    started = loop.time()
     try:
         return await system.ask(question)
     except HolonError as error:
-        dump.miss(system.label, what, loop.time() - began, str(error))
+        dump.miss(system.label, what, loop.time() - started, str(error))
         return None
 
 
@@ -141,9 +141,9 @@ async def _member(
         return
     target = AttachTarget(label=f"{name}@{address}", endpoint=address, peer=name)
     loop = asyncio.get_running_loop()
-    began = loop.time()
+    started = loop.time()
     try:
         async with attached(target, access) as system:
             await _node(dump, system)
     except HolonError as error:
-        dump.miss(target.label, "everything", loop.time() - began, str(error))
+        dump.miss(target.label, "everything", loop.time() - started, str(error))

@@ -35,7 +35,7 @@ class FollowedSystem:
 
     @property
     def blocked(self) -> LoopBlocked | None:
-        """What blocks the event loop of the system, if the last answer came from outside of it."""
+        """What blocks the system's event loop, if the last response came from outside of it."""
         return None if self._system is None else self._system.blocked
 
     @property
@@ -51,7 +51,7 @@ class FollowedSystem:
                 await self.ask(_SMALL_REQUEST)
 
     async def ask(self, request: Any, timeout_s: float | None = None) -> Any:
-        """Send a request and return the answer. Raises the errors of `Attached.ask`, and
+        """Send a request and return the response. Raises the errors of `Attached.ask`, and
         `NodeNotReached` while the system is away.
         """
         system = self._system

@@ -27,7 +27,7 @@ _JSON_STARTS = frozenset('{["-0123456789')
 
 @dataclass(frozen=True, kw_only=True)
 class Access:
-    """The keys for reaching a node, and the seconds to wait for each answer."""
+    """The keys for reaching a node, and the seconds to wait for each response."""
 
     key: str | None = None
     authorized: str | None = None

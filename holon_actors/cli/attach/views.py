@@ -1,4 +1,4 @@
-"""Formats answers for people: rows, trees, stacks, records. `as_data` is for machines."""
+"""Formats responses for people: rows, trees, stacks, records. `as_data` is for machines."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _MS = 1e-3
 
 
 def as_data(answer: Any) -> Any:
-    """Return an answer as plain data, with the names of its fields."""
+    """Return a response as plain data, with the names of its fields."""
     return asdict(answer)
 
 

@@ -28,7 +28,7 @@ _JOB = "test"
 
 @dataclass(frozen=True)
 class JobEnd:
-    """How a job has ended. `stuck` says why it cannot, such as a pause."""
+    """How a job has ended. `stuck` explains why it cannot, such as a pause."""
 
     result: Any = None
     error: Exception | None = None

@@ -30,14 +30,14 @@ _JSON_CELLS = frozenset({"input", "expected", "approx", "events"})
 @dataclass(frozen=True)
 class ErrorPattern:
     """The error that a case expects: a type name, or a part of "Type: message". An empty pattern
-    fits any error.
+    matches any error.
     """
 
     text: str = ""
 
     def fits(self, error: BaseException) -> bool:
-        """Return whether the pattern fits `error`, by the name of its class or of a base class, or
-        by its text.
+        """Return whether the pattern matches `error`, by the name of its class or of a base class,
+        or by its text.
         """
         names = {kind.__name__ for kind in type(error).__mro__}
         return self.text in names or self.text in f"{type(error).__name__}: {error}"
@@ -246,7 +246,7 @@ def _entry(row: Mapping[str, str], where: str) -> dict[str, Any]:
     for key in entry.keys() & _JSON_CELLS:
         found = inline_document(row[key], f"{where}, key {key!r}", exact=True)
         document = found or Document(row[key])
-        # The flow tells whether a cell such as 5 is a number or a text.
+        # The flow decides whether a cell such as 5 is a number or a string.
         entry[key] = document.value if key in ("approx", "events") else document
     if entry.get("error") == "true":
         entry["error"] = True

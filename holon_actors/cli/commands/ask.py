@@ -1,4 +1,4 @@
-"""`holon ask`: ask an actor of a running system, and print its answer."""
+"""`holon ask`: ask an actor of a running system, and print its response."""
 
 from __future__ import annotations
 

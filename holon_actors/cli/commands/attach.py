@@ -151,7 +151,7 @@ def _show_identity(who: Identity, as_json: bool) -> None:
 
 
 def _paths_below(given: Words, access: Access, path: str) -> list[str]:
-    """Return the paths directly below `path` for completion, or none if the system answers
+    """Return the paths directly below `path` for completion, or none if the system responds
     slowly.
     """
     quick = replace(access, timeout_s=COMPLETION_S)

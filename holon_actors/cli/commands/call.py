@@ -94,5 +94,5 @@ def command(
 
     try:
         show(run_interruptible(call_flow(endpoint, call, access)))
-    except StreamNeeded:  # it has not begun
+    except StreamNeeded:  # it has not started
         run_interruptible(show_items())

@@ -100,7 +100,7 @@ def up(
     Starts a coordinator, and workers that run the flows of FILE.
     """
     dashboard = dashboard_of(options)
-    load_all(target)  # if it cannot be loaded, that is better said here
+    load_all(target)  # if it cannot be loaded, it is better to report that here
     cluster = LocalCluster(name)
     count = workers or len(os.sched_getaffinity(0))
     of_coordinator = _arguments(options, "bind", "wait_for_workers")

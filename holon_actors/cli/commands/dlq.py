@@ -100,9 +100,9 @@ def command(
         async with time_limit("the dead-letter queue request", timeout):
             if store is None:
                 return await of_broker(ids, acts)
-            from holon_actors.cli.stored_entities import stored_letters  # noqa: PLC0415  # only here
+            from holon_actors.cli.stored_entities import stored_dead_letters  # noqa: PLC0415  # only here
 
-            found = await stored_letters(store, verb if acts else None, ids, limit)
+            found = await stored_dead_letters(store, verb if acts else None, ids, limit)
             return [letter | {"time": _time(letter["time"])} for letter in found]
 
     acts = verb in _DONE and not dry_run

@@ -41,7 +41,7 @@ _ASK_S = 30.0  # longer than a failover
 _EPILOG = """
 The store must exist. Only `ask` needs a running host, and only `check` needs your code. Every key
 of a type exists, so `show` succeeds for a key without a stored state. Put `--` before a key that
-begins with a dash. `show` lists the first 20 waiting messages.
+starts with a dash. `show` lists the first 20 waiting messages.
 
 Run `check` before you deploy. It exits with 1 if a state, a reminder or a waiting message is
 unreadable, or if FILE lacks a stored type. Reminders or messages of one class with the same error

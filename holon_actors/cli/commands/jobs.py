@@ -109,7 +109,7 @@ it is impossible or needs --force, and `delete` if the job is unfinished. After 
 jobs continue, and submits are accepted.
 
 With filters, `cancel` skips finished jobs, and does not wait for cleanup. `delete` skips unfinished
-jobs and their children, and says how many. `resume` lists the jobs that need --force, resumes the
+jobs and their children, and prints how many. `resume` lists the jobs that need --force, resumes the
 others, and then exits with 1. There is no confirmation, and no time limit without --timeout. If a
 command is interrupted, repeat it. With a coordinator, only the list has filters: --status and
 --flow.
@@ -120,7 +120,7 @@ Any other value is shown as text.
 
 `holon jobs stream ID` prints each value of `flows.emit` as a line of JSON, from the first one,
 until the job has finished or paused. With --json, a line also has the value's `id` for --after, its
-`step` and its `attempt`. Otherwise a note on stderr says when a step starts again, and if the job
+`step` and its `attempt`. Otherwise a note on stderr shows when a step starts again, and if the job
 is not done at the end. The exit code is 0 whatever becomes of the job: use `result` for that.
 Ctrl-C and a closed pipe stop the command without a message.
 
@@ -304,7 +304,7 @@ def _check_selection(
         raise click.UsageError("with `resume`, --status is paused or failed")
 
 
-def patience_of(timeout_s: float) -> float | None:
+def wait_timeout_of(timeout_s: float) -> float | None:
     """Return how long to wait for a job: without limit, unless `--timeout` was given."""
     given = click.get_current_context().get_parameter_source("timeout")
     return None if given is click.core.ParameterSource.DEFAULT else timeout_s
@@ -341,7 +341,7 @@ def _action(verb: str, rest: list[str], timeout_s: float, options: dict[str, Any
 
     first = rest[0] if rest else ""
     force, dry_run = options["force"], options["dry_run"]
-    patience_s = patience_of(timeout_s)
+    wait_timeout_s = wait_timeout_of(timeout_s)
     if verb == "check":
         from holon_actors.cli.servers.durable_file import load_durable
 
@@ -351,7 +351,7 @@ def _action(verb: str, rest: list[str], timeout_s: float, options: dict[str, Any
         value = data_of(options["source"], options["max_input"], options["input_format"])
         return lambda jobs: jobs.send(first, rest[1], value, options["job_key"])
     selected = filter_of(options, changes_jobs=verb in ("cancel", "resume", "delete"))
-    selection = Selection(selected, dry_run, patience_s)
+    selection = Selection(selected, dry_run, wait_timeout_s)
     by_filter: dict[str, _Action] = {
         "": lambda jobs: jobs.list_jobs(options["limit"], selection.selected),
         "count": selection.count,
@@ -361,12 +361,12 @@ def _action(verb: str, rest: list[str], timeout_s: float, options: dict[str, Any
     }
     others: dict[str, _Action] = {
         "show": lambda jobs: jobs.show(first),
-        "result": lambda jobs: jobs.result(first, patience_s),
-        "stream": lambda jobs: jobs.stream(first, options["after"], patience_s),
+        "result": lambda jobs: jobs.result(first, wait_timeout_s),
+        "stream": lambda jobs: jobs.stream(first, options["after"], wait_timeout_s),
         "cancel": lambda jobs: jobs.cancel(first, dry_run=dry_run),
         "terminate": lambda jobs: jobs.terminate(first),
         "resume": lambda jobs: jobs.resume(first, force=force, dry_run=dry_run),
-        "delete": lambda jobs: jobs.delete(first, patience_s, dry_run=dry_run),
+        "delete": lambda jobs: jobs.delete(first, wait_timeout_s, dry_run=dry_run),
         "fork": lambda jobs: jobs.fork(first, options["before"], options["new_id"], force=force),
         "suspend": lambda jobs: jobs.suspend(first),
         "unsuspend": lambda jobs: jobs.unsuspend(first),
@@ -383,7 +383,7 @@ async def _ask(
     as_json, follow = options["as_json"], options["follow"]
     async with cluster_at(where, access) as cluster:
         if follow or verb == "result":
-            async with time_limit(f"job {rest[0]!r}", patience_of(access.timeout_s)):
+            async with time_limit(f"job {rest[0]!r}", wait_timeout_of(access.timeout_s)):
                 await (_follow if follow else print_result)(cluster, rest[0], as_json)
             return ""
         async with time_limit("the request to the coordinator", access.timeout_s):

@@ -90,7 +90,7 @@ def _table(found: dict[str, Any], width: int | None = None) -> str:
 
 def _rows(found: dict[str, Any]) -> Iterator[dict[str, Any]]:
     """Yield a row for each endpoint. Last come the node's own flows, with the calls that it has
-    answered.
+    served.
     """
     for service in found["services"]:
         measured = _measured(service)  # of the service, so only the first of its rows has them

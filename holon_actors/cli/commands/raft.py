@@ -35,7 +35,7 @@ from holon_actors.distributed.consensus.wire.requests import (
 Words = tuple[str, ...]
 
 # For changes that wait until a member has caught up.
-_patient_access_options = partial(access_options, timeout_s=30.0)
+_long_timeout_access_options = partial(access_options, timeout_s=30.0)
 _force_option = click.option(
     "--force",
     is_flag=True,
@@ -152,7 +152,7 @@ def _log(words: Words, last: int, access: Access, as_json: bool) -> None:
 @words_argument("ENDPOINT [GROUP] NAME ADDRESS")
 @click.option("--learner", is_flag=True, help="Add the member as a learner, which does not vote.")
 @_force_option
-@_patient_access_options
+@_long_timeout_access_options
 def _add(words: Words, learner: bool, force: bool, access: Access, as_json: bool) -> None:
     """Add a member.
 
@@ -187,7 +187,7 @@ def _remove(words: Words, force: bool, access: Access, as_json: bool) -> None:
 @command.command(name="promote")
 @words_argument("ENDPOINT [GROUP] NAME")
 @_force_option
-@_patient_access_options
+@_long_timeout_access_options
 def _promote(words: Words, force: bool, access: Access, as_json: bool) -> None:
     """Promote a learner to voter once it has caught up."""
 

@@ -45,9 +45,9 @@ Words: TypeAlias = tuple[str, ...]
 _TRANSIT_S = 2.0
 _ACTORS_MAX = 20_000
 _PAUSE_S = 0.1
-# Refusals that end when a leader has been elected.
+# Rejections that end when a leader has been elected.
 _TEMPORARY = frozenset({NO_LEADER, NOT_LEADER, NOT_READY})
-# Refusals that would only be repeated.
+# Rejections that would only be repeated.
 _PERMANENT = frozenset({DUPLICATE_MEMBER, LAST_VOTER, NOT_A_MEMBER, TOO_LARGE})
 
 
@@ -60,7 +60,7 @@ class MemberAddress:
     access: Access
 
     async def ask(self, request: Any) -> Any:
-        """Send a request to the member and return the answer as plain data. Raises `Declined` and
+        """Send a request to the member and return the response as plain data. Raises `Declined` and
         the errors of `Attached.ask`.
 
         `request` is a message with plain fields.
@@ -83,27 +83,27 @@ class MemberAddress:
         ends_at = loop.time() + self.access.timeout_s
         while True:
             answers = await self._ask_once(request)
-            refusal = _refusal(answers)
-            if refusal is None:
+            rejection = _rejection(answers)
+            if rejection is None:
                 return answers["outcomes"][0]
-            if refusal["reason"] not in _TEMPORARY or loop.time() + _PAUSE_S > ends_at:
-                raise self._declined(refusal, answers["leader"])
+            if rejection["reason"] not in _TEMPORARY or loop.time() + _PAUSE_S > ends_at:
+                raise self._declined(rejection, answers["leader"])
             await asyncio.sleep(_PAUSE_S)
 
     async def _ask_once(self, request: Any) -> Any:
         answers = await self.ask(request)
-        refusal = _refusal(answers)
+        rejection = _rejection(answers)
         leader, url = answers["leader"], answers["members"].get(answers["leader"])
-        if refusal is None or refusal["reason"] != NOT_LEADER or url is None:
+        if rejection is None or rejection["reason"] != NOT_LEADER or url is None:
             return answers
         note(f"forwarding the request to the leader, {leader} at {url}")
         async with attached(_target(leader, url), self.access) as system:
             return await MemberAddress(system, self.group, self.access).ask(request)
 
-    def _declined(self, refusal: dict[str, Any], leader: str) -> Declined:
-        reason = refusal["reason"]
-        text = str(ChangeRefused(self.group, reason, refusal["detail"]))
-        if refusal["unknown"]:
+    def _declined(self, rejection: dict[str, Any], leader: str) -> Declined:
+        reason = rejection["reason"]
+        text = str(ChangeRefused(self.group, reason, rejection["detail"]))
+        if rejection["unknown"]:
             text += "; the change may still have been applied"
         if reason == NOT_LEADER:
             text += f"; the leader is {leader}" if leader else "; there is currently no leader"
@@ -118,7 +118,7 @@ def _target(member: str, url: str) -> AttachTarget:
     return AttachTarget(label=f"{member} at {url}", endpoint=url.partition("?")[0], peer=peer)
 
 
-def _refusal(answers: dict[str, Any]) -> dict[str, Any] | None:
+def _rejection(answers: dict[str, Any]) -> dict[str, Any] | None:
     outcome = answers["outcomes"][0]
     refused = isinstance(outcome, dict) and outcome.get("type") == wire_name(Refusal)
     return outcome if refused else None

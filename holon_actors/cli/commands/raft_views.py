@@ -68,7 +68,7 @@ def _short(text: str) -> str:
 
 
 def without_type(answer: dict[str, Any]) -> dict[str, Any]:
-    """Return an answer without the class names of Holon's own messages, recursively."""
+    """Return a response without the class names of Holon's own messages, recursively."""
     return {
         name: [without_type(each) for each in value] if _is_list(value) else value
         for name, value in answer.items()

@@ -252,7 +252,7 @@ async def _run(
 
 
 def _check_options(cluster: JobTarget | None, given: dict[str, Any]) -> None:
-    """Refuse options that do not fit together. Raises UsageError."""
+    """Reject options that conflict. Raises UsageError."""
     if given["as_json"] and given["form"] == "table":
         raise click.UsageError("--json and --format table are mutually exclusive")
     excluded = {name: given[name] for name in ("partition", "reduce", "trace", "report")}
@@ -262,7 +262,7 @@ def _check_options(cluster: JobTarget | None, given: dict[str, Any]) -> None:
 
 
 def _check_elsewhere() -> None:
-    """Refuse options that are for runs in this process. Raises UsageError."""
+    """Reject options that are for runs in this process. Raises UsageError."""
     ctx = click.get_current_context()
     given = click.core.ParameterSource.COMMANDLINE
     for option in ctx.command.params:

@@ -12,7 +12,7 @@ import click
 from holon_actors.cli.attach.options import access_options
 from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.cluster_client import cluster_at, reducer
-from holon_actors.cli.commands.jobs import patience_of, print_result
+from holon_actors.cli.commands.jobs import print_result, wait_timeout_of
 from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.input.run_input import input_of, untyped_input_of
 from holon_actors.cli.interrupts import run_interruptible
@@ -188,7 +188,7 @@ async def _submit(
             )
         if options["wait"]:
             _note_waiting(job.id, options)
-            async with time_limit(f"job {job.id!r}", patience_of(access.timeout_s)):
+            async with time_limit(f"job {job.id!r}", wait_timeout_of(access.timeout_s)):
                 await print_result(cluster, job.id, options["as_json"])
         else:
             _print_id(job.id, options)
@@ -218,7 +218,7 @@ async def _store(
             is_by_name = isinstance(flow, str) and not options["wait"]
             await jobs.warn_if_unclaimed(job_id, is_by_name=is_by_name)
         if options["wait"]:
-            await jobs.result(job_id, patience_of(timeout_s))
+            await jobs.result(job_id, wait_timeout_of(timeout_s))
 
 
 def _submit_options(options: dict[str, Any]) -> SubmitOptions:

@@ -36,7 +36,7 @@ from holon_actors.cli.options.processes import (
     watchdog_s_of,
 )
 from holon_actors.cli.options.workers import uvloop_option, worker_options
-from holon_actors.cli.servers.served_file import refusals_of_node
+from holon_actors.cli.servers.served_file import rejections_of_node
 from holon_actors.cli.servers.served_flows import (
     flows_of_worker,
     warn_without_store,
@@ -258,7 +258,7 @@ def _run_engine(
 
     serving = ServingOptions.of(options)
     uvloop = not options["no_uvloop"]
-    with refusals_of_node():
+    with rejections_of_node():
         if process is None:
             serve(make, serving, StoreWorker.announcement, uvloop=uvloop)
         else:  # the supervisor has the health checks and the dashboard, and prints the announcement

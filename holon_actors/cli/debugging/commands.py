@@ -77,8 +77,8 @@ def verb_of(word: str) -> str:
 
 
 @dataclass(frozen=True)
-class Answer:
-    """The answer of a command: `text`, or `data` with `--json`."""
+class Response:
+    """The response of a command: `text`, or `data` with `--json`."""
 
     text: str
     data: Any
@@ -90,19 +90,19 @@ class Commands:
     def __init__(self, flow: LiveRun | RecordedFlow) -> None:
         self._flow = flow
 
-    def run(self, line: str) -> Answer:
+    def run(self, line: str) -> Response:
         """Run a line. Raises UsageError, and the errors of the command."""
         word, _, rest = line.strip().partition(" ")
         verb, rest = verb_of(word), rest.strip()
         if verb == "step" and rest in ("into", "out", "over"):
             verb, rest = verb_of(f"step_{rest}"), ""
         if verb in _MOVES:
-            return stop_answer(self._move(verb, rest))
-        carry_out: Callable[[str], Answer] = getattr(self, f"_{verb}")
+            return stop_response(self._move(verb, rest))
+        carry_out: Callable[[str], Response] = getattr(self, f"_{verb}")
         return carry_out(rest)
 
     def completions(self, before: str, text: str) -> Sequence[str]:
-        """Return the words that may stand behind `before` and begin with `text`."""
+        """Return the words that may stand behind `before` and start with `text`."""
         if not before.strip():
             return [f"{verb} " for verb in (*_VERBS, "help") if verb.startswith(text)]
         words = before.split()
@@ -127,38 +127,38 @@ class Commands:
 
     # --- looking ---
 
-    def _state(self, _rest: str) -> Answer:
-        return stop_answer(self._flow.look())
+    def _state(self, _rest: str) -> Response:
+        return stop_response(self._flow.look())
 
-    def _value(self, _rest: str) -> Answer:
+    def _value(self, _rest: str) -> Response:
         stop = self._flow.look()
         value = stop.result if stop.current is None else stop.current.value
-        return Answer(json_line(value), value)
+        return Response(json_line(value), value)
 
-    def _stack(self, _rest: str) -> Answer:
+    def _stack(self, _rest: str) -> Response:
         runs = self._flow.look().stack
         lines = [run_line(run, depth) for depth, run in enumerate(runs)]
-        return Answer("\n".join(lines), runs)
+        return Response("\n".join(lines), runs)
 
-    def _history(self, _rest: str) -> Answer:
+    def _history(self, _rest: str) -> Response:
         depths: dict[int | None, int] = {None: -1}
         lines = []
         for run in self._flow.runs:
             depths[run.number] = depth = depths.get(run.parent, -1) + 1
             lines.append(run_line(run, depth))
-        return Answer("\n".join(lines), self._flow.runs)
+        return Response("\n".join(lines), self._flow.runs)
 
     # --- changing ---
 
-    def _break(self, rest: str) -> Answer:
+    def _break(self, rest: str) -> Response:
         flow = self._running("break")
         if rest:
             flow.set_breakpoint(rest)
         shown = [str(each) for each in flow.breakpoints]
         lines = [f"{number:>4} {each}" for number, each in enumerate(shown, 1)]
-        return Answer("\n".join(lines) or "no breakpoints", shown)
+        return Response("\n".join(lines) or "no breakpoints", shown)
 
-    def _clear(self, rest: str) -> Answer:
+    def _clear(self, rest: str) -> Response:
         flow = self._running("clear")
         if rest and not rest.isdecimal():
             raise click.UsageError("usage: clear [NUMBER]")
@@ -166,7 +166,7 @@ class Commands:
             flow.remove_breakpoint(number)
         return self._break("")
 
-    def _edit(self, rest: str) -> Answer:
+    def _edit(self, rest: str) -> Response:
         flow = self._running("edit")
         if not rest:
             raise click.UsageError("usage: edit VALUE")
@@ -180,26 +180,26 @@ class Commands:
 
     # --- keeping ---
 
-    def _save(self, rest: str) -> Answer:
+    def _save(self, rest: str) -> Response:
         if not rest:
             raise click.UsageError("usage: save FILE")
         check_writable(rest, "save")
         self._flow.recording().save(rest)
-        return Answer(f"saved as {rest}", {"saved": rest})
+        return Response(f"saved as {rest}", {"saved": rest})
 
-    def _case(self, rest: str) -> Answer:
+    def _case(self, rest: str) -> Response:
         words = shlex.split(rest)
         if not words:
             raise click.UsageError("usage: case FILE [NAME]")
         name = add_case(words[0], self._flow.recording(), " ".join(words[1:]) or None)
-        return Answer(f"added {name!r} to {words[0]}", {"case": name})
+        return Response(f"added {name!r} to {words[0]}", {"case": name})
 
 
-def stop_answer(stop: Stop) -> Answer:
-    """Return the answer to a command that moves the flow."""
+def stop_response(stop: Stop) -> Response:
+    """Return the response to a command that moves the flow."""
     if stop.status == "done":
-        return Answer(json_line(stop.result), stop.data())
-    return Answer(stop.text(), stop.data())
+        return Response(json_line(stop.result), stop.data())
+    return Response(stop.text(), stop.data())
 
 
 def add_case(path: str, recording: Recording, name: str | None) -> str:
@@ -227,7 +227,7 @@ def _read(path: str) -> list[Any]:
     where = f"test cases {path!r}"
     try:
         cases = exact_value(Path(path).read_text("utf-8-sig"))
-        exact_json(cases)  # refuses NaN
+        exact_json(cases)  # rejects NaN
     except FileNotFoundError:
         return []
     except (OSError, ValueError) as error:

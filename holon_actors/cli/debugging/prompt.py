@@ -14,7 +14,14 @@ from typing import TextIO
 
 import click
 
-from holon_actors.cli.debugging.commands import HELP, LEAVE, Answer, Commands, stop_answer, verb_of
+from holon_actors.cli.debugging.commands import (
+    HELP,
+    LEAVE,
+    Commands,
+    Response,
+    stop_response,
+    verb_of,
+)
 from holon_actors.cli.debugging.live import LiveRun
 from holon_actors.cli.debugging.stops import RecordedFlow
 from holon_actors.cli.execution import RunOptions, error_from
@@ -27,7 +34,7 @@ from holon_actors.runtime.outcomes import error_of_run
 
 
 class DebugPrompt:
-    """Runs lines as commands, and prints their answers on stdout."""
+    """Runs lines as commands, and prints their responses on stdout."""
 
     def __init__(self, flow: LiveRun | RecordedFlow, settings: Settings) -> None:
         self._flow = flow
@@ -39,9 +46,9 @@ class DebugPrompt:
         ended.
         """
         is_typed = sys.stdin.isatty()
-        with _answers_only(is_typed) as out:
+        with _responses_only(is_typed) as out:
             begun = self._flow.start() if isinstance(self._flow, LiveRun) else self._flow.look()
-            self._print(stop_answer(begun), out)
+            self._print(stop_response(begun), out)
             lines = typed_lines(self._label, self._commands.completions) if is_typed else sys.stdin
             for line in lines:
                 code = self._line(line, out)
@@ -64,22 +71,22 @@ class DebugPrompt:
             return ExitCode.OK
         try:
             if word == "help":
-                answer = Answer(_help(), HELP)
+                response = Response(_help(), HELP)
             elif verb_of(word) == LEAVE:
                 return None
             else:
-                answer = self._commands.run(line)
+                response = self._commands.run(line)
         except BrokenPipeError:
             raise
         except (Exception, KeyboardInterrupt) as error:  # noqa: BLE001  # reported like in `main`
             return report(error, self._settings)
-        self._print(answer, out)
+        self._print(response, out)
         return ExitCode.OK
 
     def _run_out(self, flow: LiveRun, out: TextIO) -> None:
         """Run a flow to its end, as no command is left that could do it."""
         if flow.look().status == "paused":
-            self._print(stop_answer(flow.run_out()), out)
+            self._print(stop_response(flow.run_out()), out)
 
     def _outcome(self) -> int:
         """Report the error of a flow that has failed, and return the exit code."""
@@ -89,8 +96,8 @@ class DebugPrompt:
         flow = self._flow.flow
         return report(error_from(flow, error_of_run(error, flow), RunOptions(), ()), self._settings)
 
-    def _print(self, answer: Answer, out: TextIO) -> None:
-        click.echo(json_line(answer.data) if self._settings.json else answer.text, file=out)
+    def _print(self, response: Response, out: TextIO) -> None:
+        click.echo(json_line(response.data) if self._settings.json else response.text, file=out)
         out.flush()
 
 
@@ -99,8 +106,8 @@ def _help() -> str:
 
 
 @contextmanager
-def _answers_only(is_typed: bool) -> Iterator[TextIO]:
-    """Yield the stream for answers. What the flow prints goes to stderr, also between commands,
+def _responses_only(is_typed: bool) -> Iterator[TextIO]:
+    """Yield the stream for responses. What the flow prints goes to stderr, also between commands,
     unless a person reads both.
     """
     if is_typed:

@@ -22,7 +22,7 @@ _UNCLEAR = re.compile(
 )
 _SAMPLE_ROWS = 50
 
-Row = tuple[int, list[str]]  # the line that it begins at, and its cells
+Row = tuple[int, list[str]]  # the line that it starts at, and its cells
 
 
 def parse_csv(text: str, where: str) -> tuple[list[dict[str, str]], tuple[str, ...]]:
@@ -55,7 +55,7 @@ def _note_on(unclear: re.Match[str], skipped: int) -> str:
 
 
 def _has_blanks_after_delimiters(text: str, rows: list[Row]) -> bool:
-    """Return whether cells begin with a blank that is no part of them: the names in the header do
+    """Return whether cells start with a blank that is no part of them: the names in the header do
     so, too, or a quote follows.
     """
     names = rows[0][1][1:] if rows else []

@@ -32,9 +32,9 @@ _ENDINGS: dict[str, Format] = {
 class Document:
     """A parsed document.
 
-    `notes` say how unclear parts were read. `records` is true if the value is a list of the records
-    of a CSV or JSON Lines file, `cells` if these have only text. `other` is another reading of the
-    same text, for flows that refuse `value`; `other_note` is for flows that accept both.
+    `notes` explain how unclear parts were read. `records` is true if the value is a list of the
+    records of a CSV or JSON Lines file, `cells` if these have only text. `other` is another reading
+    of the same text, for flows that reject `value`; `other_note` is for flows that accept both.
     """
 
     value: Any

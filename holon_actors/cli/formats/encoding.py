@@ -1,7 +1,7 @@
 """Decompresses and decodes text.
 
-Text is UTF-8 or UTF-16, with a byte-order mark or without. Legacy code pages are refused: which one
-was meant cannot be known, and a guess would change names silently.
+Text is UTF-8 or UTF-16, with a byte-order mark or without. Legacy code pages are rejected: which
+one was meant cannot be known, and a guess would change names silently.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ _GZIP = b"\x1f\x8b"
 _GZIP_FORMAT = 31  # of zlib's `wbits`: the largest window, with gzip's header
 _UTF_8_HINT = "save it as UTF-8"
 
-# What begins like this is no text.
+# What starts like this is no text.
 _OTHER_FILES = {
     b"PK\x03\x04": "it is a ZIP archive or a workbook; save a workbook as CSV",
     b"\xd0\xcf\x11\xe0": "it is an old workbook; save it as CSV",
@@ -32,7 +32,7 @@ def too_large(where: str, limit: int) -> InputRejected:
 
 
 def decompress(content: bytes, limit: int, where: str) -> bytes:
-    """Return the content, decompressed if it begins like a gzip file. Raises InputRejected if it is
+    """Return the content, decompressed if it starts like a gzip file. Raises InputRejected if it is
     larger than `limit` then, or damaged.
     """
     if not content.startswith(_GZIP):
@@ -89,7 +89,7 @@ def _encoding_of(content: bytes, where: str) -> str:
         return "utf-16-le"
     if content.startswith(codecs.BOM_UTF16_BE):
         return "utf-16-be"
-    # Texts in these formats begin with an ASCII character, which has one zero byte in UTF-16. A
+    # Texts in these formats start with an ASCII character, which has one zero byte in UTF-16. A
     # zero byte is never part of them in UTF-8.
     if len(content) % 2 == 0 and b"\0" in content[:2]:
         if content[1] == 0 and 0 not in content[:200:2]:

@@ -16,7 +16,7 @@ from typing import Any, NoReturn
 from holon_actors.cli.errors import InputRejected
 from holon_actors.typed_values.json_values import mark_bytes, read_float
 
-# What people and other programs write that is not JSON, and what to tell them.
+# What people and other programs write that is not JSON, and the hint for each.
 _HINTS = {
     ("//", "/*", "#"): "JSON has no comments",
     ("'", "\u2018", "\u2019", "\u201c", "\u201d"): 'strings need "straight double quotes"',
@@ -66,7 +66,7 @@ def number_reader(*, exact: bool) -> Callable[[str], float]:
 
 
 def _decoder(*, exact: bool) -> json.JSONDecoder:
-    return json.JSONDecoder(parse_float=number_reader(exact=exact), parse_constant=_refuse_constant)
+    return json.JSONDecoder(parse_float=number_reader(exact=exact), parse_constant=_reject_constant)
 
 
 def _parse(text: str, where: str, decoder: json.JSONDecoder, line: int | None) -> Any:
@@ -99,7 +99,7 @@ def _shortened(text: str) -> str:
     return text if len(text) <= 40 else f"{text[:20]}...{text[-17:]}"
 
 
-def _refuse_constant(name: str) -> NoReturn:
+def _reject_constant(name: str) -> NoReturn:
     raise ValueError(f"{name} is not a JSON number")
 
 

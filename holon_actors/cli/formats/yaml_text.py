@@ -1,8 +1,9 @@
 """Parses YAML into the values that JSON has.
 
-YAML 1.1 and 1.2 read some plain texts differently: `no` is false or a text, `012` is 10 or 12. Such
-a text stays text, and a note says so; the types of a flow make a number or a truth value of it.
-Keys are always text, as written. The values are built from the parser's events, without recursion.
+YAML 1.1 and 1.2 read some plain scalars differently: `no` is false or a string, `012` is 10 or 12.
+Such a scalar stays a string, and a note reports that; the types of a flow make a number or a truth
+value of it. Keys are always text, as written. The values are built from the parser's events,
+without recursion.
 """
 
 from __future__ import annotations
@@ -105,13 +106,13 @@ class _Builder:
             case "DocumentStartEvent":
                 self.documents += 1
                 if self.documents > 1:
-                    raise self._refused(event, "a second document starts")
+                    raise self._rejected(event, "a second document starts")
             case "ScalarEvent":
                 self._take_scalar(event)
             case "AliasEvent":
                 self._take_alias(event)
             case "SequenceStartEvent" | "MappingStartEvent":
-                self._begin(event)
+                self._start(event)
             case "SequenceEndEvent" | "MappingEndEvent":
                 self._end(event)
 
@@ -120,7 +121,7 @@ class _Builder:
         if parent is not None and type(parent.value) is dict and parent.key is None:
             parent.key = event.value
             if parent.key in parent.value:
-                raise self._refused(event, f"duplicate key {event.value!r}")
+                raise self._rejected(event, f"duplicate key {event.value!r}")
             return
         self._check_tag(event, "str")
         value = self._plain(event) if event.implicit[0] else event.value
@@ -129,17 +130,17 @@ class _Builder:
 
     def _take_alias(self, event: Any) -> None:
         if event.anchor not in self._anchors:
-            raise self._refused(event, f"*{event.anchor} has no value yet")
+            raise self._rejected(event, f"*{event.anchor} has no value yet")
         value, count = self._anchors[event.anchor]
         self._count(event, count)
         self._add(event, deepcopy(value), count, None)
 
-    def _begin(self, event: Any) -> None:
+    def _start(self, event: Any) -> None:
         self._check_tag(event, "seq", "map")
         if len(self._open) == _DEPTH_MAX:
-            raise self._refused(event, "nested too deeply")
+            raise self._rejected(event, "nested too deeply")
         if self._open and type(self._open[-1].value) is dict and self._open[-1].key is None:
-            raise self._refused(event, "a key is a list or a mapping")
+            raise self._rejected(event, "a key is a list or a mapping")
         self._count(event, 1)
         new: list[Any] | dict[str, Any] = [] if "Sequence" in type(event).__name__ else {}
         self._open.append(_Open(new, event.anchor, self.values - 1))
@@ -165,18 +166,18 @@ class _Builder:
             return
         assert type(parent.value) is dict
         if parent.key is None:
-            raise self._refused(event, "a key is an alias")
+            raise self._rejected(event, "a key is an alias")
         if parent.key == "<<":
             bases = value if type(value) is list else [value]
             if not all(type(base) is dict for base in bases):
-                raise self._refused(event, "<< needs a mapping")
+                raise self._rejected(event, "<< needs a mapping")
             parent.merged += bases
         else:
             parent.value[parent.key] = value
         parent.key = None
 
     def _plain(self, event: Any) -> Any:
-        """Return the value of a text without quotes."""
+        """Return the value of a string without quotes."""
         text: str = event.value
         if text in _CONSTANTS:
             return _CONSTANTS[text]
@@ -190,7 +191,7 @@ class _Builder:
             if _FLOAT.fullmatch(text):
                 return self._parse_float(text)
         except ValueError as error:
-            raise self._refused(event, str(error)) from error
+            raise self._rejected(event, str(error)) from error
         if _UNCLEAR.fullmatch(text):
             self._unclear.append((event.start_mark.line + 1, text))
         return text
@@ -198,13 +199,13 @@ class _Builder:
     def _count(self, event: Any, more: int) -> None:
         self.values += more
         if self.values > self.values_max:
-            raise self._refused(event, f"aliases expand to more than {self.values_max} values")
+            raise self._rejected(event, f"aliases expand to more than {self.values_max} values")
 
     def _check_tag(self, event: Any, *known: str) -> None:
         if event.tag not in (None, "!", *(_TAG + name for name in known)):
-            raise self._refused(event, f"the tag {event.tag!r} is unknown")
+            raise self._rejected(event, f"the tag {event.tag!r} is unknown")
 
-    def _refused(self, event: Any, reason: str) -> InputRejected:
+    def _rejected(self, event: Any, reason: str) -> InputRejected:
         return InputRejected(self._where, f"not YAML: {reason}{_place(event.start_mark)}")
 
 

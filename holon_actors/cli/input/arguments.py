@@ -6,10 +6,10 @@ A value is the first of these that it can be:
 2. the name of an existing file;
 3. `NAME=VALUE`, for a parameter of the flow or a field of its only one: see `named_values`;
 4. JSON;
-5. plain text, if the flow accepts text. Text that looks like the name of a file is refused.
+5. plain text, if the flow accepts text. Text that looks like the name of a file is rejected.
 
-A number, `true` or `false` that the flow refuses is tried as text as well: `2024` fits an `int` and
-a `str`.
+A number, `true` or `false` that the flow rejects is tried as text as well: `2024` is valid as an
+`int` and a `str`.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _NUMBER_STARTS = frozenset("-0123456789")
 
 
 class FlowInput:
-    """Reads the input of one flow. Input of more than `limit` bytes is refused."""
+    """Reads the input of one flow. Input of more than `limit` bytes is rejected."""
 
     def __init__(self, flow: Flow[Any, Any], limit: int = 0, form: Format | None = None) -> None:
         self.flow = flow
@@ -43,8 +43,8 @@ class FlowInput:
         self._form = form
 
     def read(self, source: str) -> tuple[FittedInput, tuple[str, ...]]:
-        """Return the input, and notes on what could be read in two ways. A value that does not fit
-        is returned, too: the flow refuses it.
+        """Return the input, and notes on what could be read in two ways. An invalid value
+        is returned, too: the flow rejects it.
 
         Raises InputMissing if a file cannot be read, InputRejected if the input is too large or
         does not have its format.
@@ -64,7 +64,7 @@ class FlowInput:
         return self.types.fit(self._argument(value)), notes
 
     def misfit(self, value: Any) -> FlowInputError | None:
-        """Return the error with which the types of the flow refuse a value, or None."""
+        """Return the error with which the types of the flow reject a value, or None."""
         try:
             coerce_input(self.flow, self.types.fit(value).value)
         except FlowInputError as error:
@@ -74,7 +74,7 @@ class FlowInput:
         return None
 
     def _fits_better(self, other: Document, first_error: FlowInputError) -> bool:
-        """Return whether to use the other reading of a text whose first one is rejected. If only
+        """Return whether to use the other reading of a string whose first one is rejected. If only
         its error is about one record, that is the error to report.
         """
         error = self.misfit(self._argument(other))
@@ -86,7 +86,7 @@ class FlowInput:
         return self.misfit(self._argument(document)) is None
 
     def _with_empty_cells(self, document: Document) -> Document:
-        """Return the rows with the empty cells that their columns' types refuse replaced: by null
+        """Return the rows with the empty cells that their columns' types reject replaced: by null
         if that is accepted, else by the default of the field.
         """
         nulls, left_out, texts = set[Any](), set[Any](), set[Any]()  # columns, by their stage
@@ -94,7 +94,7 @@ class FlowInput:
         # A flow that runs for each row reports its columns one by one.
         while error := self.misfit(self._argument(filled)):
             before = len(nulls), len(left_out), len(texts)
-            for given, column in _refused_cells(error):
+            for given, column in _rejected_cells(error):
                 if given is _ABSENT and column in left_out:
                     texts.add(column)
                 elif given is None and column in nulls:
@@ -176,11 +176,11 @@ class FlowInput:
         if takes_secrets(self.flow):  # the errors below quote the text; the flow rejects it
             return text
         if source[0] in _NUMBER_STARTS:
-            self._refuse_number(source)
+            self._reject_number(source)
         return self._missing(source)
 
-    def _refuse_number(self, source: str) -> None:
-        """Raise the error for text that begins like a number, and is neither JSON nor accepted."""
+    def _reject_number(self, source: str) -> None:
+        """Raise the error for text that starts like a number, and is neither JSON nor accepted."""
         try:
             parse_text(source, _INLINE, "json")
         except InputRejected as error:
@@ -199,10 +199,10 @@ class FlowInput:
 
 
 def inline_document(text: str, where: str, *, exact: bool) -> Document | None:
-    """Return the JSON value of a text on the command line, or None if it is plain text. A number or
-    truth value has the text as its other reading.
+    """Return the JSON value of a string on the command line, or None if it is plain text. A number
+    or truth value has the text as its other reading.
 
-    Raises InputRejected for text that begins like an object, a list or a quoted text, and is not
+    Raises InputRejected for text that starts like an object, a list or a quoted text, and is not
     JSON.
     """
     if any("\udc80" <= character <= "\udcff" for character in text):
@@ -243,8 +243,8 @@ def _is_of_item(error: FlowInputError) -> bool:
     )
 
 
-def _refused_cells(error: FlowInputError) -> Iterator[tuple[Any, Any]]:
-    """Yield each value that the types of a flow have refused, with each name that leads to it."""
+def _rejected_cells(error: FlowInputError) -> Iterator[tuple[Any, Any]]:
+    """Yield each value that the types of a flow have rejected, with each name that leads to it."""
     for each in (error, *error.others):
         if each.kind == "missing":
             yield _ABSENT, each.parameter

@@ -24,7 +24,7 @@ def is_file(source: str) -> bool:
 
 
 def looks_like_file(source: str) -> bool:
-    """Return whether a text is most likely meant as the name of a file: it has a slash or the
+    """Return whether a string is most likely meant as the name of a file: it has a slash or the
     ending of a data file. URLs and JSON are none.
     """
     if "://" in source or source.lstrip()[:1] in ("{", "[", '"'):
@@ -42,7 +42,7 @@ def read_file(
 ) -> Document:
     """Return the value of a file. `what` names its kind in errors.
 
-    Without `form`, the ending of the name tells the format. With `exact`, the value has to be
+    Without `form`, the ending of the name determines the format. With `exact`, the value has to be
     fitted to a flow by `InputTypes.fit`.
 
     Raises InputMissing if the file cannot be read, InputRejected if it is too large or does not

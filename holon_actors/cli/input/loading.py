@@ -104,10 +104,10 @@ def input_when_none_given(flow: Flow[Any, Any]) -> Any:
 
 @contextmanager
 def _importing(target: str) -> Iterator[None]:
-    """Import modules from the current folder, as `python -m` does, and send what they print to
+    """Import modules from the current directory, as `python -m` does, and send what they print to
     stderr.
 
-    The folder of a flow file comes last. Processes that a flow starts with `multiprocessing` get
+    The directory of a flow file comes last. Processes that a flow starts with `multiprocessing` get
     `sys.path`, and so find the file and its neighbours, as those of a script do.
     """
     here = str(Path.cwd())

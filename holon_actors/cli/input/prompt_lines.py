@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 import click
 
-# Takes the line before the word that is being typed, and the word; returns words that begin so.
+# Takes the line before the word that is being typed, and the word; returns words that start so.
 Complete = Callable[[str, str], Sequence[str]]
 
 

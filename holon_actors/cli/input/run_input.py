@@ -32,8 +32,8 @@ _BASE64 = re.compile(r"(?:[A-Za-z\d]{4})*(?:[A-Za-z\d]{2}==|[A-Za-z\d]{3}=)", re
 def read_items(
     flow: Flow[Any, Any], sources: Sequence[str], limit: int, form: Format | None
 ) -> tuple[FittedInput, tuple[str, ...]]:
-    """Return the list of items, each as input of the flow, and notes on how it was read. Items that
-    do not fit are in it, too: the flow refuses them one by one.
+    """Return the list of items, each as input of the flow, and notes on how it was read. Invalid
+    items are in it, too: the flow rejects them one by one.
 
     Raises InputMissing, and InputRejected if the input is no list.
     """
@@ -130,8 +130,8 @@ class UntypedInput:
 def read_values(
     flow_input: FlowInput, sources: Sequence[str]
 ) -> tuple[FittedInput, tuple[str, ...]]:
-    """Return the input, and notes on what could be read in two ways. Values that do not fit are in
-    it, too: the flow refuses them.
+    """Return the input, and notes on what could be read in two ways. Invalid values are in
+    it, too: the flow rejects them.
 
     Raises the errors of `FlowInput.read`, and InputRejected for a name that is unknown or comes
     twice.
@@ -235,7 +235,7 @@ def untyped_input_of(
 
 
 def _show_notes(notes: tuple[str, ...], as_json: bool) -> None:
-    """Tell on stderr how unclear parts of the input were read."""
+    """Report on stderr how unclear parts of the input were read."""
     if notes and as_json:
         click.echo(json_line({"notes": notes}), err=True)
     elif notes:

@@ -22,7 +22,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 def peer_options(function: F) -> F:
-    """Add the name of the process, its keys, and how it notices that a peer is lost."""
+    """Add the name of the process, its keys, and how it detects that a peer is lost."""
     options = (
         option(
             "--name",
@@ -105,7 +105,7 @@ def each_options(function: F) -> F:
 
 
 def check_each(each: bool, keep_going: bool, **excluded: object) -> None:
-    """Raise UsageError unless the options fit together. `excluded` are those that `--each` is not
+    """Raise UsageError if the options conflict. `excluded` are those that `--each` is not
     for.
     """
     if keep_going and not each:
@@ -223,7 +223,7 @@ def addresses_of(flag: str, text: str | None) -> tuple[str, ...]:
 
 @contextmanager
 def naming_key_options() -> Iterator[None]:
-    """Say which options are missing when an endpoint beyond this machine is refused."""
+    """Report which options are missing when an endpoint beyond this machine is rejected."""
     from holon_transports import EndpointRefused  # noqa: PLC0415  # not for --help
 
     try:

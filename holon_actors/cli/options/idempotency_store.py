@@ -35,8 +35,8 @@ def store_option(function: F) -> F:
 
 
 def _members_of(text: str | None) -> dict[str, str] | str | None:
-    """Return the members in a text such as `a=tcp://127.0.0.1:7501,b=tcp://127.0.0.1:7502`. The URL
-    of Redis stays as it is. Raises `BadParameter`.
+    """Return the members in a string such as `a=tcp://127.0.0.1:7501,b=tcp://127.0.0.1:7502`. The
+    URL of Redis stays as it is. Raises `BadParameter`.
     """
     if text is None or _REDIS.match(text):
         return text

@@ -69,7 +69,7 @@ def run_reloading(
     is_default = ctx.get_parameter_source("drain_timeout") is ParameterSource.DEFAULT
     reloading.serve_again(
         str(ctx.command.name),
-        reloading.folders_of(target, packages),
+        reloading.directories_of(target, packages),
         check,
         drain_s=None if is_default else ctx.params["drain_timeout"],
         dashboard=None if dashboard is None else dashboard.check(),

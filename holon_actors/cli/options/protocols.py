@@ -72,7 +72,7 @@ _OPTIONS: dict[str, tuple[Any, str | None, str]] = {
     "--grpc-keepalive-timeout": (
         DURATION,
         "DURATION",
-        "Disconnect a gRPC client that does not answer a ping in this time. Default: 20s.",
+        "Disconnect a gRPC client that does not respond to a ping in this time. Default: 20s.",
     ),
     "--grpc-min-client-keepalive": (
         DURATION,
@@ -142,7 +142,7 @@ class ProtocolOptions:
         return cls(**{field.name: options.pop(field.name) for field in fields(cls)})
 
     def check(self) -> None:
-        """Raise `UsageError` for options that do not fit together, and for unusable files."""
+        """Raise `UsageError` for conflicting options, and for unusable files."""
         if self._tokens() and self.http is None and self.grpc is None:
             raise click.UsageError("--tokens is for --http and --grpc; the mesh uses keys instead")
         for protocols, names in _NEEDS.items():
@@ -216,7 +216,7 @@ class ProtocolOptions:
         from holon_actors.integrations.http import HttpServer  # noqa: PLC0415  # an extra
         from holon_actors.integrations.http.shared_port import SharedPortHttpServer  # noqa: PLC0415
 
-        if self.access_log:  # whatever --log-level says
+        if self.access_log:  # regardless of --log-level
             logging.getLogger("holon_actors.access").setLevel(logging.INFO)
         options: dict[str, Any] = common | {
             "host": address[0],

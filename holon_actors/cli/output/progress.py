@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 __all__ = ["ProgressBar", "job_progress", "progress_bar"]
 
-PATIENCE_S = 1.0
+DELAY_S = 1.0
 POLL_S = 0.25
 
 _BAR_WIDTH = 40  # cells, at most
@@ -37,7 +37,7 @@ def progress_bar(title: str, total: int | None = None) -> Iterator[ProgressBar]:
     bar = ProgressBar(title, total)
     timer = None
     if sys.stderr.isatty():
-        timer = asyncio.get_running_loop().call_later(PATIENCE_S, bar.show)
+        timer = asyncio.get_running_loop().call_later(DELAY_S, bar.show)
     try:
         yield bar
     finally:

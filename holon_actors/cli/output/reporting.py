@@ -1,4 +1,4 @@
-"""Reports errors to the user: one line on stderr that says what failed and where.
+"""Reports errors to the user: one line on stderr with what failed and where.
 
 With `--json` the line is a JSON object; with `--debug` the traceback comes first. Control
 characters in exception messages and file names are made visible, so that they cannot control the
@@ -67,7 +67,7 @@ def printable(text: str) -> str:
 
 
 def shortened(text: str, length: int = 60) -> str:
-    """Return the text, or its beginning with `...` if it is longer than `length`."""
+    """Return the text, or its start with `...` if it is longer than `length`."""
     return text if len(text) <= length else f"{text[: length - 3]}..."
 
 
@@ -123,7 +123,7 @@ def _shorten(message: str) -> str:
 
 
 def _as_json(error: BaseException, message: str, code: int) -> str:
-    # `FlowFailed` only says which flow it was.
+    # `FlowFailed` only names the flow.
     cause = error.error if isinstance(error, FlowFailed) else error
     content: dict[str, object] = {
         "type": type(cause).__name__,

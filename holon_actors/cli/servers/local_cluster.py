@@ -1,8 +1,9 @@
 """Clusters of this user on this machine: a coordinator and its workers, as background processes.
 
-A cluster has a folder below the runtime folder, with the output of its processes and a file that
-lists them. The operating system reuses process ids, so a process must also have the recorded start
-time. That time moves when the system clock is set: the process must then have its log file open.
+A cluster has a directory below the runtime directory, with the output of its processes and a file
+that lists them. The operating system reuses process ids, so a process must also have the recorded
+start time. That time moves when the system clock is set: the process must then have its log file
+open.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ _TOKENS = VARIABLES["--tokens"]
 _CLUSTERS = "clusters"
 _STATE = "cluster.json"
 _ANNOUNCEMENT = re.compile(r'\{"(worker|address)": .*\}\n')  # a flow file may print, too
-_PATIENT = ("--drain-timeout", "3650d")  # `stop` has a limit of its own, and `restart` wants none
+_NO_DRAIN_LIMIT = ("--drain-timeout", "3650d")  # `stop` has its own limit, `restart` wants none
 _RETIRED_S = 3.0  # how long `restart` waits for the old workers, which exit by themselves
 
 
@@ -199,7 +200,7 @@ class LocalCluster:
             until = time.monotonic() + timeout_s
             try:
                 self._spawn("coordinator", ["coordinator", *coordinator], environment | own)
-                said = self._wait_said(self.members[0], until)
+                said = self._wait_for_start(self.members[0], until)
                 self.address, self.dashboard = said["address"], said.get("dashboard", "")
                 self._start_workers(environment, until)
             except BaseException:
@@ -217,7 +218,7 @@ class LocalCluster:
             to_join = ("--join", self.address, "--name", name)
             self._spawn(name, ["worker", *self._launch.arguments, *to_join], environment)
         for member in self.members[before:]:
-            self._wait_said(member, until)
+            self._wait_for_start(member, until)
 
     def _spawn(self, name: str, args: Sequence[str], environment: Mapping[str, str]) -> None:
         assert self._launch is not None
@@ -227,7 +228,14 @@ class LocalCluster:
         ):
             try:
                 process = subprocess.Popen(  # noqa: S603  # this command itself
-                    [self._launch.python, "-m", "holon_actors.cli", *args, *_PATIENT, "--json"],
+                    [
+                        self._launch.python,
+                        "-m",
+                        "holon_actors.cli",
+                        *args,
+                        *_NO_DRAIN_LIMIT,
+                        "--json",
+                    ],
                     stdin=subprocess.DEVNULL,
                     stdout=output,
                     stderr=log,
@@ -238,11 +246,11 @@ class LocalCluster:
             except OSError as error:
                 raise ClusterNotStarted(f"{name} failed to start: {error}") from error
         began_at = psutil.Process(process.pid).create_time()
-        process.returncode = 0  # it outlives this command, and nobody waits for it
+        process.returncode = 0  # it outlives this command, and nothing waits for it
         self.members.append(ClusterProcess(name, process.pid, began_at, self._log_of(name)))
         self._write()
 
-    def _wait_said(self, member: ClusterProcess, until: float) -> dict[str, Any]:
+    def _wait_for_start(self, member: ClusterProcess, until: float) -> dict[str, Any]:
         """Return what a process prints once it has started. Raises `ClusterNotStarted`."""
         output = self.folder / f"{member.name}.out"
         while True:

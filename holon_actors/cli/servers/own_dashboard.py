@@ -137,7 +137,7 @@ class _Process:
 
 
 async def answer_of(source: Source, request: bytes, timeout_s: float) -> bytes | str:
-    """Return the encoded answer to an encoded request, or the text of an error."""
+    """Return the encoded response to an encoded request, or the text of an error."""
     try:
         return dumps(await source.ask(loads(request), timeout_s))
     except (HolonError, CodecError) as error:

@@ -100,7 +100,7 @@ class Distributor:
         self._loop = asyncio.get_running_loop()
         self._channels: deque[socket.socket] = deque()
         self._empty_at: dict[socket.socket, float] = {}  # when each had last been read to its end
-        self._held: socket.socket | None = None  # no process has had room for it
+        self._held: socket.socket | None = None  # no process has had capacity for it
         self._timer: asyncio.TimerHandle | None = None
         self._loop.add_reader(listener, self._accept)
 

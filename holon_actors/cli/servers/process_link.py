@@ -1,6 +1,6 @@
 """Requests in both directions between `holon serve --processes` and one of its processes.
 
-They share a socket pair that nobody else has, and send plain values as msgpack.
+They share a socket pair that no other process has, and send plain values as msgpack.
 """
 
 from __future__ import annotations
@@ -24,19 +24,19 @@ _ANY_TEXT = "surrogatepass"
 
 
 class ProcessLink(asyncio.Protocol):
-    """One end of the link. `handlers` answer the requests of the other end, by name."""
+    """One end of the link. `handlers` serve the requests of the other end, by name."""
 
     def __init__(self, handlers: Handlers) -> None:
         self._handlers = handlers
         self._numbers = count()
         self._waiting: dict[int, asyncio.Future[Any]] = {}
-        self._answering: set[asyncio.Task[None]] = set()
+        self._responding: set[asyncio.Task[None]] = set()
         self._unpacker = msgpack.Unpacker(max_buffer_size=0, unicode_errors=_ANY_TEXT)
         self._transport: asyncio.Transport | None = None
         self.closed = asyncio.Event()
 
     async def open(self, connection: socket.socket) -> None:
-        """Begin to use a socket."""
+        """Start using a socket."""
         await asyncio.get_running_loop().create_unix_connection(lambda: self, sock=connection)
 
     def close(self) -> None:
@@ -68,13 +68,13 @@ class ProcessLink(asyncio.Protocol):
         self._unpacker.feed(data)
         for number, name, value in self._unpacker:
             if name is not None:
-                task = asyncio.get_running_loop().create_task(self._answer(number, name, value))
-                self._answering.add(task)
-                task.add_done_callback(self._answering.discard)
+                task = asyncio.get_running_loop().create_task(self._respond(number, name, value))
+                self._responding.add(task)
+                task.add_done_callback(self._responding.discard)
             elif number in self._waiting and not self._waiting[number].done():
                 self._waiting[number].set_result(value)
 
-    async def _answer(self, number: int, name: str, arguments: list[Any]) -> None:
+    async def _respond(self, number: int, name: str, arguments: list[Any]) -> None:
         self._send([number, None, await self._handlers[name](*arguments)])
 
     def connection_lost(self, exc: Exception | None) -> None:

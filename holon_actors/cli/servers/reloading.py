@@ -1,4 +1,4 @@
-"""Starts a server anew whenever a Python file beside its flows changes: for development.
+"""Restarts a server whenever a Python file beside its flows changes: for development.
 
 The server runs in a child process with the same command line. If the flows cannot be loaded, the
 error is shown and the old server goes on.
@@ -33,13 +33,13 @@ Times = frozenset[tuple[Path, int, int]]
 
 def serve_again(
     command: str,
-    folders: Sequence[Path],
+    directories: Sequence[Path],
     check: Sequence[str],
     *,
     drain_s: float | None,
     dashboard: int | None = None,
 ) -> None:
-    """Run the server of a command, and a new one after each change in `folders`, until a signal
+    """Run the server of a command, and a new one after each change in `directories`, until a signal
     comes. `check` has the arguments of a command that succeeds if the flows can be loaded. Each
     server gets the port `dashboard`, so that an open page reconnects. `drain_s` is the drain
     timeout, if the user has set one.
@@ -55,7 +55,7 @@ def serve_again(
     if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # not under `nohup`
         signal.signal(signal.SIGHUP, lambda *_: signal.raise_signal(signal.SIGTERM))
     try:
-        run_interruptible(_serve_again(arguments, folders, check, drain_s), "")
+        run_interruptible(_serve_again(arguments, directories, check, drain_s), "")
     except Interrupted:
         return  # the child has drained
 
@@ -65,7 +65,7 @@ def is_load_check() -> bool:
     return os.environ.pop(_CHECK_VARIABLE, None) is not None
 
 
-def folders_of(target: str | None, packages: Sequence[str] = ()) -> list[Path]:
+def directories_of(target: str | None, packages: Sequence[str] = ()) -> list[Path]:
     """Return the directories to watch: that of `FILE[:FLOW]`, and the current one for a module."""
     files = [] if target is None else [Path(target.partition(":")[0])]
     found = [file.parent if file.suffix == ".py" else Path() for file in files]
@@ -73,22 +73,22 @@ def folders_of(target: str | None, packages: Sequence[str] = ()) -> list[Path]:
 
 
 async def _serve_again(
-    arguments: list[str], folders: Sequence[Path], check: Sequence[str], drain_s: float
+    arguments: list[str], directories: Sequence[Path], check: Sequence[str], drain_s: float
 ) -> None:
-    seen = _times(folders)
+    seen = _times(directories)
     while True:
         async with _server(arguments, drain_s):
             changed: list[str] = []
             while not (changed and await _can_load(check)):
                 await asyncio.sleep(LOOK_S)
-                times = _times(folders)
+                times = _times(directories)
                 changed = sorted({path.name for path, *_ in times ^ seen})
                 seen = times
             notice(f"{', '.join(changed)} changed: restarting")
 
 
 def _once(command: str, arguments: list[str]) -> list[str]:
-    """Return the arguments of a server that does not reload, even if its `--config` says so."""
+    """Return the arguments of a server that does not reload, even if `--config` enables it."""
     at = arguments.index(command) + 1
     rest = [each for each in arguments[at:] if each != "--reload"]
     return [*arguments[:at], "--no-reload", *rest]
@@ -135,10 +135,10 @@ def _times(roots: Sequence[Path]) -> Times:
     Leaves out virtual environments.
     """
     found = set()
-    for above, folders, names in chain.from_iterable(map(os.walk, roots)):
-        folders[:] = [name for name in folders if name != "__pycache__" and name[0] != "."]
+    for above, directories, names in chain.from_iterable(map(os.walk, roots)):
+        directories[:] = [name for name in directories if name != "__pycache__" and name[0] != "."]
         if "pyvenv.cfg" in names:
-            folders.clear()
+            directories.clear()
             continue
         for path in (Path(above, name) for name in names if name.endswith(".py")):
             try:

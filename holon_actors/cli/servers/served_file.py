@@ -61,7 +61,7 @@ def serve_file(
         )
     file = _ServedFile(target, options, flows, _durable_engine(target, flows, settings))
     serving = replace(serving, service=options.name)
-    with refusals_of_node():
+    with rejections_of_node():
         if protocols is None:
             serve(file.host, serving, partial(file.describe_host, actors), uvloop=uvloop)
             return
@@ -240,8 +240,8 @@ def announcement_of(
 
 
 @contextmanager
-def refusals_of_node() -> Iterator[None]:
-    """Turn what a node refuses into errors that name the options."""
+def rejections_of_node() -> Iterator[None]:
+    """Turn what a node rejects into errors that name the options."""
     try:
         with naming_key_options():
             yield

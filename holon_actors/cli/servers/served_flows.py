@@ -124,7 +124,7 @@ def _is_base(cls: Any) -> bool:
 
 
 def warn_without_store(target: str) -> None:
-    """Say on stderr that the schedules and entities of a file do not run, as there is no store."""
+    """Report on stderr that a file's schedules and entities do not run, as there is no store."""
     if types := [each._entity_name for each in loaded_entities(target)]:
         notice(f"warning: without --store, these entities are not hosted: {', '.join(types)}")
     if names := [each.name for each in loaded_schedules(target)]:
@@ -215,7 +215,7 @@ def _flows_in(package: str) -> list[Flow[Any, Any]]:
 
 
 def _was_named(flow: Flow[Any, Any]) -> bool:
-    """True if somebody chose the name. Functions and compositions have one by themselves."""
+    """True if the user chose the name. Functions and compositions have one by themselves."""
     flow = attempt_of(flow)
     if isinstance(flow.body, FunctionBody):
         return flow.meta.name != getattr(flow.body.function, "__name__", flow.body.kind)

@@ -1,7 +1,7 @@
 """One of several `--processes`. `process_group.py` has the one that supervises it.
 
 When a reload has replaced it, the process *retires*: it gets no new connections, asks its clients
-to reconnect, and goes on answering them until they have. Only then it drains, so no call is
+to reconnect, and goes on serving them until they have. Only then it drains, so no call is
 rejected. Its durable jobs go to the other processes as soon as their steps in flight have finished.
 """
 
@@ -100,7 +100,7 @@ class ServedProcess:
             return "" if self.group is None else self.group.readings().text()
 
     async def report_until(self, ended: asyncio.Event, reason: Callable[[], str | None]) -> None:
-        """Tell the supervising process when the store becomes unavailable, or available again."""
+        """Notify the supervising process when the store becomes unavailable, or available again."""
         reported = None
         while not ended.is_set():
             with suppress(ConnectionError, TimeoutError):

@@ -11,7 +11,7 @@ from pathlib import Path
 from holon_actors.actors.admin.runtime_folder import runtime_folder
 
 _SUFFIX = ".entities"
-_DIRECTORY_MAX = 75  # bytes, which leaves room for the name in the path of a socket
+_DIRECTORY_MAX = 75  # bytes, which leaves space for the name in the path of a socket
 
 
 def socket_endpoint() -> str:

@@ -1,7 +1,7 @@
 """Type variables and aliases of the combinators' signatures.
 
 A combinator accepts a flow or a plain function. The overloads for flows come first: a `Flow` type
-says whether the call returns an awaitable, while `__call__` alone matches the overloads for
+shows whether the call returns an awaitable, while `__call__` alone matches the overloads for
 functions too.
 """
 

@@ -1,6 +1,6 @@
 """Combinators that choose which flow runs, and how often: `when`, `repeat` and `loop`."""
 
-# A coroutine function also fits the overload for plain ones; mypy takes the first that fits.
+# A coroutine function also matches the overload for plain ones; mypy takes the first that matches.
 # mypy: disable-error-code="overload-overlap"
 
 from __future__ import annotations

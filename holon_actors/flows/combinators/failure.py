@@ -3,7 +3,7 @@
 An `Exception` counts as a failure. Cancellation, KeyboardInterrupt and SystemExit pass through.
 """
 
-# A coroutine function also fits the overload for plain ones; mypy takes the first that fits.
+# A coroutine function also matches the overload for plain ones; mypy takes the first that matches.
 # mypy: disable-error-code="overload-overlap"
 
 from __future__ import annotations
@@ -268,7 +268,7 @@ def retry(
 ) -> Any:
     """Retry `f` if it fails, for at most `1 + max_retries` attempts in total. If the last attempt
     fails too, its error is raised unchanged. `f` can raise `RetryAfter` to choose the delay, and
-    `current_call().attempt` tells it which attempt is running.
+    `current_call().attempt` shows which attempt is running.
 
     Args:
         f: the flow or function.
@@ -445,7 +445,7 @@ def handled(f: Flow[Any, Any], handler: Flow[Any, Any]) -> Any:
 
 @dataclass(frozen=True, slots=True)
 class InvalidInput:
-    """Stands for an input that the type hints have refused."""
+    """Stands for an input that the type hints have rejected."""
 
     error: FlowInputError
 
@@ -458,7 +458,7 @@ class ResultBody(Body):
     kind: ClassVar[str] = "result"
     entry: ClassVar[int | None] = 0
     flow: Flow[Any, Any]
-    # Input that the type hints refuse gives an `Err` too: `coerce_input` passes on its error.
+    # Input that the type hints reject gives an `Err` too: `coerce_input` passes on its error.
     takes_invalid_input: bool = field(default=False, compare=False)
 
     @property

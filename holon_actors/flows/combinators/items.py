@@ -1,6 +1,6 @@
 """Combinators for the items of an iterable: `map`, `filter` and `reduce`."""
 
-# A coroutine function also fits the overload for plain ones; mypy takes the first that fits.
+# A coroutine function also matches the overload for plain ones; mypy takes the first that matches.
 # mypy: disable-error-code="overload-overlap"
 
 # `map` and `filter` shadow the built-in functions, as they do the same for flows.

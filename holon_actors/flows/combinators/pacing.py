@@ -4,7 +4,7 @@ Each flow has its own state for each event loop. Calls in different event loops,
 flows that were made with the same arguments, do not affect each other.
 """
 
-# A coroutine function also fits the overload for plain ones; mypy takes the first that fits.
+# A coroutine function also matches the overload for plain ones; mypy takes the first that matches.
 # mypy: disable-error-code="overload-overlap"
 
 from __future__ import annotations
@@ -178,7 +178,7 @@ class TurnStore(Protocol):
 class TurnQueue:
     """A `TurnStore` for one event loop, and the line of those in that loop who wait for a turn.
 
-    They get theirs in the order in which they came. The lock exists only while somebody waits.
+    They get theirs in the order in which they came. The lock exists only while a caller waits.
     """
 
     __slots__ = ("_free_at", "_lock", "_waiting")

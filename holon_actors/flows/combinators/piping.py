@@ -1,6 +1,6 @@
 """`pipe` and `compose`: flows one after the other."""
 
-# A coroutine function also fits the overload for plain ones; mypy takes the first that fits.
+# A coroutine function also matches the overload for plain ones; mypy takes the first that matches.
 # mypy: disable-error-code="overload-overlap"
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 with `store=`.
 """
 
-# A coroutine function also fits the overload for plain ones; mypy takes the first that fits.
+# A coroutine function also matches the overload for plain ones; mypy takes the first that matches.
 # mypy: disable-error-code="overload-overlap"
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class ResultStore(Protocol):
     async def cached(
         self, name: str, value: Any, ttl: float | None, compute: Callable[[], Awaitable[Any]]
     ) -> Any:
-        """Return the result of a flow for an input, which is computed if nobody has it."""
+        """Return the result of a flow for an input, which is computed if no other caller has it."""
         ...
 
 

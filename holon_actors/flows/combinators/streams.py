@@ -54,7 +54,7 @@ def covers_first_item(cls: B) -> B:
             return later(made, value) if _can_go_on(body, value) else _noted(made)
 
         if body.kind == "result" or not is_generator(body.parts[0].flow):
-            # Only the call tells whether there is a stream to return, so it starts at once.
+            # Only the call shows whether there is a stream to return, so it starts at once.
             calls: list[SyncCall] = [start_first, *(partial(_started, call) for call in others)]
             return plain_sync(body, replace(wiring, calls=calls))
 

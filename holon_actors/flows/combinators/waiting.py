@@ -1,10 +1,10 @@
 """Flows that wait: `sleep`, `wait_for_event`, `wait_for_any` and `child`.
 
-The bodies here say what they do without a store. With a store, the durable engine runs them itself.
-A durable function builds one of these flows for each call, so building does little work.
+The bodies here define what they do without a store. With a store, the durable engine runs them
+itself. A durable function builds one of these flows for each call, so building does little work.
 """
 
-# A coroutine function also fits the overload for plain ones; mypy takes the first that fits.
+# A coroutine function also matches the overload for plain ones; mypy takes the first that matches.
 # mypy: disable-error-code="overload-overlap, no-overload-impl, override"
 # ruff: noqa: A002
 

@@ -43,7 +43,7 @@ class NeighbourLoader(SourceFileLoader):
 
 
 class FlowFileLoader(NeighbourLoader):
-    """Loads a file that the user named. Writes no bytecode, as the folder belongs to the user."""
+    """Loads a file that the user named. Writes no bytecode, as the directory is the user's."""
 
     def exec_module(self, module: ModuleType) -> None:
         """Run the file. It may import its neighbours by functions, too."""
@@ -105,9 +105,9 @@ def _spec_at(name: str, place: Place, path: Sequence[str] | None) -> ModuleSpec 
     return spec_from_file_location(name, where, loader=loader(name, str(where)))
 
 
-def _package_at(name: str, folder: Path) -> ModuleSpec | None:
-    file = folder / "__init__.py"
-    inner = [str(folder)]
+def _package_at(name: str, directory: Path) -> ModuleSpec | None:
+    file = directory / "__init__.py"
+    inner = [str(directory)]
     if file.is_file():
         loader = NeighbourLoader(name, str(file))
         return spec_from_file_location(name, file, loader=loader, submodule_search_locations=inner)
@@ -116,11 +116,11 @@ def _package_at(name: str, folder: Path) -> ModuleSpec | None:
     return spec
 
 
-def _spec_within(folders: Iterable[str], name: str) -> ModuleSpec | None:
-    """Return the spec of a module in one of the folders of its package."""
+def _spec_within(directories: Iterable[str], name: str) -> ModuleSpec | None:
+    """Return the spec of a module in one of the directories of its package."""
     namespace = None
-    for folder in folders:
-        spec = FileFinder(folder, *_LOADERS).find_spec(name)
+    for directory in directories:
+        spec = FileFinder(directory, *_LOADERS).find_spec(name)
         if spec is not None and spec.loader is not None:
             return spec
         namespace = namespace or spec

@@ -1,11 +1,11 @@
 """Gives the file of a flow the name that its module would have in the user's own program.
 
 1. If an ordinary import finds the file, the name is that of the import: `package.main`. The file
-   then is one module, whoever imports it. Of several such names the shortest wins, and a source
+   then is one module for all importers. Of several such names the shortest wins, and a source
    root is never part of one: `src/shop/orders.py` is `shop.orders`.
-2. Otherwise the name begins below the source root, or with the outermost package of the file, and
-   for a file outside of packages with its folder: `/srv/north/main.py` is `north.main`. A number is
-   added if this process already uses the first part for something else: `north_2.main`.
+2. Otherwise the name starts below the source root, or with the outermost package of the file, and
+   for a file outside of packages with its directory: `/srv/north/main.py` is `north.main`. A number
+   is added if this process already uses the first part for something else: `north_2.main`.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ _APPENDED: set[Path] = set()
 
 
 def name_module(path: str | Path, *, is_flow_file: bool = False) -> str:
-    """Return the name of the module at `path`, which may be a file or the folder of a package, and
-    note its place, so that it can be imported by this name.
+    """Return the name of the module at `path`, which may be a file or the directory of a package,
+    and note its place, so that it can be imported by this name.
     """
     path = Path(path).resolve()
     if path.name == "__init__.py":
@@ -52,10 +52,10 @@ def append_root(file: Path) -> None:
 
 
 def root_of(path: Path) -> Path:
-    """Return the folder that contains the outermost package of a module. It is the module's own
-    folder if that is no package.
+    """Return the directory that contains the outermost package of a module. It is the module's own
+    directory if that is no package.
 
-    A folder without `__init__.py` is a package only if it is below a source root, or if the file
+    A directory without `__init__.py` is a package only if it is below a source root, or if the file
     needs one for a relative import.
     """
     lowest = _lowest_root(path)
@@ -63,7 +63,7 @@ def root_of(path: Path) -> Path:
 
 
 def _lowest_root(path: Path) -> Path:
-    """Return the innermost folder from which the module can be imported."""
+    """Return the innermost directory from which the module can be imported."""
     root = path.parent
     while (root / "__init__.py").is_file():
         root = root.parent
@@ -72,16 +72,16 @@ def _lowest_root(path: Path) -> Path:
 
 
 def _relative_levels(path: Path) -> int:
-    """Return how many folders the relative imports of a file go up, beginning with its own."""
+    """Return how many directories the relative imports of a file go up, starting with its own."""
     try:
         return max(map(len, _RELATIVE.findall(path.read_bytes())), default=0)
-    except OSError:  # a folder, or not readable, as its import will report
+    except OSError:  # a directory, or not readable, as its import will report
         return 0
 
 
 def places_of(name: str) -> set[Path] | None:
-    """Return the file of the module that `import name` finds, or the folders if it is a package.
-    Returns None if there is no such module. `name` contains no dots.
+    """Return the file of the module that `import name` finds, or the directories if it is a
+    package. Returns None if there is no such module. `name` contains no dots.
     """
     module = sys.modules.get(name)
     if module is not None:
@@ -129,7 +129,7 @@ def _ordinary_name(path: Path, lowest: Path, source: Path | None) -> str | None:
 
 
 def _names(path: Path, lowest: Path) -> Iterator[tuple[Path, str]]:
-    """Yield each folder from which the module could be imported, innermost first, and its name."""
+    """Yield each directory that the module is importable from, innermost first, and its name."""
     for base in (lowest, *lowest.parents):
         parts = [*path.parent.relative_to(base).parts, _stem(path) or path.name]
         if any("." in part for part in parts):
@@ -161,9 +161,11 @@ def _own_name(path: Path, lowest: Path, source: Path | None) -> str:
     is_top_level = source is not None and _is_free(_stem(path) or path.name, path)
     if base == path.parent and not is_top_level and (source is None or path.is_file()):
         base = base.parent
-    folders = [folder for folder in reversed(path.parents) if folder.is_relative_to(base)]
+    directories = [
+        directory for directory in reversed(path.parents) if directory.is_relative_to(base)
+    ]
     name = ""
-    for place in (*folders[1:], path):
+    for place in (*directories[1:], path):
         part = (_stem(place) or place.name).replace(".", "_")
         wanted = f"{name}.{part}" if name else part
         name = _loaded_name(place) or _free_name(wanted, place)

@@ -1,9 +1,9 @@
 """Finds out which module an import statement of a flow file means.
 
-A script may import the files of its folder by their plain names: `from place import NAME`. Two
-flow files can have different neighbours of that name, and `sys.modules` has room for only one
+A script may import the files of its directory by their plain names: `from place import NAME`. Two
+flow files can have different neighbours of that name, and `sys.modules` can hold only one
 `place`. The module of a neighbour therefore has a name of its own, such as `north.place`, and the
-import is compiled as if the file said `from north.place import NAME`. That also holds for imports
+import is compiled as if the file had `from north.place import NAME`. That also holds for imports
 in functions, which run later, and leaves other importers of a `place` alone.
 """
 
@@ -69,21 +69,21 @@ def neighbour(file: Path, top: str) -> str | None:
 
 
 def _neighbour_place(file: Path, top: str, ordinary: set[Path] | None) -> Path | None:
-    folder = file.parent
-    if not (folder / "__init__.py").is_file():
-        return _module_in(folder, top)
-    # The modules of a package import what is beside the package. What is in their own folder has a
-    # plain name only when they run as a script, so it does not hide what is installed.
+    directory = file.parent
+    if not (directory / "__init__.py").is_file():
+        return _module_in(directory, top)
+    # The modules of a package import what is beside the package. What is in their own directory has
+    # a plain name only when they run as a script, so it does not hide what is installed.
     beside = _module_in(root_of(file), top)
     here = Path.cwd()
     if beside is None and (ordinary is None or any(place.parent == here for place in ordinary)):
-        return _module_in(folder, top)
+        return _module_in(directory, top)
     return beside
 
 
-def _module_in(folder: Path, name: str) -> Path | None:
+def _module_in(directory: Path, name: str) -> Path | None:
     # A new finder, as those of `sys.path` may not have seen the latest files yet.
-    spec = FileFinder(str(folder), (SourceFileLoader, all_suffixes())).find_spec(name)
+    spec = FileFinder(str(directory), (SourceFileLoader, all_suffixes())).find_spec(name)
     if spec is None:
         return None
     return Path((spec.submodule_search_locations or [spec.origin or ""])[0])
@@ -91,9 +91,9 @@ def _module_in(folder: Path, name: str) -> Path | None:
 
 def _names_near(file: Path) -> set[str]:
     names: set[str] = set()
-    for folder in {file.parent, root_of(file)}:
+    for directory in {file.parent, root_of(file)}:
         try:
-            names.update(path.name.partition(".")[0] for path in folder.iterdir())
+            names.update(path.name.partition(".")[0] for path in directory.iterdir())
         except OSError:
             pass  # not readable, and so without modules
     return names
