@@ -142,7 +142,7 @@ class Fleet:
 
     async def drain(self, work: Any, jobs: int, **options: Any) -> None:
         await self.start(work)
-        await self.client.submit_many("work", range(jobs), **options)
+        await self.client.submit_many(work.meta.name, range(jobs), **options)
         await self.until_done(jobs)
 
 
@@ -176,6 +176,22 @@ async def limit(fleet: Fleet) -> None:
 async def rate(fleet: Fleet) -> None:
     """The same behind `global_rate="40/s"`."""
     await fleet.drain(fleet.job(0.2, global_rate="40/s"), 300)
+
+
+async def step_limit(fleet: Fleet, **settings: Any) -> None:
+    """As `limit`, which is now that of a step in a durable function."""
+    step = fleet.job(0.2, **settings or {"global_concurrency": 8})
+
+    @flow(name="outer", durable=True)
+    async def outer(number: int) -> None:
+        await step(number)
+
+    await fleet.drain(outer, 300)
+
+
+async def step_rate(fleet: Fleet) -> None:
+    """The same behind `global_rate="40/s"`."""
+    await step_limit(fleet, global_rate="40/s")
 
 
 async def timers(fleet: Fleet) -> None:
@@ -268,7 +284,7 @@ async def idle(fleet: Fleet) -> None:
 WORKLOADS = {
     each.__name__.replace("_", "-"): each
     for each in (
-        *(slow, quick, trickle, keys, limit, rate),
+        *(slow, quick, trickle, keys, limit, rate, step_limit, step_rate),
         *(timers, staged, retention, schedules, stored_schedules, entities, idle),
     )
 }

@@ -37,6 +37,14 @@ def test_32_engines_keep_a_global_limit_in_use(workload):
 
 
 @pytest.mark.system
+@pytest.mark.parametrize("workload", ["step-limit", "step-rate"])
+def test_the_limit_of_a_step_takes_about_twice_the_statements_with_32_engines(workload):
+    one, many = measure(workload, 1), measure(workload, 32)
+    assert many.statements <= 2.2 * one.statements
+    assert many.per_second >= 0.9 * one.per_second
+
+
+@pytest.mark.system
 def test_32_engines_delete_what_has_expired_with_hardly_more_than_their_idle_polls():
     busy = fleet.busy_statements(measure("retention", 32), measure("idle", 32))
     assert busy <= 2 * measure("retention", 1).statements

@@ -210,3 +210,36 @@ async def test_engines_join_until_they_fill_a_global_limit(world, limit):
     await world.client.submit_many("step", range(20))
     async with asyncio.timeout(6):  # one engine would take 18 s
         await world.until_ran("step", 20)
+
+
+@simulated
+async def test_a_job_is_not_left_to_an_engine_that_is_full_of_steps_with_its_limit(world):
+    step = world.step("step", seconds=0.3, global_concurrency=2)
+
+    @flow(name="wide", durable=True)
+    async def wide(count: int) -> None:
+        await asyncio.gather(*map(step, range(count)))
+
+    await start_fleet(world, step, wide, size=4, max_concurrency=2)
+    await world.client.submit("wide", 100)  # for 15 s
+    await asyncio.sleep(1)
+    async with asyncio.timeout(5):
+        assert await (await world.client.submit("step", -1)) == -1
+
+
+@pytest.mark.parametrize("limit", LIMITS)
+@simulated
+async def test_another_engine_waits_for_the_limit_of_a_step_when_the_only_one_dies(world, limit):
+    step = world.step("step", seconds=0.2, **limit)
+
+    @flow(name="outer", durable=True)
+    async def outer(number: int) -> None:
+        await step(number)
+
+    nodes = await start_fleet(world, outer, size=4, lease="4s")
+    await world.client.submit_many("outer", range(100))
+    await asyncio.sleep(2.5)
+    for owner in owners_of_jobs(world, nodes):
+        world.sim.crash(owner)
+    async with asyncio.timeout(6):
+        await world.until_ran("step", world.runs["step"] + 5)

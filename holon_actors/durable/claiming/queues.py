@@ -425,7 +425,6 @@ class HeldJobs:
             ):
                 continue
             reservation = Reservation(limit, first.priority, lane)
-            # Behind jobs that wait in memory, a reservation only brings about the next poll.
             last = self._claimer.owned.get(self._early.get(lane, ""))
             is_behind = last is not None and life_cycle.is_starting(last.head)
             slots = [] if is_behind else granted.get(reservation, [])
@@ -439,7 +438,11 @@ class HeldJobs:
             if early and ready and first.is_starting:
                 self._early[lane] = ready[:early][-1].id
                 is_behind = True
-            most = 1 if is_behind else limit.size
+            most = limit.size
+            # Behind jobs that wait in memory, a reservation only brings about the next poll. In
+            # their queue it does so once for each batch, instead of once for each job.
+            if is_behind:
+                most, reservation = 1, reservation._replace(queue=None)
             wanted[reservation] = min(len(ready) - early, most, capacity - early)
         return chosen, +wanted
 

@@ -39,6 +39,7 @@ _STARVED_S = 1.0  # without a grant, after which an engine goes before the other
 _CHECK = Idle(5.0)  # for slots that the engine holds without knowing
 
 _BATCH_S = 0.02  # at a high rate, one write takes the starts of this time
+_EQUALS_MAX = 16  # engines; with more, a demand could expire between two reads
 _FRESH_S = 0.5  # in which a start has to be used, or delayed ones would add up to a larger burst
 _RENEWAL = sys.maxsize  # the priority of a step whose start was not used in time
 
@@ -395,11 +396,14 @@ class GlobalRate(SharedLimit):
                     self._hand_over(_Start(self, batch))
             elif starts:
                 bucket = bucket._replace(used=bucket.used - starts)
-        await self._publish(stored, now, self._own_demands(now))
+        await self._publish(stored, now, own := self._own_demands(now))
         if not self._room:
             return POLL_S
         wait_s = bucket.wait_s(rate) - (connection.local_time() - read_at)
-        jitter_s = connection.rng.uniform(0, _BATCH_S) if others else 0.0
+        # Any engine of the same rank can take the next start, so each may read less often.
+        equals = sum(each.rank == own[-1].rank for each in others) if own else 0
+        spread_s = _BATCH_S * min(max(equals, 1), _EQUALS_MAX)
+        jitter_s = connection.rng.uniform(0, spread_s) if others else 0.0
         return max(wait_s + 1e-4, min(_BATCH_S, rate.seconds / 4)) + jitter_s
 
     def _plan_next_try(self, delay_s: float) -> Cancellable:
