@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 from itertools import islice, takewhile
+from typing import TypeVar
 
-from holon_actors.durable.rows import SECOND, Times, schedule_rows
+from holon_actors.durable.rows import SECOND, ScheduleRow, Times, schedule_rows
 
 BATCH = 100  # jobs in one write
 _COUNTED = 10_000  # missed times of a cron expression in one plan
 _ON_TIME = SECOND  # an engine that is only this late has missed nothing
 _SKIP_AFTER = 60 * SECOND
 _CHECK_MAX = 3_600 * SECOND  # between two checks of a stored schedule that waits for its last job
+
+R = TypeVar("R", bound=ScheduleRow)
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +68,12 @@ def replacing(
     return replace(new, check_at=None if following is None else max(following, now))
 
 
+def advanced(row: R, planned: Plan) -> R:
+    """Return the row of a declared or stored schedule with the progress of a plan."""
+    last = max(planned.jobs, default=row.last)
+    return replace(row, decided=planned.until, last=last, missed=row.missed + planned.missed)
+
+
 def after_plan(
     schedule: schedule_rows.StoredSchedule, planned: Plan, now: int, waits_since: int | None
 ) -> schedule_rows.StoredSchedule:
@@ -77,13 +86,7 @@ def after_plan(
         if waits_since is not None:
             check_at += min(max((now - waits_since) // 10, SECOND), _CHECK_MAX)
             check_at = min(check_at, schedule.times.next_after(now) or check_at)
-    return replace(
-        schedule,
-        decided=planned.until,
-        last=max(planned.jobs, default=schedule.last),
-        missed=schedule.missed + planned.missed,
-        check_at=check_at,
-    )
+    return replace(advanced(schedule, planned), check_at=check_at)
 
 
 def _first(times: Times, after: int, now: int, limit: int) -> tuple[int, ...]:

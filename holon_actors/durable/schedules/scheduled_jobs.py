@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
-from collections.abc import Iterable
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime
-from typing import Any
+from typing import Any, NamedTuple
 
 from holon_actors.durable.client import NewJob, SubmitOptions
 from holon_actors.durable.connection import StoreConnection
-from holon_actors.durable.rows import Head, Times, moment_of
+from holon_actors.durable.rows import Head, Times, job_id_of, keys, moment_of
+from holon_actors.durable.schedules.planning import Plan
 from holon_actors.flows import Flow
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.shape import entry_of
 from holon_actors.jobs import FINISHED
+from holon_actors.storage.store import Row, Write
 
 BATCH_BYTES = 4 << 20  # of the inputs in one commit
 
@@ -49,13 +53,47 @@ def holds_up_schedule(head: Head) -> bool:
     return head.status not in (*FINISHED, "paused")
 
 
-def rows_of_jobs(
-    jobs: Iterable[NewJob], options: SubmitOptions, connection: StoreConnection, row_version: int
-) -> list[tuple[bytes, bytes]]:
-    """Return the rows of jobs that are due now, for one write that their schedule's row guards."""
+class Firing(NamedTuple):
+    """A plan of a schedule, with all that differs between declared and stored schedules."""
+
+    name: str
+    plan: Plan
+    options: SubmitOptions
+    job_at: Callable[[int, bytes, Row | None], NewJob]  # from its time, nonce and row of input
+    write_of: Callable[[Plan, int, list[tuple[bytes, bytes]]], Write]  # plan, row version, jobs
+    input_key: bytes | None = None
+
+    def head_key(self, time: int) -> bytes:
+        """Return the key of the job for a time."""
+        return keys.head(job_id_of(self.name, time))
+
+
+async def fire(connection: StoreConnection, firings: Sequence[Firing]) -> list[bool]:
+    """Store each plan and its jobs with one write. Returns which writes were applied."""
+    wanted = [each.head_key(time) for each in firings for time in each.plan.jobs]
+    wanted += (each.input_key for each in firings if each.input_key and each.plan.jobs)
+    found = {row.key: row for row in await connection.get(wanted) if row is not None}
+    writes = [_write_of(each, found, connection) for each in firings]
+    return await asyncio.gather(*map(connection.write, writes))
+
+
+def _write_of(firing: Firing, found: Mapping[bytes, Row], connection: StoreConnection) -> Write:
+    """Return the write for a plan, or for its first jobs if they are large. A job that a client has
+    submitted under the id of a time stays as it is.
+    """
+    planned, options = firing.plan, firing.options
+    row_version = connection.new_row_version()
+    given = found.get(firing.input_key or b"")
     rows: dict[bytes, bytes] = {}  # jobs with a key share a notice
-    for job in jobs:
-        options.apply_to(job.head)
-        job.schedule(connection.ordered(connection.in_seconds(0)), timeout_s=options.timeout_s)
-        rows.update(job.puts(row_version))
-    return list(rows.items())
+    size = 0
+    for at, time in enumerate(planned.jobs):
+        if size > BATCH_BYTES:
+            planned = replace(planned, until=planned.jobs[at - 1], jobs=planned.jobs[:at])
+            break
+        if firing.head_key(time) not in found:
+            job = firing.job_at(time, connection.rng.randbytes(16), given)
+            size += len(job.given.value)
+            options.apply_to(job.head)
+            job.schedule(connection.ordered(connection.in_seconds(0)), timeout_s=options.timeout_s)
+            rows.update(job.puts(row_version))
+    return firing.write_of(planned, row_version, [*rows.items()])

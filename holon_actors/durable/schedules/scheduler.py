@@ -13,6 +13,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextvars import Context
 from dataclasses import astuple, dataclass, field, replace
+from functools import partial
 from itertools import takewhile
 from typing import Any
 
@@ -39,14 +40,15 @@ from holon_actors.durable.rows import (
     time_of,
     unpack,
 )
-from holon_actors.durable.schedules.planning import BATCH, Plan, after_plan, plan
+from holon_actors.durable.schedules.planning import BATCH, Plan, advanced, after_plan, plan
 from holon_actors.durable.schedules.schedule import Schedule
 from holon_actors.durable.schedules.schedule_client import NamedFlow, job_at
 from holon_actors.durable.schedules.scheduled_jobs import (
     BATCH_BYTES,
+    Firing,
     default_input,
+    fire,
     holds_up_schedule,
-    rows_of_jobs,
     warn_if_time_replaces_default,
 )
 from holon_actors.errors import ConfigError
@@ -86,7 +88,7 @@ async def _alive(connection: StoreConnection, leases: Leases, now: float) -> Pee
 
 
 @dataclass(slots=True)
-class _Firing:
+class _Due:
     """A schedule of a batch, and what becomes of its times."""
 
     row: Row
@@ -234,18 +236,18 @@ class StoredScheduler:
         if now - self._last_batch_at > _STALL:
             self._working_since = now
         self._last_batch_at = now
-        firings = self._due_among(names, snapshot.rows, now)
-        await self._find_waiting(firings)
-        self._plan(firings, await _alive(self._connection, self._leases, snapshot.now), now)
+        batch = self._due_among(names, snapshot.rows, now)
+        await self._find_waiting(batch)
+        self._plan(batch, await _alive(self._connection, self._leases, snapshot.now), now)
         changed = []
-        for group in _groups([each for each in firings if _needs_write(each, now)]):
+        for group in _groups([each for each in batch if _needs_write(each, now)]):
             changed += await self._write(group, now)
         return changed
 
     def _due_among(
         self, names: Sequence[str], found: Sequence[Sequence[Row]], now: int
-    ) -> list[_Firing]:
-        firings = []
+    ) -> list[_Due]:
+        batch = []
         errors: dict[str, Exception] = {}
         for name, rows in zip(names, found, strict=True):
             try:
@@ -256,16 +258,16 @@ class StoredScheduler:
                 errors[name] = error
                 continue
             if (flow := self._registry.flow_for(schedule.flow, _ANY_VERSION, Peers())) is not None:
-                firings.append(_Firing(rows[0], schedule, flow))
+                batch.append(_Due(rows[0], schedule, flow))
         if errors:
             self._unreadable.update(errors)
             text = "%d stored schedule(s) cannot be read here, and are skipped, such as %r: %r"
             _log.error(text, len(errors), *next(iter(errors.items())))
-        return firings
+        return batch
 
-    async def _find_waiting(self, firings: Sequence[_Firing]) -> None:
+    async def _find_waiting(self, batch: Sequence[_Due]) -> None:
         """Note the schedules that have to wait for their last job."""
-        asking = [each for each in firings if each.schedule.last and not each.schedule.overlap]
+        asking = [each for each in batch if each.schedule.last and not each.schedule.overlap]
         heads = [keys.head(each.schedule.last_job or "") for each in asking]
         rows = await self._connection.get(heads)
         for each, row in zip(asking, rows, strict=True):
@@ -276,10 +278,10 @@ class StoredScheduler:
             if head is not None and holds_up_schedule(head):
                 each.waits_since = time_of(head.created_at)
 
-    def _plan(self, firings: Sequence[_Firing], peers: Peers, now: int) -> None:
+    def _plan(self, batch: Sequence[_Due], peers: Peers, now: int) -> None:
         declared = {name for each in peers.leases for name in each.capabilities.get(SCHEDULING, ())}
         since = schedule_rows.firing_since(peers)
-        for each in firings:
+        for each in batch:
             schedule = each.schedule
             if schedule.name in declared:
                 each.plan = Plan(max(now, schedule.decided))
@@ -287,7 +289,7 @@ class StoredScheduler:
             max_jobs = 1 if each.waits_since is None else 0
             if schedule.overlap:
                 fitting = BATCH_BYTES // (schedule.input_size + 1) + 1
-                max_jobs = min(max(BATCH // len(firings), 2), fitting)
+                max_jobs = min(max(BATCH // len(batch), 2), fitting)
             each.plan = plan(
                 schedule.times,
                 schedule.catchup,
@@ -298,43 +300,31 @@ class StoredScheduler:
                 working_since=self._working_since,
             )
 
-    async def _write(self, firings: Sequence[_Firing], now: int) -> list[str]:
+    async def _write(self, batch: Sequence[_Due], now: int) -> list[str]:
         """Store the plans. Returns the schedules that another writer has changed."""
-        connection = self._connection
-        wanted = [key for each in firings for key in _keys_to_read(each)]
-        found = await connection.get(wanted)
-        rows = {row.key: row for row in found if row is not None}
-        writes = [self._write_of(each, rows, now) for each in firings]
-        applied = await asyncio.gather(*(connection.write(each) for each in writes))
-        done = [each for each, is_applied in zip(firings, applied, strict=True) if is_applied]
+        applied = await fire(self._connection, [self._firing_of(each, now) for each in batch])
+        done = [each for each, is_applied in zip(batch, applied, strict=True) if is_applied]
         if any(each.plan.jobs for each in done):
             self._on_created()
         self._report_missed(done)
-        return [each.schedule.name for each, ok in zip(firings, applied, strict=True) if not ok]
+        return [each.schedule.name for each, ok in zip(batch, applied, strict=True) if not ok]
 
-    def _write_of(self, firing: _Firing, rows: dict[bytes, Row], now: int) -> Write:
-        """A job that a client has submitted under the id of a time stays as it is."""
-        schedule = firing.schedule
-        row_version = self._connection.new_row_version()
-        given = rows.get(schedule_rows.input_key(schedule.name))
+    def _firing_of(self, due: _Due, now: int) -> Firing:
+        def write_of(planned: Plan, row_version: int, puts: list[tuple[bytes, bytes]]) -> Write:
+            changed = after_plan(schedule, planned, now, due.waits_since)
+            return schedule_rows.change(due.row, changed, row_version, puts)
+
+        schedule, name = due.schedule, due.schedule.name
         if schedule.input_hash is None:
-            warned = self._registry.warned_schedules
-            warn_if_time_replaces_default(schedule.name, firing.flow, warned)
-        ids = {time: job_id_of(schedule.name, time) for time in firing.plan.jobs}
-        jobs = [
-            _job(firing, job_id, time, given, self._connection.rng.randbytes(16))
-            for time, job_id in ids.items()
-            if keys.head(job_id) not in rows
-        ]
+            warn_if_time_replaces_default(name, due.flow, self._registry.warned_schedules)
+        input_key = None if schedule.input_hash is None else schedule_rows.input_key(name)
         options = SubmitOptions(schedule.timeout_s, key=schedule.key, tags=schedule.tags or None)
-        puts = rows_of_jobs(jobs, options, self._connection, row_version)
-        changed = after_plan(schedule, firing.plan, now, firing.waits_since)
-        return schedule_rows.change(firing.row, changed, row_version, puts)
+        return Firing(name, due.plan, options, partial(_job, due), write_of, input_key)
 
-    def _report_missed(self, firings: Sequence[_Firing]) -> None:
+    def _report_missed(self, batch: Sequence[_Due]) -> None:
         """Count and log by flow, as there may be any number of schedules."""
         by_flow = defaultdict(list)
-        for each in firings:
+        for each in batch:
             self._report.missed[f"stored:{each.schedule.flow}"] += each.plan.missed
             if each.plan.missed:
                 by_flow[each.schedule.flow].append(each)
@@ -351,17 +341,17 @@ class StoredScheduler:
             )
 
 
-def _needs_write(firing: _Firing, now: int) -> bool:
+def _needs_write(due: _Due, now: int) -> bool:
     """One that was only woken by its last job keeps the time of its next check."""
-    check_at = firing.schedule.check_at
-    return firing.plan.until > firing.schedule.decided or (check_at is not None and check_at <= now)
+    check_at = due.schedule.check_at
+    return due.plan.until > due.schedule.decided or (check_at is not None and check_at <= now)
 
 
-def _groups(firings: Sequence[_Firing]) -> Iterator[list[_Firing]]:
+def _groups(batch: Sequence[_Due]) -> Iterator[list[_Due]]:
     """Split a batch, so that few large inputs are in memory at once."""
-    group: list[_Firing] = []
+    group: list[_Due] = []
     size = 0
-    for each in firings:
+    for each in batch:
         group.append(each)
         size += each.schedule.input_size * len(each.plan.jobs)
         if size > BATCH_BYTES:
@@ -372,23 +362,15 @@ def _groups(firings: Sequence[_Firing]) -> Iterator[list[_Firing]]:
         yield group
 
 
-def _keys_to_read(firing: _Firing) -> list[bytes]:
-    """Return the keys of a schedule's new jobs, and of their input."""
-    schedule = firing.schedule
-    heads = [keys.head(job_id_of(schedule.name, time)) for time in firing.plan.jobs]
-    has_input = heads and schedule.input_hash is not None
-    return [*heads, schedule_rows.input_key(schedule.name)] if has_input else heads
-
-
-def _job(firing: _Firing, job_id: str, time: int, given: Row | None, nonce: bytes) -> NewJob:
+def _job(due: _Due, time: int, nonce: bytes, given: Row | None) -> NewJob:
     """Return a job as if it was submitted by name, so that it runs on the newest version."""
-    schedule = firing.schedule
+    schedule = due.schedule
     if given is None:  # or the schedule has changed since it was read, and the write will fail
-        data, digests = encode_input(None, default_input(firing.flow, schedule.times, time))
+        data, digests = encode_input(None, default_input(due.flow, schedule.times, time))
     else:
         data, digests = unpack(given.value)[:2]
     head = Head(
-        id=job_id,
+        id=job_id_of(schedule.name, time),
         nonce=nonce,
         flow=schedule.flow,
         version=None,
@@ -621,42 +603,18 @@ class _Declared:
         return row is not None and holds_up_schedule(Head.of(row.value))
 
     async def _write(self, row: ScheduleRow, expected: int, planned: Plan) -> bool:
-        """Store a plan, or its first jobs if they are large. Returns whether it was applied."""
-        connection = self._connection
-        row_version = self._connection.new_row_version()
-        puts, times = await self._job_rows(planned.jobs, row_version)
-        row = replace(
-            row,
-            decided=planned.until if times == planned.jobs else times[-1],
-            last=max(times, default=row.last),
-            missed=row.missed + planned.missed,
-        )
-        write = Write(schedule_key(self.name), expected, row_version, row.packed(), puts)
-        is_applied = await connection.write(write)
-        if puts:
+        """Store a plan. Returns whether it was applied."""
+
+        def write_of(done: Plan, row_version: int, puts: list[tuple[bytes, bytes]]) -> Write:
+            value = advanced(row, done).packed()
+            return Write(schedule_key(self.name), expected, row_version, value, puts)
+
+        firing = Firing(self.name, planned, self._schedule._options, self._job_at, write_of)
+        (is_applied,) = await fire(self._connection, [firing])
+        if planned.jobs:
             self._on_created()
         return is_applied
 
-    async def _job_rows(
-        self, times: Sequence[int], row_version: int
-    ) -> tuple[list[tuple[bytes, bytes]], tuple[int, ...]]:
-        """Return the rows of the jobs for the first times, and those times. A job that a client has
-        submitted under the id of a time stays as it is.
-        """
-        connection = self._connection
-        size = 0
-        jobs = []
-        heads = [keys.head(job_id_of(self.name, time)) for time in times]
-        taken = await connection.get(heads)
-        for at, time in enumerate(times):
-            if size > BATCH_BYTES:
-                times = times[:at]
-                break
-            if taken[at] is None:
-                # Without the trace of whatever has woken this periodic task.
-                job = self._context.copy().run(
-                    job_at, self._schedule, self._flow, time, connection.rng.randbytes(16)
-                )
-                jobs.append(job)
-                size += len(job.given.value)
-        return rows_of_jobs(jobs, self._schedule._options, connection, row_version), tuple(times)
+    def _job_at(self, time: int, nonce: bytes, _: Row | None) -> NewJob:
+        # Without the trace of whatever has woken this periodic task.
+        return self._context.copy().run(job_at, self._schedule, self._flow, time, nonce)
