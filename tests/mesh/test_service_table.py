@@ -11,7 +11,7 @@ import pytest
 from holon_actors import FlowInputError
 from holon_actors.mesh.balancing import Balancer
 from holon_actors.mesh.messages import Offer, Offers
-from holon_actors.mesh.service_table import KnownNode, ServiceTable
+from holon_actors.mesh.service_table import KnownNode, LatencyQuantile, ServiceTable
 from tests.support.soak import runs
 
 
@@ -117,3 +117,44 @@ def _steps_of_a_change(services: int) -> int:
 
 def test_a_change_of_one_node_costs_the_same_however_many_services_there_are() -> None:
     assert _steps_of_a_change(1) == _steps_of_a_change(200) > 0
+
+
+# --- quantile ---
+
+
+@pytest.mark.parametrize(("share", "expected"), [(0.5, 0.0069), (0.95, 0.030)])
+def test_the_estimate_stays_near_the_true_quantile(share: float, expected: float) -> None:
+    usual, rng = LatencyQuantile(share), random.Random(1)
+    estimates = []
+    for _ in range(5_000):
+        usual.observe(rng.expovariate(100.0))
+        estimates.append(usual.value_s(expected))
+    assert sum(estimates) / len(estimates) == pytest.approx(expected, rel=0.1)
+
+
+def test_few_calls_say_nothing() -> None:
+    usual = LatencyQuantile(0.5)
+    for _ in range(19):
+        usual.observe(1.0)
+    assert usual.value_s(7.0) == 7.0
+    usual.observe(1.0)
+    assert usual.value_s(7.0) == 1.0
+
+
+@pytest.mark.parametrize("share", [0.5, 0.95])
+def test_a_flow_that_was_slow_for_long_is_soon_known_as_fast(share: float) -> None:
+    usual = LatencyQuantile(share)
+    for _ in range(100_000):
+        usual.observe(5.0)
+    for _ in range(1_500):
+        usual.observe(0.005)
+    assert usual.value_s(0.0) < 0.01
+
+
+def test_calls_that_take_no_time_do_not_end_the_learning() -> None:
+    usual = LatencyQuantile(0.5)
+    for _ in range(20_000):
+        usual.observe(0.0)
+    for _ in range(300):
+        usual.observe(0.1)
+    assert usual.value_s(0.0) > 0.05

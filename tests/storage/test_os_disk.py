@@ -4,17 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import fcntl
 import os
 import pickle
+import shutil
 import subprocess
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 
 import pytest
+from hypothesis import HealthCheck, given, settings
+from hypothesis import strategies as st
 
+from holon_actors.distributed.consensus.storage import LogStore
 from holon_actors.storage import (
     DiskFull,
     DiskLocked,
@@ -22,12 +27,14 @@ from holon_actors.storage import (
     StorageClosed,
     StorageError,
     SyncFailed,
+    _fsync,
 )
 from holon_actors.storage import os_disk as module
 from holon_actors.storage._fsync import ThreadFlusher
-from holon_actors.storage.os_disk import ALIGNED
+from holon_actors.storage.os_disk import ALIGNED, PIECE, DirectWriter, make_directory
 from holon_actors.testing import eventually
 from tests.storage.conformance import DiskSuite
+from tests.support.soak import runs
 
 
 @pytest.fixture
@@ -465,3 +472,232 @@ def test_errors_can_be_pickled_with_what_they_say():
     assert type(copy) is SyncFailed
     assert str(copy) == str(error) == "sync '/data/log': broken"
     assert (copy.path, copy.operation, copy.errno) == ("/data/log", "sync", errno.EIO)
+
+
+# --- direct io ---
+
+
+SIZES = st.one_of(
+    st.integers(0, 3 * ALIGNED),
+    st.integers(-1, 1).map(lambda more: 2 * PIECE + more * ALIGNED),
+    st.integers(-1, 1).map(lambda more: PIECE + more),
+)
+DIRECT = getattr(os, "O_DIRECT", 0)  # 0: not on macOS
+write = os.pwrite
+
+
+@pytest.fixture
+def fd(tmp_path: Path) -> Iterator[int]:
+    fd = os.open(tmp_path / "file", os.O_RDWR | os.O_CREAT)
+    yield fd
+    os.close(fd)
+
+
+def is_direct(fd: int) -> bool:
+    return bool(fcntl.fcntl(fd, fcntl.F_GETFL) & DIRECT)
+
+
+@pytest.fixture
+def ways(tmp_path: Path, monkeypatch) -> list[tuple[bool, int]]:
+    """Return the writes: whether each used direct I/O, and its size. Skips if direct I/O is not
+    available.
+    """
+    try:
+        os.close(os.open(tmp_path / "probe", os.O_WRONLY | os.O_CREAT | os.O_DIRECT))
+    except (AttributeError, OSError):
+        pytest.skip("this file system has no way past the cache")
+    ways: list[tuple[bool, int]] = []
+
+    def pwrite(fd: int, data: memoryview, offset: int) -> int:
+        ways.append((is_direct(fd), len(data)))
+        return write(fd, data, offset)
+
+    monkeypatch.setattr(module.os, "pwrite", pwrite)
+    return ways
+
+
+def stored(writer: DirectWriter, fd: int, offset: int, data: bytes, keep: bool = False) -> bytes:
+    assert writer.store(fd, offset, memoryview(data), keep=keep) == 0
+    return os.pread(fd, len(data), offset)
+
+
+@settings(
+    max_examples=runs(100, quick=20),
+    suppress_health_check=[HealthCheck.function_scoped_fixture],
+    deadline=None,
+)
+@given(
+    stores=st.lists(
+        st.tuples(st.integers(0, 4) | st.sampled_from([ALIGNED, PIECE]), SIZES, st.booleans()),
+        max_size=4,
+    )
+)
+def test_a_file_has_what_was_stored_whichever_way_it_went(fd: int, stores):
+    os.ftruncate(fd, 0)
+    writer, expected = DirectWriter(), bytearray()
+    for number, (offset, size, keep) in enumerate(stores, 1):
+        data = os.urandom(min(size, 64)).ljust(size, bytes([number]))
+        expected.extend(bytes(max(0, offset + size - len(expected)) if size else 0))
+        expected[offset : offset + size] = data
+        assert stored(writer, fd, offset, data, keep) == data
+    assert os.pread(fd, len(expected) + 1, 0) == expected
+
+
+def test_what_is_not_kept_goes_past_the_cache_but_for_its_end(fd: int, ways):
+    data = os.urandom(PIECE + ALIGNED + 5)
+    assert stored(DirectWriter(), fd, 0, data) == data
+    assert ways == [(True, PIECE), (True, ALIGNED), (False, 5)]
+
+
+@pytest.mark.parametrize(("offset", "keep"), [(0, True), (1, False)])
+def test_what_is_kept_or_lies_across_blocks_goes_through_the_cache(
+    fd: int, ways, offset: int, keep: bool
+):
+    stored(DirectWriter(), fd, offset, bytes(PIECE + 1), keep)
+    assert ways == [(False, PIECE), (False, 1)]
+
+
+def test_a_write_past_the_cache_that_ends_early_is_gone_on_with(fd: int, monkeypatch, ways):
+    def short(fd: int, data: memoryview, offset: int) -> int:
+        return write(fd, data[:ALIGNED] if is_direct(fd) else data[:1_000], offset) - is_direct(fd)
+
+    monkeypatch.setattr(module.os, "pwrite", short)
+    data = os.urandom(3 * ALIGNED)
+    assert stored(DirectWriter(), fd, 0, data) == data
+
+
+@pytest.mark.parametrize("call", ["open", "pwrite"])
+def test_where_there_is_no_way_past_the_cache_it_is_told_to_let_go(fd: int, monkeypatch, call: str):
+    real = getattr(os, call)
+
+    def none(first, second, *rest):
+        direct = second & DIRECT if call == "open" else is_direct(first)
+        if direct:
+            raise OSError(errno.EINVAL, "not here")
+        return real(first, second, *rest)
+
+    let_go: list[tuple[int, int]] = []
+    monkeypatch.setattr(module.os, call, none)
+    monkeypatch.setattr(
+        module.os, "posix_fadvise", lambda fd, at, size, _: let_go.append((at, size))
+    )
+    data = os.urandom(PIECE + 1)
+    assert stored(DirectWriter(), fd, 0, data) == data
+    assert let_go == [(0, PIECE), (PIECE, 1)]
+
+
+@pytest.mark.parametrize("keep", [True, False])
+def test_the_number_of_a_failed_flush_is_told(fd: int, monkeypatch, keep: bool):
+    monkeypatch.setattr(module, "flush", lambda _: errno.EIO)
+    assert DirectWriter().store(fd, 0, memoryview(bytes(2 * PIECE)), keep=keep) == errno.EIO
+
+
+def test_what_is_flushed_by_somebody_else_is_only_written(fd: int, monkeypatch, ways):
+    monkeypatch.setattr(module, "flush", lambda _: errno.EIO)
+    assert DirectWriter().store(fd, 0, memoryview(bytes(PIECE)), keep=False, flushes=False) == 0
+    assert ways == [(True, PIECE)]
+
+
+@pytest.mark.parametrize("keep", [True, False])
+def test_what_cannot_be_written_raises(fd: int, monkeypatch, keep: bool):
+    def full(*_: object) -> int:
+        raise OSError(errno.ENOSPC, "full")
+
+    monkeypatch.setattr(module.os, "pwrite", full)
+    with pytest.raises(OSError, match="full"):
+        DirectWriter().store(fd, 0, memoryview(bytes(PIECE)), keep=keep)
+
+
+@pytest.mark.parametrize("missing", [True, False])
+def test_a_system_that_takes_no_advice_stores_all_the_same(
+    fd: int, monkeypatch: pytest.MonkeyPatch, missing: bool
+) -> None:
+    def refused(*_: int) -> None:
+        raise PermissionError(errno.EPERM, "Operation not permitted")
+
+    monkeypatch.delattr(os, "O_DIRECT", raising=False)
+    monkeypatch.setattr(os, "posix_fadvise", refused, raising=False)
+    if missing:
+        monkeypatch.delattr(os, "posix_fadvise")
+    data = bytes(range(256)) * 64
+    assert DirectWriter().store(fd, 0, memoryview(data), keep=False) == 0
+    assert os.pread(fd, len(data), 0) == data
+
+
+# --- new folders ---
+
+
+class Device:
+    """Knows which folders were synced. `crash` removes all below `root` whose name was not."""
+
+    def __init__(self, root: Path) -> None:
+        self.root = root
+        self.synced: dict[int, set[str]] = {}  # the names in each folder at its last sync
+        self.fails = False
+
+    def flush(self, fd: int, names: bool = False) -> int:
+        if names:
+            if self.fails:
+                return 5
+            self.synced[os.fstat(fd).st_ino] = set(os.listdir(fd))
+        return 0
+
+    def crash(self) -> None:
+        for folder, folders, files in os.walk(self.root):
+            durable = self.synced.get(Path(folder).stat().st_ino, set())
+            for name in {*folders, *files} - durable:
+                path = Path(folder, name)
+                shutil.rmtree(path) if path.is_dir() else path.unlink()
+            folders[:] = [name for name in folders if name in durable]
+
+
+@pytest.fixture
+def device(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Device:
+    device = Device(tmp_path)
+    monkeypatch.setattr(_fsync, "flush", device.flush)
+    monkeypatch.setattr("holon_actors.storage.os_disk.flusher_of", _fsync.ThreadFlusher)
+    return device
+
+
+async def test_a_log_in_a_new_folder_of_a_new_folder_survives_a_crash(device: Device) -> None:
+    folder = device.root / "new" / "newer" / "newest"
+    disk = OsDisk(folder)
+    store = await LogStore.open(disk, "a")
+    store.log("orders").found(3, 7)
+    await store.log("orders").sync()
+    device.crash()
+    disk.close()
+
+    disk = OsDisk(folder)
+    assert (await LogStore.open(disk, "a")).groups == ("orders",)
+    disk.close()
+
+
+async def test_a_folder_whose_parent_cannot_be_synced_promises_nothing(device: Device) -> None:
+    disk = OsDisk(device.root / "new")
+    device.fails = True
+    with pytest.raises(SyncFailed):
+        await disk.sync_names()
+    disk.close()
+
+
+async def test_folders_that_were_there_are_not_synced(device: Device) -> None:
+    disk = OsDisk(device.root)
+    await disk.sync_names()
+    disk.close()
+    assert list(device.synced) == [device.root.stat().st_ino]
+
+
+def test_the_folders_to_sync_are_those_that_have_a_new_one_in_them(tmp_path: Path) -> None:
+    assert make_directory(tmp_path / "a" / "b") == [tmp_path / "a", tmp_path]
+    assert make_directory(tmp_path / "a" / "b") == []
+    assert (tmp_path / "a" / "b").stat().st_mode & 0o777 == 0o700
+
+
+async def test_a_folder_in_one_that_forbids_reading_can_be_used(tmp_path: Path) -> None:
+    parent = tmp_path / "parent"
+    parent.mkdir(mode=0o300)
+    disk = OsDisk(parent / "new")
+    await disk.sync_names()
+    disk.close()
+    parent.chmod(0o700)

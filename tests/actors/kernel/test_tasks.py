@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import gc
 import sys
+from contextvars import ContextVar, copy_context
 from typing import Any
 
 import pytest
 
 from holon_actors import ActorStopped, ActorSystem
+from holon_actors.actors.kernel._tasks import steps_in
 from tests.actors.kit import Scripted, ended, turns
 
 
@@ -107,3 +109,67 @@ async def test_a_sync_handler_is_not_reentered_by_an_eager_task(system: ActorSys
     await system.spawn(Scripted, handle).ask(1)
     await tasks[0]
     assert steps == [("begin", 1), ("end", 1), ("begin", 2), ("end", 2)]
+
+
+# --- context steps ---
+
+
+PLACE: ContextVar[str] = ContextVar("place", default="task")
+
+
+async def test_all_steps_run_in_the_given_context() -> None:
+    async def work() -> list[str]:
+        seen = [PLACE.get()]
+        token = PLACE.set("work")
+        await asyncio.sleep(0)
+        seen.append(PLACE.get())
+        PLACE.reset(token)
+        return [*seen, PLACE.get()]
+
+    context = copy_context()
+    context.run(PLACE.set, "context")
+    assert await steps_in(context, work()) == ["context", "work", "context"]
+    assert PLACE.get() == "task"
+
+
+async def test_a_cancellation_and_errors_pass_through() -> None:
+    seen: list[str] = []
+
+    async def work() -> None:
+        try:
+            await asyncio.Event().wait()
+        except asyncio.CancelledError:
+            seen.append("cancelled")
+            await asyncio.sleep(0)
+            raise ValueError("after the clean-up") from None
+
+    async def run() -> None:
+        await steps_in(copy_context(), work())
+
+    task = asyncio.create_task(run())
+    await asyncio.sleep(0)
+    task.cancel()
+    with pytest.raises(ValueError, match="after the clean-up"):
+        await task
+    assert seen == ["cancelled"]
+
+
+def test_closing_closes_the_coroutine_in_its_context() -> None:
+    seen: list[str] = []
+
+    async def work() -> None:
+        try:
+            await asyncio.sleep(0)
+        finally:
+            seen.append(PLACE.get())
+
+    context = copy_context()
+    context.run(PLACE.set, "context")
+
+    async def run() -> None:
+        await steps_in(context, work())
+
+    running = run()
+    running.send(None)
+    running.close()
+    assert seen == ["context"]

@@ -6,9 +6,11 @@ import random
 
 import pytest
 
-from holon_actors.distributed.consensus.core._state import CoreState
-from holon_actors.distributed.consensus.core.effects import Recovered
+from holon_actors.distributed.consensus.core._outbox import Outbox
+from holon_actors.distributed.consensus.core._state import CoreState, Forwarded
+from holon_actors.distributed.consensus.core.effects import Recovered, RequestRejected, ShellReply
 from holon_actors.distributed.consensus.core.entries import SnapshotMeta
+from holon_actors.distributed.consensus.core.reasons import LOST_LEADERSHIP
 from holon_actors.distributed.consensus.core.roles import TRANSITIONS, Role
 from holon_actors.distributed.consensus.core.settings import CoreSettings
 from tests.distributed.consensus.core.kit import entries, genesis, voters
@@ -105,3 +107,50 @@ def test_a_log_from_a_term_that_the_disk_does_not_know_is_not_a_log() -> None:
     disk = Recovered(1, None, 0, SnapshotMeta(0, 0, ABC), 0, 0, entries(2))
     with pytest.raises(AssertionError):
         CoreState("a", disk, CoreSettings(), random.Random(1))
+
+
+# --- forwarded ---
+
+
+def replies(outbox: Outbox) -> list[ShellReply]:
+    return list(outbox.effects(None, ()).replies)
+
+
+def test_an_answer_ends_the_wait_once() -> None:
+    forwarded = Forwarded()
+    forwarded.add_proposal(1, 10, 0)
+    forwarded.add_read(2, 0)
+    assert (forwarded.size, forwarded.reads, forwarded.count) == (10, 1, 2)
+    assert forwarded.end_proposal(1)
+    assert forwarded.end_read(2)
+    assert (forwarded.size, forwarded.reads) == (0, 0)
+    assert not forwarded.end_proposal(1)
+    assert not forwarded.end_read(2)
+    assert forwarded.count == 0
+
+
+def test_what_waits_too_long_is_given_up_and_what_does_not_is_not() -> None:
+    forwarded, outbox = Forwarded(), Outbox()
+    forwarded.expire(9, outbox)
+    for tick in (4, 5):
+        forwarded.add_proposal(tick, 10, tick)
+        forwarded.add_read(10 + tick, tick)
+    forwarded.expire(5, outbox)
+    assert replies(outbox) == [
+        RequestRejected(4, LOST_LEADERSHIP, unknown=True),
+        RequestRejected(14, LOST_LEADERSHIP),
+    ]
+    assert (forwarded.size, forwarded.reads) == (10, 1)
+
+
+def test_another_leader_knows_of_nothing_that_was_passed_on() -> None:
+    forwarded, outbox = Forwarded(), Outbox()
+    forwarded.add_proposal(1, 10, 0)
+    forwarded.add_read(2, 0)
+    forwarded.lose(outbox)
+    forwarded.lose(outbox)
+    assert replies(outbox) == [
+        RequestRejected(1, LOST_LEADERSHIP, unknown=True),
+        RequestRejected(2, LOST_LEADERSHIP),
+    ]
+    assert (forwarded.size, forwarded.count) == (0, 0)

@@ -1,22 +1,27 @@
-"""The member actor under load: long backlogs and large snapshots."""
+"""The member actor: long backlogs, large snapshots, idle commits and disks that hang."""
 
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable, Iterator
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from holon_actors.distributed.consensus import RaftSettings
+from holon_actors.distributed.consensus import OutcomeUnknown, RaftClient, RaftSettings
 from holon_actors.distributed.consensus.core.messages import AppendRequest
 from holon_actors.distributed.consensus.member import snapshotting as slicing
 from holon_actors.distributed.consensus.member.log_writer import LogWriter
+from holon_actors.distributed.consensus.member.member import CommitIdleTimer, DiskWatch
 from holon_actors.distributed.consensus.member.peer_transport import PeerTransport
-from holon_actors.testing import Simulation, eventually
-from tests.distributed.consensus.kit import Registers, SimGroup, with_core
-from tests.support.soak import runs
+from holon_actors.distributed.consensus.member.pending_calls import PendingCalls
+from holon_actors.testing import DiskProfile, LinkProfile, Simulation, eventually
+from holon_actors.testing.delays import Constant
+from tests.distributed.consensus.kit import SMALL, Registers, SimGroup, with_core
+from tests.support.soak import SOAK, runs
 
 ENTRIES = 600
 PARTS = 40
@@ -169,3 +174,178 @@ def test_a_leader_sends_its_entries_before_it_writes_them(monkeypatch: pytest.Mo
         assert did[:2] == ["send", "write"]
 
     Simulation(seed=1).run(scenario)
+
+
+# --- commit idle ---
+
+
+class Timers:
+    """An event loop whose timers fire when the test calls them."""
+
+    def __init__(self) -> None:
+        self.set: list[Callable[[], None]] = []
+
+    def call_later(self, delay: float, callback: Callable[[], None]) -> Timers:
+        self.set.append(callback)
+        return self
+
+    def cancel(self) -> None:
+        self.set.clear()
+
+    def go_off(self) -> None:
+        timers, self.set = self.set, []
+        for callback in timers:
+            callback()
+
+
+def commit_idle() -> tuple[Timers, CommitIdleTimer, list[Any]]:
+    timers, told = Timers(), []
+    return timers, CommitIdleTimer(timers, lambda: told.append(None)), told  # type: ignore[arg-type]
+
+
+def test_it_is_told_once_when_no_commit_follows() -> None:
+    timers, commits, told = commit_idle()
+    commits.committed()
+    commits.committed()
+    timers.go_off()
+    assert not told
+    timers.go_off()
+    assert len(told) == 1
+    assert not timers.set
+    commits.committed()
+    timers.go_off()
+    assert len(told) == 2
+
+
+def test_a_member_that_is_gone_is_told_nothing() -> None:
+    timers, commits, told = commit_idle()
+    commits.committed()
+    commits.close()
+    timers.go_off()
+    assert not told
+
+
+@pytest.mark.parametrize("far_s", [0.0, 0.1])
+def test_all_members_apply_the_last_command_long_before_the_next_heartbeat(far_s: float) -> None:
+    """Also a distant follower, which gets the command after the others have gone on."""
+
+    async def scenario(sim: Simulation) -> None:
+        settings = with_core(SMALL, heartbeat_ticks=50, election_ticks=100)
+        group = SimGroup(sim, settings=settings)
+        await eventually(lambda: group.leader, within=100)
+        leader = group.leader
+        far = next(name for name in group.members if name != leader)
+        sim.network.set_link(leader, far, LinkProfile(delay=Constant(far_s)))
+        async with group.client() as client:
+            await client.propose(["put", "k", 1], timeout=60.0)
+            for number in range(5):
+                await client.propose(["put", "k", number], timeout=60.0)
+                await eventually(lambda: group.alike, within=1.0)
+
+    for seed in range(runs(5, quick=1)):
+        Simulation(seed).run(scenario)
+
+
+# --- disk watch ---
+
+
+ELECTION_S = SMALL.election_s
+
+
+async def led(sim: Simulation, client: RaftClient, group: SimGroup) -> str:
+    await client.propose(["put", "x", 0], timeout=30)
+    await eventually(lambda: group.alike, within=30)
+    assert group.leader is not None
+    return group.leader
+
+
+@pytest.mark.parametrize("seed", range(runs(10, quick=1)))
+def test_clients_go_on_with_the_others_when_the_disk_of_the_leader_hangs(seed: int) -> None:
+    async def scenario(sim: Simulation) -> None:
+        group = SimGroup(sim, settings=with_core(SMALL, lease_reads=True))
+        async with group.client() as client, asyncio.timeout(200):
+            leader = await led(sim, client, group)
+            disk = sim.disk(leader)
+            working, disk.profile = disk.profile, DiskProfile(sync=Constant(60.0 if SOAK else 15.0))
+            began = sim.time()
+            calls = [client.propose(["append", "log", n], timeout=30) for n in range(20)]
+            await asyncio.gather(*calls, client.read("x", timeout=30, lease=True))
+            assert sim.time() - began < 5 * ELECTION_S
+            assert group.leader != leader
+            assert sorted(await client.read("log", timeout=1)) == [*range(20)]
+            status = group.groups[leader].status()
+            assert (status.role, status.waiting) == ("follower", 0)
+            await asyncio.sleep(30 if SOAK else 5)
+            assert group.leader != leader
+            disk.profile = working
+            await asyncio.sleep(30 if SOAK else 5)
+            await eventually(lambda: group.alike, within=30)
+
+    Simulation(seed=seed).run(scenario)
+
+
+def test_a_slow_disk_deposes_nobody() -> None:
+    async def scenario(sim: Simulation) -> None:
+        group = SimGroup(sim)
+        async with group.client() as client, asyncio.timeout(200):
+            leader = await led(sim, client, group)
+            term = group.groups[leader].status().term
+            sim.disk(leader).profile = DiskProfile(sync=Constant(1.5 * ELECTION_S))
+            for number in range(10):
+                await client.propose(["put", "x", number], timeout=30)
+            assert group.groups[leader].status().term == term
+            assert group.leader == leader
+
+    Simulation(seed=1).run(scenario)
+
+
+def test_a_client_of_a_follower_whose_disk_hangs_goes_on_with_the_others() -> None:
+    async def scenario(sim: Simulation) -> None:
+        group = SimGroup(sim)
+        async with group.client() as client, asyncio.timeout(200):
+            leader = await led(sim, client, group)
+            follower = next(name for name in group.members if name != leader)
+            sim.disk(follower).profile = DiskProfile(sync=Constant(1_000.0))
+            await client.propose(["put", "x", 1], timeout=30)
+            await asyncio.sleep(3 * ELECTION_S)
+            member = group.groups[follower]
+            assert await member.propose(["append", "y", 1], timeout=10) == [1]
+            assert await member.read("y", timeout=10) == [1]
+            sim.crash(leader)
+            await client.propose(["put", "x", 2], timeout=1.0)
+
+    with pytest.raises(OutcomeUnknown):  # the disks of two of three do not answer
+        Simulation(seed=1).run(scenario)
+
+
+def test_a_sole_member_waits_for_its_disk_and_goes_on_reading() -> None:
+    async def scenario(sim: Simulation) -> None:
+        group = SimGroup(sim, "a")
+        async with group.client() as client, asyncio.timeout(200):
+            await led(sim, client, group)
+            disk = sim.disk("a")
+            working, disk.profile = disk.profile, DiskProfile(sync=Constant(60.0 if SOAK else 15.0))
+            writing = asyncio.ensure_future(client.propose(["append", "y", 1], timeout=100))
+            await asyncio.sleep(10)
+            disk.profile = working
+            assert group.leader == "a"
+            assert await client.read("x", timeout=1) == 0
+            assert await writing == [1]
+
+    Simulation(seed=1).run(scenario)
+
+
+def test_the_log_says_once_that_the_disk_hangs_and_once_that_it_answers(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    core = SimpleNamespace(disk_waited=0, disk_hangs=False)
+    member_state: Any = SimpleNamespace(core=core, settings=SMALL, leads=True)
+    reads: Any = None
+    log = logging.LoggerAdapter(logging.getLogger(__name__))
+    watch = DiskWatch(member_state, PendingCalls(), reads, log)
+    for core.disk_waited in (0, 19, 20, 21, 90, 0, 1):
+        watch.tick()
+    assert caplog.messages == [
+        "its disk has stored nothing for 2.0 s",
+        "its disk is storing records again",
+    ]

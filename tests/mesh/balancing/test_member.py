@@ -1,15 +1,17 @@
-"""When endpoints rest, and how one call finds out whether they are back."""
+"""What a balancer makes of an endpoint's failures and latencies."""
 
 from __future__ import annotations
 
 import random
+from math import exp, log
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from holon_actors.mesh.balancing import BalancerSettings, HealthOutcome
-from holon_actors.mesh.balancing.member import Breaker
+from holon_actors.mesh.balancing.member import Breaker, PeakLatency
+from tests.mesh.balancing.kit import balancer_of, picked
 
 FAILED, IGNORED, REFUSED = HealthOutcome.FAILED, HealthOutcome.IGNORED, HealthOutcome.REFUSED
 SUCCEEDED, UNREACHABLE = HealthOutcome.SUCCEEDED, HealthOutcome.UNREACHABLE
@@ -133,3 +135,64 @@ def test_an_overloaded_endpoint_rests_as_long_as_it_has_asked_for_up_to_a_limit(
     calls = Calls()
     calls.breaker.on_outcome(REFUSED, 1.0, False, 1.0, calls.rng, pause_s=asked_s)
     assert least_s <= calls.rest_s <= most_s
+
+
+# --- latency ---
+
+
+WINDOW_S = 10.0
+
+
+def value_s(rank: float, now: float) -> float:
+    """Return the latency that a rank stands for."""
+    return exp(rank - now / WINDOW_S)
+
+
+def test_a_slow_answer_counts_at_once_and_is_forgotten_slowly() -> None:
+    latency = PeakLatency(WINDOW_S)
+    assert value_s(latency.observe(0.01, 0.0), 0.0) == pytest.approx(0.01)
+    slow = latency.observe(1.0, 1.0)
+    assert value_s(slow, 1.0) == pytest.approx(1.0)
+    assert value_s(slow, 11.0) == pytest.approx(exp(-1))  # while nothing is heard
+    later = latency.observe(0.01, 2.0)
+    assert value_s(later, 2.0) == pytest.approx(exp(-0.1) + 0.01 * (1 - exp(-0.1)))
+
+
+def test_many_quick_answers_at_a_time_weigh_no_more_than_one() -> None:
+    latency = PeakLatency(WINDOW_S)
+    latency.observe(1.0, 0.0)
+    for _ in range(1_000):
+        rank = latency.observe(0.01, 0.001)
+    assert value_s(rank, 0.001) > 0.99
+
+
+def test_the_endpoint_with_the_least_latency_times_load_gets_the_call() -> None:
+    balancer = balancer_of("slow", "fast", strategy="peak-ewma")
+    for now in (0.0, 0.1):
+        pick = picked(balancer, now)
+        took_s = 0.35 if pick.endpoint.instance == "slow" else 0.1
+        balancer.report(pick, HealthOutcome.SUCCEEDED, now + took_s)
+    under_way = [picked(balancer, 1.0).endpoint.instance for _ in range(40)]
+    assert 8 <= under_way.count("slow") <= 10  # of 40 calls, with latencies of 3.5 to 1
+
+
+def test_a_latency_of_nothing_is_the_shortest() -> None:
+    assert PeakLatency(WINDOW_S).observe(0.0, 5.0) < log(1e-6)
+
+
+@pytest.mark.parametrize(
+    "outcome", [HealthOutcome.ERRED, HealthOutcome.FAILED, HealthOutcome.REFUSED]
+)
+def test_an_endpoint_that_fails_at_once_does_not_look_fast(outcome: HealthOutcome) -> None:
+    balancer = balancer_of("good", "bad", strategy="peak-ewma", failures_max=10_000)
+    calls = {"good": 0, "bad": 0}
+    for number in range(2_000):
+        now = number * 0.1
+        pick = picked(balancer, now)
+        name = pick.endpoint.instance
+        calls[name] += 1
+        if name == "good":
+            balancer.report(pick, HealthOutcome.SUCCEEDED, now + 0.05)
+        else:
+            balancer.report(pick, outcome, now + 0.0001)
+    assert calls["bad"] < 1.1 * calls["good"]
