@@ -249,15 +249,13 @@ class NodePoolCell(PoolCell):
 
     async def _send_to_all(self, workers: Iterable[Worker], envelope: Envelope) -> None:
         for worker in workers:
-            worker.senders += 1
-            try:
-                has_entered = await self._enter(worker.cell, envelope, None)
-            finally:
-                worker.senders -= 1
-            if not has_entered:
-                if self._reason is not None or self._is_drained:
-                    raise self._nobody_left()
-                self._give_up(envelope, worker.cell, STOPPED, worker.cell._ended_error())
+            await self._send_while_able(worker, partial(self._send_copy, worker.cell, envelope))
+
+    async def _send_copy(self, cell: Cell, envelope: Envelope) -> None:
+        if not await self._enter(cell, envelope, None):
+            if self._reason is not None or self._is_drained:
+                raise self._nobody_left()
+            self._give_up(envelope, cell, STOPPED, cell._ended_error())
 
     async def _enter(
         self, cell: Cell, envelope: Envelope, workers: tuple[Worker, ...] | None
@@ -297,6 +295,7 @@ class NodePoolCell(PoolCell):
                 self.note_hosts()  # once for all workers of a host
             if not self._is_shared or not self._routed:
                 self._share_backlog()
+        self._end_futile_waits()
 
     @property
     def _is_shared(self) -> bool:

@@ -115,14 +115,14 @@ class PoolRef(ActorRef[M_contra]):
 class Worker:
     """A worker, with its name and load for `routing`."""
 
-    __slots__ = ("cell", "name", "over_limit_at", "removed_at", "senders")
+    __slots__ = ("cell", "name", "over_limit_at", "removed_at", "waits")
 
     def __init__(self, cell: Cell, name: str) -> None:
         self.cell = cell
         self.name = name
         self.over_limit_at = -math.inf  # when it last exceeded its restart limit
         self.removed_at = math.inf  # by `resize`
-        self.senders = 0  # calls of the pool's `send` that have not returned
+        self.waits: dict[asyncio.Timeout, None] = {}  # of the pool's `send`, for room
 
     @property
     def load(self) -> int:
@@ -131,7 +131,7 @@ class Worker:
     def is_idle(self, now: float) -> bool:
         """Return whether a stop would lose nothing. A pipe may never finish, so it has a limit."""
         cell = self.cell
-        if cell.has_work or self.senders or cell._uncommon().senders:
+        if cell.has_work or self.waits or cell._uncommon().senders:
             return False
         return not cell._has_pipes() or now - self.removed_at >= DEFAULT_S
 
@@ -231,19 +231,52 @@ class PoolCell(Cell, PoolRef[Any]):
         if asyncio.get_running_loop() is not self.system.loop:
             await self.system._across(self, self.send, message, sender)
             return
-        with self._lock:
-            workers = self._workers
-            if not workers:
-                raise self._nobody_left()
-            chosen = self._pick(workers, message)
-        for worker in chosen:
-            # A broadcast may wait so long for one worker that another is removed meanwhile.
-            if worker.cell.is_alive or worker.removed_at == math.inf:
-                worker.senders += 1
-                try:
-                    await worker.cell.send(message, sender)
-                finally:
-                    worker.senders -= 1
+        while True:  # once more if the chosen worker has dropped out during the wait for room
+            with self._lock:
+                workers = self._workers
+                if not workers:
+                    raise self._nobody_left()
+                chosen = self._pick(workers, message)
+            sent = [await self._send_to(worker, message, sender) for worker in chosen]
+            if chosen is workers or all(sent):
+                return
+
+    async def _send_to(self, worker: Worker, message: Any, sender: ActorRef[Any] | None) -> bool:
+        """Return False if the worker has stopped or cannot start, while the pool continues."""
+        try:
+            return await self._send_while_able(worker, partial(worker.cell.send, message, sender))
+        except ActorStopped:
+            if self._reason is not None or not self._workers or worker in self._workers:
+                raise
+            return False
+
+    async def _send_while_able(self, worker: Worker, send: Callable[[], Awaitable[None]]) -> bool:
+        """Await `send`, which may wait for room in the worker's mailbox. Returns False instead if
+        the worker keeps failing to start, as it would never have room.
+        """
+        if worker.cell in self._unable and worker not in self._workers:
+            return False
+        if not worker.cell.has_backpressure:
+            await send()
+            return True
+        wait = asyncio.timeout(None)
+        try:
+            async with wait:
+                worker.waits[wait] = None
+                await send()
+        except TimeoutError:
+            return False
+        finally:
+            worker.waits.pop(wait, None)
+        return True
+
+    def _end_futile_waits(self) -> None:
+        for cell in self._unable:
+            worker = self._members.get(cell) or self._removed.get(cell)
+            if worker is not None and worker not in self._workers:
+                waits, worker.waits = worker.waits, {}
+                for wait in waits:
+                    wait.reschedule(-math.inf)
 
     def _nobody_left(self) -> ActorStopped:
         error = self._error if self._failure is None else self._failure
@@ -264,6 +297,7 @@ class PoolCell(Cell, PoolRef[Any]):
         able = tuple(worker for worker in members if worker.cell not in self._unable)
         with self._lock:
             self._workers = able or members
+        self._end_futile_waits()
 
     # --- size ---
 
