@@ -42,7 +42,8 @@ class Group:
 
     def __init__(self) -> None:
         self.members: dict[ActorRef[Any], None] = {}  # in order of joining
-        self.subscribers: dict[ActorRef[Any], None] = {}
+        # With the generation of the instance that has got the members, or None if that is unknown.
+        self.subscribers: dict[ActorRef[Any], int | None] = {}
 
 
 class Groups:
@@ -76,7 +77,10 @@ class Groups:
 
     def subscribe(self, name: str, ref: ActorRef[Any]) -> None:
         """Send `ref` a `GroupJoined` for each current and future member, and a `GroupLeft` when a
-        member leaves.
+        member leaves. At a full mailbox they become dead letters.
+
+        A subscription survives a restart. If the new instance subscribes, as in `started`, it gets
+        the current members too, possibly after unread notifications about them.
         """
         self._system._on_loop(self._subscribe, name, ref)
 
@@ -102,8 +106,9 @@ class Groups:
         if not may_be_alive(ref):
             return
         group = self._groups.setdefault(name, Group())
-        if ref not in group.subscribers:
-            group.subscribers[ref] = None
+        generation = ref.generation if isinstance(ref, Cell) else None
+        if generation is None or group.subscribers.get(ref) != generation:
+            group.subscribers[ref] = generation
             self._remember(name, ref)
             for member in group.members:
                 ref.tell(GroupJoined(name, member))
