@@ -32,6 +32,8 @@ The layer differs from Thespian in these ways:
 
 - Thespian leaves the actors of a multiprocess base running for the next program. Holon stops all
   actors.
+- On Thespian's multiprocess bases, an actor with a `globalName` outlives the actor that created it.
+  In Holon it is a child, and exits with it. Create it with `ActorSystem().createActor` instead.
 - Thespian's simple base runs actors on the caller's thread. Holon runs them on a separate thread,
   so wakeups also fire between your calls.
 - If a handler raises, Thespian attempts the message two or three times, depending on the base.
