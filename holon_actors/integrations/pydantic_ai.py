@@ -7,6 +7,7 @@ from contextlib import suppress
 from contextvars import ContextVar
 from copy import deepcopy
 from datetime import timedelta
+from functools import partial
 from math import isfinite
 from typing import Any
 
@@ -26,25 +27,31 @@ __all__ = ["HolonDurability"]
 _Options = Mapping[str, Any]
 
 _USAGE = "holon_usage_1"  # in the stored result or error of a tool
+_TOOL_RESULTS = ("tool_return", "tool_content_result", "tool_return_with_raw_content")
 _RUN_USAGE = TypeAdapter(RunUsage)
 
 _model_of_run: ContextVar[object] = ContextVar("holon_model_of_run", default=None)
 
 
 class _Codec:
-    """Writes what the `JSON_CODEC` of pydantic-ai does, but keeps infinity and NaN."""
+    """Writes what the `JSON_CODEC` of pydantic-ai does, but keeps infinity and NaN, and writes the
+    result of a tool as the model gets it without a job.
+    """
 
     def __init__(self) -> None:
-        self._adapters: dict[Any, TypeAdapter[Any]] = {}
+        self._adapters: dict[tuple[Any, bool], TypeAdapter[Any]] = {}
 
     def dump(self, tp: Any, value: Any) -> Any:
-        if tp not in self._adapters:
-            # In a list, as the adapter of a dataclass takes no config.
+        is_result = getattr(value, "kind", None) in _TOOL_RESULTS
+        if (adapter := self._adapters.get((tp, is_result))) is None:
             config = ConfigDict(ser_json_inf_nan="constants")
-            self._adapters[tp] = TypeAdapter(list[tp], config=config)
-        written = self._adapters[tp].dump_python([value], mode="json")
+            config["ser_json_bytes"] = "base64" if is_result else "utf8"
+            # In a list, as the adapter of a dataclass takes no config.
+            adapter = self._adapters[tp, is_result] = TypeAdapter(list[tp], config=config)
+        dump = partial(adapter.dump_python, [value], by_alias=is_result or None)
+        written = dump(mode="json")
         with suppress(TypeError):  # a set of models has only a JSON form
-            written = _with_floats(written, self._adapters[tp].dump_python([value], warnings=False))
+            written = _with_floats(written, dump(warnings=False))
         return written[0]
 
     def load(self, tp: Any, payload: Any) -> Any:

@@ -19,7 +19,7 @@ from langchain_core.messages import AIMessage, HumanMessage, RemoveMessage
 from langgraph.graph import START, MessagesState, StateGraph, add_messages
 from langgraph.prebuilt import ToolNode, tools_condition
 from langgraph.types import Command, interrupt
-from pydantic import BaseModel
+from pydantic import BaseModel, Field
 from pydantic_ai import (
     Agent,
     BinaryContent,
@@ -407,3 +407,26 @@ def test_infinity_and_nan_in_the_result_of_a_tool_are_kept(value, holder):
 
     with testing.TestEngine([job]) as engine:
         assert engine.execute(job) == repr([{"value": value}, value])
+
+
+class Customer(BaseModel):
+    first_name: str = Field(serialization_alias="firstName")
+
+
+@pytest.mark.parametrize("wrap", [list, ToolReturn, lambda v: {"kind": "tool-return", "v": v}])
+@pytest.mark.parametrize(
+    "value", [Customer(first_name="Ada"), b"abc", BinaryContent(b"a", media_type="a/b")]
+)
+def test_the_model_gets_the_same_result_of_a_tool_as_without_a_job(value, wrap):
+    def find():
+        return wrap([value])
+
+    agent = Agent("test", name="finder", tools=[find], capabilities=[HolonDurability()])
+
+    async def job():
+        (part,) = (await agent.run("find")).all_messages()[2].parts
+        return [part.model_response_str(), [file.data for file in part.files]]
+
+    expected = asyncio.run(job())
+    with testing.TestEngine([flow(job, durable=True)]) as engine:
+        assert engine.execute("job") == expected
