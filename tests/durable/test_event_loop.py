@@ -2,13 +2,14 @@
 
 import asyncio
 from contextlib import asynccontextmanager, suppress
+from contextvars import Context
 from itertools import count
 
 import anyio
 import pytest
 
-from holon_actors import flow, flows
-from holon_actors.durable import DurableEngine, JobPaused
+from holon_actors import ConfigError, flow, flows
+from holon_actors.durable import DurableEngine, JobPaused, OutcomeUnknown
 from holon_actors.durable.replay import job_loop
 from holon_actors.testing import TestEngine, crash_test
 from tests.durable.kit import durable, simulated
@@ -237,3 +238,82 @@ def test_a_timer_never_expires_before_its_time():
         handle = engine.submit(job)
         engine.advance(10)
         handle.result()
+
+
+async def within(limit, work):
+    if limit is asyncio.wait_for:
+        return await limit(work(), 1)
+    async with limit(1):
+        return await work()
+
+
+@pytest.mark.parametrize("limit", [asyncio.timeout, asyncio.wait_for, fail_after])
+@pytest.mark.parametrize(
+    "around", [lambda f: flows.retry(f, 2), lambda f: flows.fallback(f, f), lambda f: f]
+)
+@simulated
+async def test_a_step_that_a_time_limit_has_interrupted_repeats_only_with_force(
+    world, limit, around
+):
+    charges = []
+
+    @flow(idempotent=False)
+    async def charge():
+        charges.append("charged")
+        await asyncio.sleep(9 if len(charges) == 1 else 0)
+
+    @durable
+    async def limited():
+        await within(limit, charge)
+
+    whole = around(limited)
+    await world.start(flow(whole, name="pay"))
+    job = await world.client.submit("pay")
+    with pytest.raises(TimeoutError if whole is limited else OutcomeUnknown):
+        await job
+    with pytest.raises(ConfigError, match="force"):
+        await world.client.resume(job.id)
+    assert len(charges) == 1
+    await world.client.resume(job.id, force=True)
+    await world.client.job(job.id)
+    assert len(charges) == 2
+
+
+@pytest.mark.parametrize(
+    "start",
+    [
+        lambda work: asyncio.create_task(work, context=Context()),
+        lambda work: Context().run(asyncio.create_task, work),
+    ],
+)
+def test_a_task_with_an_empty_context_has_steps_and_timers(start):
+    async def work():
+        return await asyncio.sleep(3600, await echo(1))
+
+    @flow(durable=True)
+    async def detach():
+        return await start(work())
+
+    with TestEngine([detach]) as engine:
+        assert engine.execute(detach) == 1
+        assert [step.input for step in engine.steps] == [1]
+
+
+@limits
+@simulated
+async def test_a_retry_does_not_repeat_such_a_step_as_a_child(world, limit):
+    charges = []
+
+    @flow(idempotent=False)
+    async def charge():
+        charges.append("charged")
+        await asyncio.sleep(9)
+
+    @durable
+    async def limited():
+        await within(limit, flows.child(charge))
+
+    await world.start(flow(flows.retry(limited, 2), name="pay"), charge)
+    with pytest.raises(OutcomeUnknown, match="charge"):
+        await world.client.execute("pay")
+    assert charges == ["charged"]

@@ -147,6 +147,7 @@ class Place(NamedTuple):
     is_retried: bool = False  # a `retry` is around it, also outside of a loop
     used_retries: int = 0  # see `StepInfo.used_retries`
     earlier_loops: int = 0  # how often such retries have run the loops around it before
+    timed_out: tuple[list[str], ...] = ()  # see `with_unknown_outcomes`
 
 
 current_place: ContextVar[Place] = ContextVar("holon_job_place")
@@ -213,6 +214,13 @@ class Call:
         if self.kind != "step" or not self.has_lost:
             return False
         return bool(self.subject.is_message or not self.subject.flow.is_async)
+
+    @property
+    def is_unknown_if_interrupted(self) -> bool:
+        """True for a step with `idempotent=False` that has started, or a child that is such one."""
+        if self.record is None or not self.record.at_most_once:
+            return False
+        return self.kind == "step" or not (self.subject.meta.durable or self.subject.body.parts)
 
     @property
     def is_blocked(self) -> bool:

@@ -10,7 +10,7 @@ from typing import Any
 
 from holon_actors.durable.codec import value_digest, values
 from holon_actors.durable.replay.calls import Place, Watch, current_place, run_at
-from holon_actors.durable.replay.retries import retrying, watch_cancellations
+from holon_actors.durable.replay.retries import retrying, watch_cancellations, with_unknown_outcomes
 from holon_actors.durable.replay.tasks import JobTask, current_job_task
 from holon_actors.errors import OutcomeUnknown as AnyOutcomeUnknown
 from holon_actors.flows import Flow, FlowTimeout, Ok
@@ -98,7 +98,7 @@ def _fallback(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
     async def run(value: Any) -> Any:
         is_cancelled = watch_cancellations()
         try:
-            return await first(value)
+            return await with_unknown_outcomes(first, value)
         except Exception as error:
             if isinstance(error, AnyOutcomeUnknown) or is_cancelled():
                 raise
@@ -248,7 +248,7 @@ def _race(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
         errors: list[Exception] = []
         for at, call in enumerate(calls):
             try:
-                return await _in_scope(at, call, value)
+                return await _in_scope(at, partial(with_unknown_outcomes, call), value)
             except AnyOutcomeUnknown:
                 raise
             except Exception as error:  # noqa: BLE001  # the next branch may succeed

@@ -312,7 +312,7 @@ class JobLoop(asyncio.AbstractEventLoop):
     def call_at(self, when: float, callback: Any, *args: Any, context: Any = None) -> Timer:  # type: ignore[override]
         if self.is_unwinding:
             raise Unwind
-        timer = Timer(when, callback, args, self, context)
+        timer = Timer(when, callback, args, self, self._within_job(context))
         if when <= self.time():
             self.ready.append(timer)
         elif when < self.now + _FOREVER_S:
@@ -354,7 +354,7 @@ class JobLoop(asyncio.AbstractEventLoop):
         task = JobTask.__new__(JobTask)
         # asyncio puts it into a weak set of all tasks, where those of all jobs would collide.
         task.number = id(task) >> 4
-        context = copy_context() if context is None else context
+        context = task.context = self._within_job(context)
         task.__init__(_Watched(coro, self), loop=self, name=name, context=context)  # type: ignore[misc]
         task.number = self._task_count
         task.children = {}
@@ -368,6 +368,16 @@ class JobLoop(asyncio.AbstractEventLoop):
             tasks.add(task)
             task.add_done_callback(tasks.discard)
         return task
+
+    def _within_job(self, context: Context | None) -> Context:
+        """Return the context for a task or a timer. In an empty one, a flow would be no step."""
+        context = copy_context() if context is None else context
+        if current_place not in context:
+            creator: Any = asyncio.current_task(self)
+            for variable, value in (creator.context if creator else copy_context()).items():
+                if variable.name.startswith("holon_") and variable not in context:
+                    context.run(variable.set, value)
+        return context
 
     def _task_finished(self, task: Any) -> None:
         self.tasks.pop(task, None)

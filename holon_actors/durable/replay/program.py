@@ -371,6 +371,10 @@ class Program(Recorder):
             call.is_withdrawn = True
             self.replay.forget(call)
             self.withdrawn.append(call)
+            is_timed_out = self.last_timer and self.last_timer is self.failures.last_received
+            if is_timed_out and call.is_unknown_if_interrupted:
+                for names in call.place.timed_out:
+                    names.append(call.name)
         if call.task is not None:
             self.code.call_finished(call.task, call)
 

@@ -27,6 +27,7 @@ from holon_actors.flows._body import AsyncCall
 from holon_actors.flows.combinators.failure import RetryBody
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.retrying import AttemptNumbers, RetryWait
+from holon_actors.serving import errors as serving_errors
 from holon_actors.util.asyncio_private import suspended_frames
 
 ATTEMPTS_KEPT = 4
@@ -136,9 +137,23 @@ def watch_cancellations() -> Callable[[], bool]:
     )
 
 
+async def with_unknown_outcomes(call: AsyncCall, value: Any) -> Any:
+    """Run a part whose failure starts other work. If a time limit of asyncio or anyio interrupts a
+    step with `idempotent=False`, its `TimeoutError` becomes `OutcomeUnknown`.
+    """
+    place = current_place.get()
+    names: list[str] = []
+    try:
+        return await run_at(place._replace(timed_out=(*place.timed_out, names)), call, value)
+    except TimeoutError as error:
+        if names and type(error) is TimeoutError:
+            raise serving_errors.OutcomeUnknown(names[-1]) from error
+        raise
+
+
 def retrying(flow: Flow[Any, Any], calls: Sequence[AsyncCall], name: str) -> AsyncCall:
     """Return the callable of a `retry`."""
-    (call,) = calls
+    call = partial(with_unknown_outcomes, *calls)
     body = flow.body
     assert isinstance(body, RetryBody)
 

@@ -6,6 +6,7 @@ import asyncio
 import dis
 from collections.abc import Generator, Iterable, Iterator
 from contextlib import suppress
+from contextvars import Context
 from functools import cache
 from itertools import pairwise
 from os import sep
@@ -195,6 +196,7 @@ class JobTask(asyncio.Task[Any]):
     observer: TaskObserver | None = None  # None once the job's code is closed
     parent: JobTask | None = None  # its creator, or the nearest unfinished task above that
     children: dict[JobTask, None]
+    context: Context
     base_level = 0  # at its creation
     group: asyncio.TaskGroup | None = None
     call: Call | None = None  # that it waits for
