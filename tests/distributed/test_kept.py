@@ -15,7 +15,7 @@ from holon_actors.distributed import (
     JobNotFound,
     SchedulingSettings,
 )
-from holon_actors.distributed.kept import KeptResults
+from holon_actors.distributed.kept import KeptResults, ReadKept
 from holon_actors.distributed.packed import pack
 from holon_actors.testing import Simulation
 from tests.distributed.kit import run_cluster, working
@@ -173,3 +173,30 @@ def test_the_oldest_results_give_way() -> None:
     kept.keep("d", pack("x" * 1_000))
     assert kept.get("b") is None
     assert kept.get("c") is not None
+
+
+@pytest.mark.parametrize("delay_s", [0.0, 0.002, 0.5, 2.0])
+def test_results_that_are_found_lost_while_their_job_runs_again_are_made_too(
+    delay_s: float,
+) -> None:
+    expected = [f"{x}" * 20_000 for x in range(400)]
+
+    async def scenario(sim: Simulation, coordinator: Coordinator) -> None:
+        job = await coordinator.submit(stretch, list(range(400)), partition="data")
+        await asyncio.sleep(60.0)
+        stored = coordinator._store.table.jobs[job.id].results
+        parts = {
+            each.worker: ReadKept(job.id, each.start, each.stop) for each in stored if each.kept
+        }
+        for name in ("w1", "w2"):
+            sim.crash(name)
+            sim.restart(name)
+        await asyncio.sleep(10.0)
+        assert await coordinator._contact.ask(parts["w1"]) is None  # as two clients ask
+        await asyncio.sleep(delay_s)
+        assert await coordinator._contact.ask(parts["w2"]) is None
+        result = await job
+        assert len(result) == len(expected)
+        assert result == expected
+
+    run_cluster(scenario, FLOWS)

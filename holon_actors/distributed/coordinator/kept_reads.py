@@ -34,9 +34,10 @@ class KeptReads:
         self._workers = workers
         self._run_again = run_again
         self._reads: dict[str, _Read] = {}  # by key
+        self._losing: set[str] = set()  # jobs whose loss is not stored yet
 
     def read(self, wanted: ReadKept, reply: SendReply) -> None:
-        """Ask the worker for a result. `reply` gets None if it is lost, once the job runs."""
+        """Ask the worker for a result. `reply` gets None if it is lost."""
         stored = self._store.table.jobs.get(wanted.job)
         results = [] if stored is None else stored.results
         span = wanted.start, wanted.stop
@@ -63,12 +64,21 @@ class KeptReads:
                 reply(sent.results)
             return
 
+        # A job that runs would end without these tasks. Its clients ask again after that run.
+        stored = self._store.table.jobs.get(read.job)
+        if stored is None or stored.status == "running" or read.job in self._losing:
+            for reply in read.replies:
+                reply(None)
+            return
+
         def lost(error: BaseException | None) -> None:
-            if error is None:
+            self._losing.remove(read.job)
+            if error is None and read.job in self._store.table.jobs:
                 self._run_again(read.job)
             for reply in read.replies:
                 reply(None)
 
+        self._losing.add(read.job)
         self._store.commit(ResultsLost(read.job, read.worker), lost)
 
     def step_down(self) -> None:
