@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from holon_actors import ConfigError, flow
+from holon_actors import ConfigError, Engine, flow
 from holon_actors.actors import Backoff, OneForOne
 from holon_actors.integrations.consuming.batches import SIZE_MAX, Batches, Pairs
 from holon_actors.integrations.consuming.consumer import Consumer
@@ -512,3 +512,46 @@ async def test_batches_that_fall_apart_keep_the_limit_and_the_order_of_each_key(
     if fault == "error":
         retried = {int(each.message.place) for each in broker.settled if each.message.attempts > 1}
         assert (len(runs), retried) == (606, {*range(96, 600, 97)})
+
+
+async def test_a_cancelled_flow_that_may_run_once_is_dead_and_those_that_waited_run() -> None:
+    ran: list[int] = []
+
+    @flow(idempotent=False)
+    async def pay(x: int) -> None:
+        ran.append(x)
+        if len(ran) == 1:
+            await asyncio.Event().wait()
+
+    broker = Broker(b"1", b"2")
+    async with Engine(max_concurrency=1) as engine, ScriptedConsumer(broker, pay, engine):
+        await until(lambda: ran and engine.stats().queued)
+        engine.cancel_all()
+        await until(lambda: len(broker.settled) == 2)
+    assert ran == [1, 2]
+    assert [each.reason for each in broker.settled] == ["the flow was cancelled while it ran", None]
+
+
+@pytest.mark.parametrize("has_keys", [False, True])
+async def test_a_stop_counts_no_attempt_for_messages_that_a_full_engine_has_not_begun(
+    has_keys: bool,
+) -> None:
+    ran: list[int] = []
+
+    @flow(idempotent=False)
+    async def pay(x: int) -> None:
+        ran.append(x)
+        await asyncio.Event().wait()
+
+    broker = Broker(b"1", b"2", b"3")  # one runs, one is queued, and one is rejected
+    messages = list(broker.new)
+    for message in messages if has_keys else ():
+        message.headers = {"idempotency-key": message.place}
+    async with (
+        Engine(max_concurrency=1, queue_size=1) as engine,
+        ScriptedConsumer(broker, pay, engine) as consumer,
+    ):
+        await until(lambda: ran and engine.stats().rejected)
+        await consumer.drain(0)
+    assert ran == [1]
+    assert [message.has_started for message in messages] == [True, False, False]

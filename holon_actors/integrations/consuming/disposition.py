@@ -40,6 +40,8 @@ def disposition_of(
     match answer.code:
         case Code.OK:
             return _DONE
+        case Code.CANCELLED if runs_once:
+            return Disposition("dead", "the flow was cancelled while it ran")
         case Code.OVERLOADED | Code.DRAINING | Code.CANCELLED | Code.KEY_IN_USE:
             return Disposition("again", counts=False)  # the flow has not run, or was interrupted
         case Code.INVALID_INPUT | Code.NOT_FOUND | Code.KEY_REUSED | Code.OUTCOME_UNKNOWN:
@@ -56,11 +58,12 @@ def disposition_of(
 
 
 def without_blame(call: Call, answer: Answer) -> Answer:
-    """Return an overload for a message that has timed out behind others, before its flow started. A
-    timeout that the message has asked for stays its own.
+    """Return an overload for a message that has timed out or was cancelled before its flow started.
+    A timeout that the message has asked for stays its own.
     """
-    is_late = answer.code is Code.TIMED_OUT and call.timeout is None and call.was_withdrawn
-    return Answer(Code.OVERLOADED) if is_late else answer
+    is_late = answer.code is Code.TIMED_OUT and call.timeout is None
+    is_spared = (is_late or answer.code is Code.CANCELLED) and call.was_withdrawn
+    return Answer(Code.OVERLOADED) if is_spared else answer
 
 
 def reason_of(answer: Answer) -> str:

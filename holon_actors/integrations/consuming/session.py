@@ -182,6 +182,7 @@ class Session:
         self._batches = Batches(server, settings, clock, self._on_results, self._restart)
         self._running: dict[Message, Any] = {}  # with the task or execution, once started
         self._given_up: set[Message] = set()
+        self._calls: dict[Message, Call] = {}  # the last of each message, if it may run only once
         self._changed = asyncio.Event()  # set whenever something has ended
         self.outbox = Outbox(source, counts, rng, self._changed.set)
         self._error: BaseException | None = None  # of a task that works on a message
@@ -438,6 +439,8 @@ class Session:
         if call is _DISPOSED:
             return
         call.on_span = message.note_span
+        if self._settings.runs_once:
+            self._calls[message] = call
         if call.idempotency_key is not None or call.job_id is not None:
             self._work(message, self._call(message, call))
             return
@@ -578,6 +581,7 @@ class Session:
             settled.secrets = self._settings.secrets_in(settled.message)
         message = settled.message
         self._running.pop(message, None)
+        self._calls.pop(message, None)
         self.outbox.put(settled)
         self.intake.end(message)
         if not self._batches.is_cheap:  # else the outbox does so, once for many batches
@@ -587,6 +591,7 @@ class Session:
     def _forget(self, message: Message) -> None:
         """Drop a message that is another member's now, or will be redelivered."""
         self._given_up.discard(message)
+        self._calls.pop(message, None)
         if self._running.pop(message, self) is not self:
             self.intake.end(message)
             self._changed.set()
@@ -620,8 +625,12 @@ class Session:
     def _give_up(self, message: Message) -> None:
         """Cancel a flow, or the wait for its next attempt."""
         work = self._running[message]
-        # An interrupted attempt does not count, unless the flow may run only once.
+        # An interrupted attempt does not count, unless the flow may run only once and has begun.
         message.has_started &= self._settings.runs_once and message.is_counted
+        if (call := self._calls.get(message)) is not None:
+            if call.execution is not None:
+                call.execution.cancel()  # first, or a thread could start it after this look
+            message.has_started &= call.execution is not None and call.execution.attempts > 0
         if isinstance(work, asyncio.Task):  # an execution is a future, too
             work.cancel()
             self._forget(message)
