@@ -49,10 +49,13 @@ return 0
 
 # Take one of a number of turns (the generic cell rate algorithm). ARGV[1] is the distance between
 # two, and ARGV[2] how far ahead a burst may go. Returns how long to wait, or 0 if it was taken.
+# Returns -1 if the key is further ahead than this rate can take it, as a slower rate has used it.
+# With ARGV[3], the key is only of this rate.
 TAKE = """
 local clock = redis.call('TIME')
 local now = clock[1] * 1000 + clock[2] / 1000
 local free = math.max(tonumber(redis.call('GET', KEYS[1]) or 0), now)
+if free - now > ARGV[1] + ARGV[2] + 1 and not ARGV[3] then return -1 end
 if free - now > tonumber(ARGV[2]) then
   return math.ceil(free - now - ARGV[2])
 end

@@ -11,6 +11,7 @@ import secrets
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
 
+from holon_transports import CodecError
 from holon_transports.codec.values import dumps_result, loads_result
 
 from holon_actors.integrations.closing import ClosedByBlock
@@ -37,6 +38,7 @@ LOOK_S = 0.05  # between two looks at a result that another process computes
 LOST_S = 24 * 3600.0  # how long the outcome of a lost call is remembered as unknown
 RETRY_S = 0.5  # between two attempts to store a response
 _RESTORED = 2  # see scripts.py
+_UNKNOWN = object()
 
 T = TypeVar("T")
 
@@ -77,6 +79,7 @@ class RedisStore(ClosedByBlock):
         self._unstored: dict[str, list[Any]] = {}  # arguments of FINISH_KEY, by key
         self._storing: asyncio.Task[None] | None = None
         self._is_rejecting = False  # Redis did not accept the last result
+        self._unreadable = ""  # the key that was last logged as such
 
     async def close(self) -> None:
         """Close the connections."""
@@ -104,7 +107,7 @@ class RedisStore(ClosedByBlock):
         digest = hashlib.blake2b(dumps_result(_in_order(value)), digest_size=16).hexdigest()
         key = f"{self._prefix}:result:{{{name}:{digest}}}"
         lock, owner = f"{key}:lock", secrets.token_hex(8)
-        while (known := await _marked(self._client.get(key))) is None:
+        while (known := await self._known(key)) is _UNKNOWN:
             is_locked = await _marked(self._locked(lock, owner))
             if is_locked is None:
                 return await compute()
@@ -112,15 +115,26 @@ class RedisStore(ClosedByBlock):
                 await asyncio.sleep(LOOK_S)
                 continue
             try:
-                known = await _marked(self._client.get(key))  # another may have been quicker
-                if known is not None:
+                known = await self._known(key)  # another may have been quicker
+                if known is not _UNKNOWN:
                     break
                 result = await self._held(lock, owner, compute())
                 await self._keep(key, dumps_result(result), ttl)
                 return result
             finally:
                 await free(self._client, lock, owner)
-        return loads_result(bytes(known))  # type: ignore[arg-type]  # it is no string
+        return known
+
+    async def _known(self, key: str) -> Any:
+        """Return a stored result, or `_UNKNOWN`, as for one whose class has changed since."""
+        data = await _marked(self._client.get(key))
+        try:
+            return _UNKNOWN if data is None else loads_result(bytes(data))  # type: ignore[arg-type]
+        except CodecError as error:
+            if key != self._unreadable:
+                _logger.warning("%s cannot be read, and is computed again: %s", key, error)
+            self._unreadable = key
+            return _UNKNOWN
 
     async def _keep(self, key: str, data: bytes, ttl: float | None) -> None:
         """Store a result. An outage must not keep it from its caller."""
@@ -173,7 +187,10 @@ class RedisStore(ClosedByBlock):
         key = f"{self._prefix}:rate:{name}"
         if self._limit_eviction.is_due:
             await _marked(self._limit_eviction.run(self._client, key))
-        wait_ms = await _marked(self._take([key], [1000 * distance, 1000 * burst]))
+        rate = [1000 * distance, 1000 * burst]
+        wait_ms = await _marked(self._take([key], rate))
+        if wait_ms < 0:  # replicas with the slower rate may still run, and keep their count
+            wait_ms = await _marked(self._take([f"{key}:{distance}:{burst}"], [*rate, 1]))
         return float(wait_ms) / 1000
 
     # --- idempotency keys, see `IdempotencyStore` ---

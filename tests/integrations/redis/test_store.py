@@ -328,3 +328,25 @@ async def test_a_class_in_the_hints_of_a_flow_that_is_not_served_can_be_cached(
 
     assert [await quote.memoize(store=store)(3) for store in stores] == [Quote(3)] * 2
     assert ran == {3: 1}
+
+
+async def test_a_cached_result_that_this_code_cannot_read_is_replaced(
+    stores: list[RedisStore], client: Redis, request: pytest.FixtureRequest
+) -> None:
+    cached = double.memoize(store=stores[0])
+    assert await cached(1) == 2
+    (key,) = await client.keys(f"{request.node.name}:result:*")
+    await client.set(key, b"")
+    assert [await cached(1), await cached(1)] == [2, 2]
+    assert ran == {1: 2}
+
+
+async def test_a_raised_rate_limit_does_not_wait_for_the_turns_of_the_rate_before(
+    stores: list[RedisStore],
+) -> None:
+    before, after = stores
+    hour, day = 3_600.0, 86_400.0
+    assert await before.take_turn("limit", day, 0.0) == 0
+    assert await after.take_turn("limit", hour, 0.0) == 0
+    assert 0 < await after.take_turn("limit", hour, 0.0) <= hour
+    assert hour < await before.take_turn("limit", day, 0.0) <= day
