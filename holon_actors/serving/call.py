@@ -44,6 +44,8 @@ class Call:
     caller: str | None = None  # the authenticated identity
     origin: Origin = NO_ORIGIN
     key_input: Any = None  # stands for `input` under an idempotency key, if that has files in it
+    # `key_input` without the fields that the caller has left out, as a deploy may add some.
+    sent_input: Any = None
     served: Any = None  # a `ServedFlow` to run in place of the one that `flow` names
     span: TraceContext | None = None  # set by the server, once the flow is about to run
     failure_id: str = ""  # set by the server: see `FlowServer.new_failure_id`

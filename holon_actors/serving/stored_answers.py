@@ -237,8 +237,8 @@ class StoredAnswers:
             _logger.warning("the response for an idempotency key could not be stored: %r", error)
 
     def _fingerprints(self, call: Call, served: ServedFlow) -> tuple[str, str]:
-        """Return the digest of a call, and the one that it has with the members of objects
-        sorted.
+        """Return the digest of a call, and the one that it has with only the members that were
+        sent, sorted.
         """
 
         def digest(value: Any) -> str:
@@ -251,7 +251,8 @@ class StoredAnswers:
         elif type(value) is Args:
             value = plain_input(served.flow, value)
             value = call.input if type(value) is CallArguments else value
-        fingerprint, in_order = digest(value), _sorted(value)
+        fingerprint, sent = digest(value), value if call.sent_input is None else call.sent_input
+        in_order = _sorted(sent)
         return fingerprint, fingerprint if in_order is value else digest(in_order)
 
     def _answer_of(self, key: str, record: Record, served: ServedFlow) -> Answer:

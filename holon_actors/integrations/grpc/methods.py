@@ -348,8 +348,10 @@ class _Method:
                 reason = f"an idempotency-key must have 1 to {_KEY_MAX} printable characters"
                 raise FlowInputError(served.name, None, reason)
             message = self._message_in(data)
-            call.input = self._fields.input_of(self._request.read(message), is_kept=key is not None)
+            values = self._request.read(message)
+            call.input = self._fields.input_of(values, is_kept=key is not None)
             if key is not None:
+                call.sent_input = self._fields.key_input_of(values)
                 call.key_input = self._fields.key_input_of(self._filled_request.read(message))
         except FlowInputError as error:
             self._flows.count_error(served.name, Code.INVALID_INPUT)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import time
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
@@ -12,7 +13,7 @@ from pydantic import BaseModel
 
 from holon_actors import flow
 from holon_actors.integrations.grpc import GrpcCallError, GrpcClient, GrpcServer
-from holon_actors.serving import Code
+from holon_actors.serving import Code, MemoryStore
 from tests.integrations.grpc.test_types import VALUES, echo
 
 
@@ -77,3 +78,38 @@ async def test_a_stored_result_that_the_reply_cannot_hold_says_so_each_time() ->
         for _ in range(2):
             with pytest.raises(GrpcCallError, match="64 bits"):
                 await client.call("large", idempotency_key="k")
+
+
+class Item(BaseModel):
+    name: str
+
+
+class NotedItem(Item):
+    tags: list[str] = []
+    note: str | None = None
+
+
+@pytest.mark.parametrize("step", [1, -1], ids=["deploy", "rollback"])
+async def test_a_key_holds_after_a_deploy_adds_fields_that_the_caller_leaves_out(step: int) -> None:
+    runs: list[str] = []
+
+    @flow(name="buy")
+    async def old(item: Item, count: int) -> int:
+        runs.append(item.name)
+        return count
+
+    @flow(name="buy")
+    async def new(item: NotedItem, count: int, coupon: str | None = None) -> int:
+        runs.append(item.name)
+        return count
+
+    store, order = MemoryStore(time.monotonic), {"item": {"name": "tea"}, "count": 2}
+    for release in (old, new)[::step]:
+        server = GrpcServer(port=0, flows=[release], idempotency_store=store)
+        async with server, GrpcClient(server.address) as client:
+            assert await client.call("buy", order, idempotency_key="k") == 2
+            other = {"coupon": "free"} if release is new else {"count": 3}
+            with pytest.raises(GrpcCallError) as raised:
+                await client.call("buy", order | other, idempotency_key="k")
+            assert raised.value.code is Code.KEY_REUSED
+    assert runs == ["tea"]
