@@ -236,7 +236,7 @@ class FlowServer:
             return None
 
         def end(execution: Execution[Any]) -> None:
-            answer = _answer_of(execution)
+            answer = self._answer_of(call, execution)
             self._running.pop(execution, None)
             self._leave(counting, answer.code)
             answered(self._logged(call, answer))
@@ -325,7 +325,17 @@ class FlowServer:
         if execution.cancelled() and execution in self._closed_streams:
             text = "the server has too many open streams, and closed this one for another caller"
             return Answer(Code.CANCELLED, error=ServingError(text))
-        return await self._converted(call, _answer_of(execution))
+        return await self._converted(call, self._answer_of(call, execution))
+
+    def _answer_of(self, call: Call, execution: Execution[Any]) -> Answer:
+        """Return the `Answer` for an execution that is done."""
+        if execution.cancelled():  # by the caller, or by `drain`
+            can_move = self._cancelling and call.was_withdrawn
+            return _rejection() if can_move else Answer(Code.CANCELLED)
+        error = execution.exception()
+        if error is None:
+            return Answer(Code.OK, execution.result())
+        return answer_to_error(error, execution.flow.meta.name)
 
     async def _run_as_job(self, jobs: Jobs, call: Call, served: ServedFlow) -> Answer:
         """Store a job in a task, which a drain can cancel while the store is unavailable."""
@@ -535,16 +545,6 @@ def _not_started(error: Exception) -> Answer:
     if isinstance(error, EngineClosed):
         return Answer(Code.DRAINING, error=error, retry_after=DRAIN_RETRY_S)
     return Answer(code_of_error(error), error=error)
-
-
-def _answer_of(execution: Execution[Any]) -> Answer:
-    """Return the `Answer` for an execution that is done."""
-    if execution.cancelled():
-        return Answer(Code.CANCELLED)  # by the caller, or by `drain`
-    error = execution.exception()
-    if error is None:
-        return Answer(Code.OK, execution.result())
-    return answer_to_error(error, execution.flow.meta.name)
 
 
 class OpenStreams(Generic[S]):

@@ -78,6 +78,22 @@ class TestFlowServer(Conformance):
         assert await way.drain(0.01) == 1
         assert (await under_way).code is Code.CANCELLED
 
+    @pytest.mark.parametrize("key", [None, "k"])
+    async def test_a_call_that_is_still_queued_when_the_drain_gives_up_can_go_elsewhere(
+        self, serving: Serving, key: str | None
+    ) -> None:
+        way = await serving(max_concurrency=1)
+        assert isinstance(way, Direct)
+        running = asyncio.ensure_future(way.call(Call(flow="wait", input=f"never {key}")))
+        await began(f"never {key}")
+        queued = asyncio.ensure_future(way.call(Call(flow="add", input=1, idempotency_key=key)))
+        await until(lambda: way.server.engine.stats().queued == 1)
+        without_task: list[Answer] = []
+        way.server.begin(Call(flow="add", input=2), without_task.append)
+        assert await way.drain(0) == 3
+        assert (await running).code is Code.CANCELLED
+        assert [(await queued).code, without_task[0].code] == [Code.DRAINING] * 2
+
 
 async def test_calls_with_a_higher_priority_begin_first() -> None:
     order, gate = list[str](), asyncio.Event()
