@@ -1,21 +1,34 @@
 """Lets a process that starts later run the code that an earlier one has imported.
 
-A worker starts processes for as long as it runs. If they read the user's files again, an edit would
-change the code behind the fingerprint that the worker has reported, or break it. Installed packages
-are left out. Worker processes import this module, so it must stay light.
+A serving command starts processes for as long as it runs. If they read the user's files again, an
+edit would change a part of its code, or break it. Installed packages are left out. Worker processes
+import this module, so it must stay light.
 """
 
 from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from importlib.machinery import SourceFileLoader
 from typing import Any
 
 _INSTALLED = frozenset({"site-packages", "dist-packages"})
 _OWN = frozenset({"holon_actors", "holon_transports", "__main__"})
+
+# What the worker processes of this process import, by real path. Empty outside of a command.
+KEPT_SOURCES: dict[str, bytes] = {}
+
+
+@contextmanager
+def keeping_sources() -> Iterator[None]:
+    """Give the worker processes that start within the block the sources that are imported now."""
+    KEPT_SOURCES.update(imported_sources())
+    try:
+        yield
+    finally:
+        KEPT_SOURCES.clear()
 
 
 def imported_sources() -> dict[str, bytes]:
@@ -44,9 +57,10 @@ def pin_sources(sources: Mapping[str, bytes]) -> None:
         return get_data(loader, path) if source is None else source
 
     def pinned_stats(loader: SourceFileLoader, path: str) -> Mapping[str, Any]:
-        if _real(path) in sources:
-            raise OSError("no bytecode is read or written for a pinned source")
-        return path_stats(loader, path)
+        stats, source = path_stats(loader, path), sources.get(_real(path))
+        if source is not None and source != get_data(loader, path):
+            raise OSError("no bytecode is read or written for a file that has changed")
+        return stats
 
     SourceFileLoader.get_data = pinned_data  # type: ignore[method-assign, assignment]
     SourceFileLoader.path_stats = pinned_stats  # type: ignore[method-assign, assignment]

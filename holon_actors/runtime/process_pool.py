@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows import Flow
@@ -118,7 +118,6 @@ class ProcessSettings:
 
     max_tasks: int | None = None  # that a process runs before it is replaced
     count_tasks: Callable[[Any], int] = lambda _: 1  # in an input, or in a result
-    sources: dict[str, bytes] = field(default_factory=dict)  # see `pinned_sources`
 
 
 class ProcessPool:

@@ -15,7 +15,7 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
@@ -23,6 +23,7 @@ import psutil
 from holon_transports import Buffer
 
 from holon_actors.interprocess.log_records import LevelWatch, LogReceiver
+from holon_actors.interprocess.pinned_sources import KEPT_SOURCES
 from holon_actors.interprocess.processes import FrameReader, framed, import_path
 from holon_actors.interprocess.task_output import Output
 from holon_actors.runtime._worker_codec import WorkerReply, WorkerRequest
@@ -168,12 +169,12 @@ class WorkerProcess:
         except OSError as error:
             raise WorkerStartError(str(error)) from error
 
-    async def wait_ready(self, sources: Mapping[str, bytes] | None = None) -> None:
-        """Wait until the new process takes requests, and kill it if the caller gives up. It
-        imports `sources` in place of their files. Raises `WorkerStartError`.
+    async def wait_ready(self) -> None:
+        """Wait until the new process takes requests, and kill it if the caller gives up. Raises
+        `WorkerStartError`.
         """
         try:
-            hello = pickle.dumps((import_path(), sources or {}))
+            hello = pickle.dumps((import_path(), KEPT_SOURCES))
             await asyncio.wait_for(self._request(hello), _START_S)
         except WorkerDied as died:
             raise WorkerStartError(f"it exited during startup with {died}") from died

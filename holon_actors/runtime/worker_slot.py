@@ -323,7 +323,7 @@ class WorkerSlot:
             return worker
         await self.close()
         worker = self._newest = WorkerProcess.spawn(self._loop, self._forget_pid)
-        await worker.wait_ready(self._settings.sources)
+        await worker.wait_ready()
         self._worker, self._resources, self._loaded, self._tasks = worker, 0, set(), 0
         self._engine_state.worker_pids[worker.pid] = None
         self._rss_at_start = _rss(worker.pid)

@@ -60,6 +60,18 @@ def search(text: str, model=needs(model)) -> str:
     return text
 """
 
+RELEASE = """
+import os
+import rates
+from holon_actors import flow
+
+@flow(isolation="process", max_concurrency=1)
+def price(dies: bool) -> list[int]:
+    if dies:
+        os._exit(1)
+    return [{number}, rates.RATE]
+"""
+
 SERVERS = {
     "http": ("serve", "app.py", "--http=127.0.0.1:0"),
     "grpc": ("serve", "app.py", "--grpc=127.0.0.1:0"),
@@ -171,3 +183,23 @@ def test_a_server_answers_while_stages_block_in_a_thread_and_in_a_process(served
         finally:
             (tmp_path / "go").touch()
     assert tuple(call.result().json() for call in blocked) == names
+
+
+@pytest.mark.parametrize("deploy", ["edit", "switch"])
+def test_a_replaced_worker_process_runs_the_code_of_its_server(deploy, start_holon, tmp_path):
+    def release(directory: str, number: int) -> None:
+        (tmp_path / directory).mkdir(exist_ok=True)
+        (tmp_path / directory / "app.py").write_text(RELEASE.format(number=number))
+        (tmp_path / directory / "rates.py").write_text(f"RATE = {number}")
+
+    release("first", 1)
+    link = tmp_path / "current"
+    link.symlink_to("first")
+    process = start_holon("serve", str(link / "app.py"), "--http=127.0.0.1:0", "--json")
+    with httpx.Client(base_url=json.loads(process.stdout.readline())["http"], timeout=50) as client:
+        release("first" if deploy == "edit" else "second", 22)
+        if deploy == "switch":
+            link.unlink()
+            link.symlink_to("second")
+        assert client.post("/price", json=True).status_code == 500
+        assert client.post("/price", json=False).json() == [1, 1]

@@ -37,6 +37,7 @@ from holon_actors.cli.servers.hangup import surviving_hangups
 from holon_actors.cli.servers.heartbeat import connect_to_watchdog, heartbeats
 from holon_actors.cli.servers.logs import LOG_OPTIONS, notice, server_logging
 from holon_actors.cli.settings import Settings
+from holon_actors.interprocess.pinned_sources import keeping_sources
 from holon_actors.interprocess.processes import flush_output
 from holon_actors.serving.lifecycle import STARTING
 
@@ -339,7 +340,7 @@ def serve(
         finally:  # the event loop waits for its threads when it closes
             limit.start()
 
-    with server_logging(options):
+    with server_logging(options), keeping_sources():
         try:
             abandoned, health = run_interruptible(
                 run(),

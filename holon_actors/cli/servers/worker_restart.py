@@ -116,7 +116,6 @@ class CommandWorker(Worker):
         self.should_restart = False
         self._handover = handover
         self._engine._resources = resources
-        self._engine._process_settings.sources = handover.sources
         self._kept = self._watched = _WatchedResults()
         while handover.kept:
             key = next(iter(handover.kept))
