@@ -65,7 +65,7 @@ async def with_keys(kind: str, jobs: int) -> float:
     with new_store(kind) as url:
         await _fill(url, jobs, lambda number: f"key-{number % key_count}")
         async with DurableEngine(url, [work]) as engine:
-            while (await engine._store.read([keys.under(keys.NOTICES, 1)])).rows[0]:  # noqa: ASYNC110
+            while (await engine._store.read([keys.under(keys.KEY_MARKERS, 1)])).rows[0]:  # noqa: ASYNC110
                 await asyncio.sleep(0.1)
             has_turns.set()
             began = perf_counter()

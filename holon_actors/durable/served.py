@@ -188,12 +188,12 @@ class ServedJobs:
         job_id = call.job_id or (rng.randbytes(16).hex() if key is None else None)
         job_id = job_id or job_id_of(call.caller, key)
         tracer = None if self._engine is None else tracer_of(self._engine)
-        answer = partial(self._answer, call, served, job_id, data, wait_s)
+        answer = partial(self._respond, call, served, job_id, data, wait_s)
         return await (
             answer() if tracer is None else _in_span(tracer, call, served, job_id, answer)
         )
 
-    async def _answer(
+    async def _respond(
         self, call: Call, served: ServedFlow, job_id: str, data: Any, wait_s: float
     ) -> Answer:
         flow = served.flow
@@ -306,7 +306,7 @@ class ServedJobs:
             await self._share.jobs.cancel(job_id)
             return await self._read(job_id, caller)
 
-        return await self._answer_about(job_id, read_state)
+        return await self._response_about(job_id, read_state)
 
     async def follow(self, job_id: str, caller: str | None, after: int) -> Answer:
         """Return a reader of a caller's job as the value of an `Answer`. See `Jobs.follow`."""
@@ -316,7 +316,7 @@ class ServedJobs:
             # With the job's row, the reader rejects a later job that has the same id.
             return partial(self._next_update, StreamPosition(job_id, after, head), caller)
 
-        return await self._answer_about(job_id, open_reader)
+        return await self._response_about(job_id, open_reader)
 
     async def _next_update(
         self, position: StreamPosition, caller: str | None
@@ -331,7 +331,7 @@ class ServedJobs:
             return None
         return update
 
-    async def _answer_about(self, job_id: str, read: Callable[[], Awaitable[object]]) -> Answer:
+    async def _response_about(self, job_id: str, read: Callable[[], Awaitable[object]]) -> Answer:
         try:
             async with self._share.jobs.connection.time_limit(job_id):
                 return Answer(Code.OK, await read())
@@ -394,25 +394,25 @@ async def _in_span(
     job_id: str,
     answer: Callable[[], Awaitable[Answer]],
 ) -> Answer:
-    """Answer a call within its span, below which is that of its job."""
+    """Respond to a call within its span, below which is that of its job."""
     own = call.span = call.span if call.trace is None else tracer.join(call.trace)
     current_trace.set(own)
     if own is None or not own.sampled:
         return await answer()
     if call.on_span is not None:
         call.on_span(own)
-    began = tracer.clock()
+    started_at = tracer.clock()
     error: BaseException | str | None = "cancelled"
     try:
-        answered = await answer()
-        error = answered.error
+        response = await answer()
+        error = response.error
     except Exception as raised:
         error = raised
         raise
     finally:
         parent_id = "" if call.trace is None else call.trace.span_id
-        tracer.record(own, parent_id, served.name, "served", began, error, {"job_id": job_id})
-    return answered
+        tracer.record(own, parent_id, served.name, "served", started_at, error, {"job_id": job_id})
+    return response
 
 
 def _state_of(head: Head, outcome: Outcome | None, flow: AnyFlow) -> JobState:
@@ -422,14 +422,14 @@ def _state_of(head: Head, outcome: Outcome | None, flow: AnyFlow) -> JobState:
         answer = Answer(Code.FAILED, error=paused)
     elif head.status in FINISHED and outcome is not None:
         try:
-            answer = _answer_of(outcome, flow)
+            answer = _response_of(outcome, flow)
         except ValueError as error:  # the classes of the result have changed
             _log.error("the result of job %r cannot be read", head.id, exc_info=exc_info_of(error))
             answer = Answer(Code.FAILED, error=error)
     return JobState(head.id, head.flow, flow, head.status, answer)
 
 
-def _answer_of(outcome: Outcome, flow: AnyFlow) -> Answer:
+def _response_of(outcome: Outcome, flow: AnyFlow) -> Answer:
     if not outcome.is_error:
         return Answer(Code.OK, values.load_for_caller(outcome.data))
     error = load_error(outcome.data)

@@ -182,7 +182,9 @@ async def test_a_queue_that_is_held_back_costs_no_read_of_its_jobs(world):
     jobs = [await world.client.submit(job, key=key) for key in "ab" * 5]
     await asyncio.sleep(1)
     table = world.sim.store().table
-    seen = [Range(each, keys.after(each)) for each in (keys.QUEUE, keys.LANES, keys.NOTICES)]
+    seen = [
+        Range(each, keys.after(each)) for each in (keys.QUEUE, keys.WAIT_LISTS, keys.KEY_MARKERS)
+    ]
     assert not any(table.read(0.0, seen, ()).rows)
     await jobs[0].cancel()
     await world.until(jobs[2], "waiting")
@@ -229,7 +231,7 @@ async def rows_read_for_claims(key_count):
     engine = DurableEngine(store, [work], max_concurrency=10)
     await engine.submit_many(work, range(1_000), key=lambda number: str(number % key_count))
     async with engine:
-        while (await store.read([keys.under(keys.NOTICES, 1)])).rows[0]:  # noqa: ASYNC110
+        while (await store.read([keys.under(keys.KEY_MARKERS, 1)])).rows[0]:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
         store.rows_read = 0
         has_turns.set()

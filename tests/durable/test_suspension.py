@@ -47,7 +47,7 @@ async def test_started_jobs_continue_behind_a_suspended_backlog_that_nobody_read
     await asyncio.sleep(1)
     read = world.engines[node]._runner.poller._next_jobs.plan_read(is_on_duty=True)
     rows = [row for rows in (await world.sim.store().read(read.ranges)).rows for row in rows]
-    assert {row.key[:1] for row in rows} <= {keys.SUSPENDED[:1], keys.LANES}
+    assert {row.key[:1] for row in rows} <= {keys.SUSPENDED[:1], keys.WAIT_LISTS}
 
 
 @simulated

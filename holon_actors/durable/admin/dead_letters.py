@@ -78,10 +78,12 @@ async def list_dead_letters(
     return found
 
 
-async def find_dead_letter(connection: StoreConnection, letter_id: str) -> DeadLetterInfo | None:
+async def find_dead_letter(
+    connection: StoreConnection, dead_letter_id: str
+) -> DeadLetterInfo | None:
     """Return the dead letter with an id, or None."""
     async with connection.time_limit():
-        (row,) = await connection.get([_key_of(letter_id)])
+        (row,) = await connection.get([_key_of(dead_letter_id)])
         return None if row is None else _info_of(row, await read_secret_flows(connection))
 
 
@@ -90,21 +92,21 @@ async def replay_dead_letters(connection: StoreConnection, ids: Sequence[str]) -
     The same write removes the dead letter, so it is replayed once. Returns the ids that were found.
     """
 
-    def rows_of(letter: DeadLetter) -> list[tuple[bytes, bytes]]:
+    def rows_of(dead_letter: DeadLetter) -> list[tuple[bytes, bytes]]:
         now = connection.ordered(connection.now())
         unique = keys.number(connection.new_row_version())
-        if letter.kind == "job":
-            return [(entity_layouts.OUTBOX + keys.time(now) + unique, letter.content)]
-        stored = Stored.of(letter.content)
+        if dead_letter.kind == "job":
+            return [(entity_layouts.OUTBOX + keys.time(now) + unique, dead_letter.content)]
+        stored = Stored.of(dead_letter.content)
         stored.sent_at = now
-        return entity_layouts.delivery(Name(letter.type, letter.key), stored, unique)
+        return entity_layouts.delivery(Name(dead_letter.type, dead_letter.key), stored, unique)
 
     return await _remove(connection, ids, rows_of)
 
 
 async def delete_dead_letters(connection: StoreConnection, ids: Sequence[str]) -> list[str]:
     """Delete dead letters. Returns the ids that were found."""
-    return await _remove(connection, ids, lambda letter: [])
+    return await _remove(connection, ids, lambda dead_letter: [])
 
 
 async def _remove(
@@ -138,31 +140,31 @@ def _id_of(key: bytes) -> str:
     return key[len(DEAD_LETTERS) :].hex()
 
 
-def _key_of(letter_id: str) -> bytes:
+def _key_of(dead_letter_id: str) -> bytes:
     """Return the key of a dead letter. For a string that is not an id, it is an unused key."""
-    return DEAD_LETTERS + (bytes.fromhex(letter_id) if _ID.fullmatch(letter_id) else b"")
+    return DEAD_LETTERS + (bytes.fromhex(dead_letter_id) if _ID.fullmatch(dead_letter_id) else b"")
 
 
 def _info_of(row: Row, secret_flows: frozenset[str]) -> DeadLetterInfo:
-    letter = DeadLetter.of(row.value)
+    dead_letter = DeadLetter.of(row.value)
     head = sender = None
-    if letter.kind == "job":
-        submitted = Submitted.of(letter.content)
+    if dead_letter.kind == "job":
+        submitted = Submitted.of(dead_letter.content)
         head = Head.of(submitted.head)
         message = shown_input(JobInput.of(submitted.given).value, head.flow, secret_flows)
     else:
-        stored = Stored.of(letter.content)
+        stored = Stored.of(dead_letter.content)
         sender = Name(*stored.sender) if stored.sender else None
         message = plain_message(stored)
     return DeadLetterInfo(
         id=_id_of(row.key),
-        time=letter.at,
-        type=letter.type,
-        key=letter.key,
-        kind=letter.kind,
-        attempts=letter.attempts,
-        error=error_text(letter.error),
-        traceback=error_traceback(letter.error),
+        time=dead_letter.at,
+        type=dead_letter.type,
+        key=dead_letter.key,
+        kind=dead_letter.kind,
+        attempts=dead_letter.attempts,
+        error=error_text(dead_letter.error),
+        traceback=error_traceback(dead_letter.error),
         message=message,
         sender=sender,
         job=None if head is None else head.id,

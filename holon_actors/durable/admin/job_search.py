@@ -114,7 +114,7 @@ async def _by_id(jobs: JobStore, search: Search) -> Found:
 
 
 async def _page(jobs: JobStore, found: Sequence[tuple[bytes, str]], search: Search) -> Found:
-    """Return the first page of these places and ids."""
+    """Return the first page of these positions and ids."""
     heads = await _heads(jobs, [job_id for _, job_id in found[: search.limit]], search)
     return Found(heads, found[search.limit - 1][0] if len(found) > search.limit else None)
 
@@ -143,11 +143,11 @@ async def resume_selected(
     """Resume the failed and paused jobs of a selection, oldest first."""
     found = Resumed()
 
-    def report(job_id: str, refusal: ConfigError | None) -> None:
-        if refusal is None:
+    def report(job_id: str, rejection: ConfigError | None) -> None:
+        if rejection is None:
             found.resumed.append(job_id)
         else:
-            found.refused.append({"id": job_id, "message": str(refusal)})
+            found.refused.append({"id": job_id, "message": str(rejection)})
 
     await jobs.selections.resume_all(selected, force=force, dry_run=dry_run, report=report)
     return found

@@ -138,11 +138,11 @@ async def _try_drop(
         _drop(buffer, each, connection.ordered(snapshot.now))
     buffer.put_inbox_marker()  # so that the owner notices
     write = buffer.write()
-    letters = [key for key, _ in write.puts if key.startswith(DEAD_LETTERS)]
+    dead_letters = [key for key, _ in write.puts if key.startswith(DEAD_LETTERS)]
     # A write also returns False if its response was lost, and the owner has written since.
-    if not await connection.write(write) and not any(await connection.get(letters)):
+    if not await connection.write(write) and not any(await connection.get(dead_letters)):
         return None
-    return [_dropped(buffer, *each) for each in zip(waiting, letters, strict=True)]
+    return [_dropped(buffer, *each) for each in zip(waiting, dead_letters, strict=True)]
 
 
 def _key_of(name: Name, message_id: str) -> bytes:
@@ -203,12 +203,12 @@ def _kind_of(waiting: _Waiting) -> str:
     return "message" if waiting.reminder is None else "reminder"
 
 
-def _dropped(buffer: WriteBuffer, waiting: _Waiting, letter_key: bytes) -> Dropped:
+def _dropped(buffer: WriteBuffer, waiting: _Waiting, dead_letter_key: bytes) -> Dropped:
     remaining = waiting.reminder and buffer.reminders.get(waiting.id)
     return Dropped(
         kind=_kind_of(waiting),
         id=waiting.id,
         message=plain_message(Stored.of(waiting.content)),
-        dead_letter=letter_key[len(DEAD_LETTERS) :].hex(),
+        dead_letter=dead_letter_key[len(DEAD_LETTERS) :].hex(),
         next_due=remaining.due if remaining else None,
     )

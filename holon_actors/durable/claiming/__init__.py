@@ -2,7 +2,7 @@
 
 from holon_actors.durable.claiming.claimer import Capacity, Claimer, OwnedJob
 from holon_actors.durable.claiming.leases import Leases, is_gone
-from holon_actors.durable.claiming.limits import PATIENCE_S, Limits, Reservations
+from holon_actors.durable.claiming.limits import LIMIT_WAIT_S, Limits, Reservations
 from holon_actors.durable.claiming.next_jobs import NextJobs, Poller
 from holon_actors.durable.claiming.plan import IDLE_POLL_S
 from holon_actors.durable.claiming.queues import FlowRanges, HeldJobs
@@ -23,7 +23,7 @@ from holon_actors.durable.claiming.waking import (
 __all__ = [
     "CRASHES_TO_ISOLATE",
     "IDLE_POLL_S",
-    "PATIENCE_S",
+    "LIMIT_WAIT_S",
     "POISON_BLAMES",
     "Capacity",
     "Claimer",

@@ -31,7 +31,7 @@ class SuspendedFlows:
 
     def __init__(self) -> None:
         self._flows: set[str] = set()
-        self._added: set[str] = set()  # since the read of the current poll began
+        self._added: set[str] = set()  # since the read of the current poll started
 
     def __contains__(self, flow: str) -> bool:
         return flow in self._flows
@@ -94,7 +94,7 @@ class Capacity:
         """True if the engine loads further jobs to stop them, for which it needs no free slot."""
         return self.takes_jobs and len(self._stopping) < _STOPPING_MAX
 
-    def slots_for_held_jobs(self, priority: int) -> int:
+    def slots_for_wait_list(self, priority: int) -> int:
         """Return how many jobs that have waited for a limit the engine takes back. They were
         claimed before those in the queue, so a full engine takes one too.
         """

@@ -32,7 +32,7 @@ _SHORT_LEASE_S = 8.0  # a shorter one may not leave the time to import the store
 _RETRY_S = 0.2
 _PARENT_CHECK_S = 2.0
 
-# The places of the times in the shared memory, by `time.monotonic`. Each has one writer.
+# The indexes of the times in the shared memory, by `time.monotonic`. Each has one writer.
 ALIVE_AT = 0  # the engine: its event loop has got a response from the store
 RENEWED_AT = 1  # the engine: the start of its last renewal
 EXTENDED_AT = 2  # the keeper: the start of its last extension

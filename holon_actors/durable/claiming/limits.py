@@ -22,7 +22,7 @@ from holon_actors.durable.connection import BackgroundTasks, StoreConnection
 from holon_actors.durable.replay import Limit, Permit
 from holon_actors.durable.rows import Head
 
-PATIENCE_S = 1.0  # for which a job waits for a limit in memory
+LIMIT_WAIT_S = 1.0  # for which a job waits for a limit in memory
 _RECENT_MAX = 256
 
 
@@ -114,16 +114,16 @@ class Limits:
 
     # --- for claiming ---
 
-    def spare_turns(self, limit: Limit, share: float = 1.0) -> int:
+    def spare_grants(self, limit: Limit, share: float = 1.0) -> int:
         """Return how many more steps could wait for a limit, and expect a slot within a
-        `share` of `PATIENCE_S`. It is negative if too many wait.
+        `share` of `LIMIT_WAIT_S`. It is negative if too many wait.
         """
-        return int(self.recent_turns(limit) * share) - self._usage_of(limit).waiting
+        return int(self.recent_grants(limit) * share) - self._usage_of(limit).waiting
 
-    def recent_turns(self, limit: Limit) -> int:
-        """Return how many slots of a limit this engine has got within `PATIENCE_S`."""
+    def recent_grants(self, limit: Limit) -> int:
+        """Return how many slots of a limit this engine has got within `LIMIT_WAIT_S`."""
         usage = self._usage_of(limit)
-        since = self._connection.local_time() - PATIENCE_S
+        since = self._connection.local_time() - LIMIT_WAIT_S
         while usage.grants and usage.grants[0] < since:
             usage.grants.popleft()
         return len(usage.grants)
@@ -137,7 +137,7 @@ class Limits:
     def is_slow(self, limit: Limit) -> bool:
         """Return whether a step that starts to wait for a limit is going to wait for long."""
         waited_s = self._connection.local_time() - self._usage_of(limit).waiting_since
-        return waited_s >= PATIENCE_S and self.spare_turns(limit) < 0
+        return waited_s >= LIMIT_WAIT_S and self.spare_grants(limit) < 0
 
     def reserve(self, job_id: str, limit: Limit, release: Release) -> None:
         """Keep a slot for the next step of a job."""

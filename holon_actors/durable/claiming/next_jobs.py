@@ -25,26 +25,26 @@ from holon_actors.durable.claiming.queues import (
     FlowRanges,
     HeldJobs,
     KeyedJobs,
-    Lanes,
     LimitedJobs,
     ReadyJob,
     ReadyJobs,
+    WaitLists,
 )
 from holon_actors.durable.claiming.sharing import DEMAND_S
 from holon_actors.durable.claiming.slots import Release
 from holon_actors.durable.claiming.waking import StoppingJobs, Takeover, Timers
 from holon_actors.durable.connection import POLL_S, Idle, PeriodicTask, StoreConnection
 from holon_actors.durable.replay import Permit
-from holon_actors.durable.rows import Turn, keys, staged_rows
+from holon_actors.durable.rows import KeyTurn, keys, staged_rows
 from holon_actors.storage.store import Range, Row
 from holon_actors.util.loop_clock import is_simulated
 
 _CLAIMS = 256  # in one poll
 _ROWS_MAX = 2_048  # of one queue in a poll
-_LANE_ROWS_MIN = 16  # so that a full engine sees the keys whose turn it is
+_WAIT_LIST_ROWS_MIN = 16  # so that a full engine sees the keys whose turn it is
 
 _ASLEEP_S = 5.0
-_TIMED = (keys.TIMERS, keys.TIMED_NOTICES)
+_TIMED = (keys.TIMERS, keys.TIMED_KEY_MARKERS)
 _TIMER_MIN_S = 0.01  # between polls for timers, so that many of them share one
 # A transaction may commit its calls without a notification.
 _HAS_STAGED_CALLS = keys.only(staged_rows.IN_USE)
@@ -54,13 +54,13 @@ Work = Callable[[], Awaitable[float | Idle]]
 
 
 class QueueRead(NamedTuple):
-    """What one poll reads: the first `limit` rows of each flow's queue, notices and lanes."""
+    """What one poll reads: the first `limit` rows of each flow's queue, markers and wait lists."""
 
     flows: dict[str, bytes]  # with the prefix of each queue
     limit: int
     suspended: Range | None
-    notices: list[Range]
-    lanes: list[Range]
+    markers: list[Range]
+    wait_lists: list[Range]
     gaps: list[Range]  # the queues of the other flows
     quick_turn: int | None = None  # see `plan_claims`
     share: tuple[int, int] = (0, 1)  # see `own_share_first`
@@ -71,23 +71,27 @@ class QueueRead(NamedTuple):
         if self.suspended is None:
             return []
         queues = [keys.under(prefix, self.limit) for prefix in self.flows.values()]
-        return [self.suspended, *queues, *self.notices, *self.lanes, *self.gaps]
+        return [self.suspended, *queues, *self.markers, *self.wait_lists, *self.gaps]
 
 
 class _Offers(NamedTuple):
     """The jobs that a poll has found."""
 
     ready: dict[Source, list[ReadyJob]]
-    turns: dict[Source, Turn]
-    turn_rows: Mapping[Turn, Sequence[Row]]
-    held: dict[bytes, list[Row]]  # by lane
+    turns: dict[Source, KeyTurn]
+    turn_rows: Mapping[KeyTurn, Sequence[Row]]
+    waiting: dict[bytes, list[Row]]  # by wait list
 
 
 class NextJobs:
     """Passes the next jobs to `claim`: those that find a free slot, or a reserved one."""
 
     def __init__(
-        self, claimer: Claimer, limits: Limits, reservations: Reservations, held_jobs: HeldJobs
+        self,
+        claimer: Claimer,
+        limits: Limits,
+        reservations: Reservations,
+        held_jobs: HeldJobs,
     ) -> None:
         self._claimer = claimer
         self._limits = limits
@@ -96,7 +100,7 @@ class NextJobs:
         self._queues = FlowRanges(keys.QUEUE)
         self.limited = LimitedJobs(claimer, limits)
         self.has_blocked_flow = False  # the last poll has left its jobs, see `Capacity.is_blocked`
-        self._lanes = Lanes()
+        self._wait_lists = WaitLists()
         self._keyed_jobs = KeyedJobs(claimer)
         self._ready_jobs = ReadyJobs(claimer, limits, held_jobs.order)
         self._rate = ClaimRate()
@@ -127,7 +131,7 @@ class NextJobs:
             limit + len(self._claimer.unreadable.keys),
             suspended.next_range(),
             self._keyed_jobs.ranges() if is_on_duty else [],
-            self._lanes.ranges(max(limit, _LANE_ROWS_MIN)),
+            self._wait_lists.ranges(max(limit, _WAIT_LIST_ROWS_MIN)),
             self._queues.gaps(),
             quick_turn,
             share,
@@ -161,7 +165,7 @@ class NextJobs:
         self._spread = next_spread(self._spread, len(chosen), lost, engines)
         self._rate.note(self._claimer.connection.local_time(), len(chosen))
         may_go_on = capacity.takes_stopping_jobs and capacity.free_slots > 0
-        is_fruitful = bool(offers.turns or (chosen and (capacity.has_backlog or offers.held)))
+        is_fruitful = bool(offers.turns or (chosen and (capacity.has_backlog or offers.waiting)))
         return has_more or (may_go_on and is_fruitful)
 
     # --- choosing ---
@@ -176,7 +180,7 @@ class NextJobs:
         if not capacity.takes_jobs:
             self._reservations.set_wanted({})
             return [], bool(offers.ready or offers.turns)
-        chosen, wanted = self._held_jobs.choose(offers.held, granted)
+        chosen, wanted = self._held_jobs.choose(offers.waiting, granted)
         sources = [*offers.ready, *offers.turns]
         free = capacity.free_slots - len(chosen)
         plan = plan_claims(
@@ -220,19 +224,36 @@ class NextJobs:
         self, read: QueueRead, rows: Sequence[Sequence[Row]], others: Mapping[str, Sequence[Row]]
     ) -> tuple[_Offers, bool, bool]:
         """Return the jobs that may run here, whether the queues of flows have more, and whether
-        there are further notices or lanes.
+        there are further markers or wait lists.
         """
         flows = len(read.flows)
         by_flow = {**others, **dict(zip(read.flows, rows, strict=False))}
-        notices = rows[flows : flows + len(read.notices)]
-        lanes, has_more = self._lanes.take(read.lanes, rows[flows + len(read.notices) :])
-        held = {lane: found for lane, found in lanes.items() if not keys.has_turns(lane)}
-        seen = [row for lane, found in lanes.items() if lane not in held for row in found]
+        markers = rows[flows : flows + len(read.markers)]
+        wait_lists, has_more = self._wait_lists.take(
+            read.wait_lists, rows[flows + len(read.markers) :]
+        )
+        waiting = {
+            wait_list: found
+            for wait_list, found in wait_lists.items()
+            if not keys.has_turns(wait_list)
+        }
+        seen = [
+            row
+            for wait_list, found in wait_lists.items()
+            if wait_list not in waiting
+            for row in found
+        ]
         limited = self.limited
-        held = {key: own for key, own in held.items() if not await limited.is_lane_for_others(own)}
-        ready, is_cut_off = await self._ready_in(read, by_flow, [each[0] for each in held.values()])
+        waiting = {
+            key: own
+            for key, own in waiting.items()
+            if not await limited.is_wait_list_for_others(own)
+        }
+        ready, is_cut_off = await self._ready_in(
+            read, by_flow, [each[0] for each in waiting.values()]
+        )
         turn_rows = await self._keyed_jobs.next_turns(
-            notices, seen, is_quick=read.quick_turn is not None
+            markers, seen, is_quick=read.quick_turn is not None
         )
         turns = {
             (turn.flow, turn.key): turn
@@ -241,11 +262,11 @@ class NextJobs:
             and turn.flow not in self._claimer.capacity.suspended
             and not await limited.is_for_others(limited.limits_of(*turn[:2]), turn.priority)
         }
-        offers = _Offers(ready, _sources_of(turns.values(), read.share), turn_rows, held)
+        offers = _Offers(ready, _sources_of(turns.values(), read.share), turn_rows, waiting)
         return offers, is_cut_off, has_more or self._keyed_jobs.has_more
 
     async def _ready_in(
-        self, read: QueueRead, by_flow: Mapping[str, Sequence[Row]], held: Sequence[Row]
+        self, read: QueueRead, by_flow: Mapping[str, Sequence[Row]], waiting: Sequence[Row]
     ) -> tuple[dict[Source, list[ReadyJob]], bool]:
         """Return the jobs that need no turn of a key, and whether the queue has more."""
         ranked: list[tuple[bytes, ReadyJob]] = []
@@ -262,7 +283,7 @@ class NextJobs:
             top = keys.priority_of(rows[0].key[len(of_version) :])
             if await self.limited.is_for_others(limits, top):
                 is_left = True
-            elif self.limited.is_behind(limits, top, held):
+            elif self.limited.is_behind(limits, top, waiting):
                 is_left = self.has_blocked_flow = True
             elif self._claimer.capacity.is_blocked(flow):
                 self.has_blocked_flow = True
@@ -312,7 +333,7 @@ class NextJobs:
         return found
 
 
-def _sources_of(turns: Iterable[Turn], share: tuple[int, int]) -> dict[Source, Turn]:
+def _sources_of(turns: Iterable[KeyTurn], share: tuple[int, int]) -> dict[Source, KeyTurn]:
     """Return the source of each turn. In a priority, those of the own share get the first times."""
     sources = {}
     ranked = sorted(turns, key=lambda turn: (turn.priority, turn.at))

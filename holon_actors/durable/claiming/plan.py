@@ -32,7 +32,7 @@ class Source(NamedTuple):
     jobs: int  # there may be fewer
 
 
-class Plan(NamedTuple):
+class ClaimPlan(NamedTuple):
     """What to do with the jobs of each source."""
 
     claims: Counter[Source]  # for free slots
@@ -40,7 +40,7 @@ class Plan(NamedTuple):
 
 
 class ClaimRate:
-    """Tells whether jobs are so quick that claiming them costs as much as running them. An engine
+    """Detects whether jobs are so quick that claiming them costs as much as running them. An engine
     then claims them in batches, for which no job waits noticeably longer.
     """
 
@@ -61,7 +61,7 @@ class ClaimRate:
 
 
 class Rotation:
-    """Puts one of some engines on duty at a time, by the store's clock. That one answers a
+    """Puts one of some engines on duty at a time, by the store's clock. That one handles a
     notification or a timer at once. The others follow one by one, in case it is full or dead.
     """
 
@@ -119,12 +119,12 @@ def own_share_first(
 
 def plan_claims(
     sources: Iterable[Source], load: Load, *, free: int, slots: int, quick_turn: int | None = None
-) -> Plan:
+) -> ClaimPlan:
     """Share the `free` ones of an engine's `slots` among sources: by priority, and then in turns,
     which for quick jobs have at least `quick_turn` of them. Jobs that are left over get
     reservations if they outrank steps that the engine has.
     """
-    plan = Plan(Counter(), Counter())
+    plan = ClaimPlan(Counter(), Counter())
     ranked = sorted(sources, key=lambda source: (-source.priority, source.turn_at))
     for _, equals in groupby(ranked, key=lambda source: source.priority):
         waiting = list(equals)
@@ -144,7 +144,7 @@ def plan_claims(
             plan.reservations[source] = reserved
             planned[source.priority, source.queue] += reserved
             unreserved -= reserved
-    return Plan(+plan.claims, +plan.reservations)
+    return ClaimPlan(+plan.claims, +plan.reservations)
 
 
 def slots_due(load: Load, priority: int, queue: Hashable, slots: int) -> int:

@@ -22,11 +22,11 @@ from holon_actors.durable.rows import (
     JobRows,
     KeyLimits,
     KeyQueue,
+    KeyTurn,
     QueueState,
-    Turn,
+    key_marker_for,
     keys,
     life_cycle,
-    notice_for,
     unpack,
 )
 from holon_actors.errors import ConfigError
@@ -38,13 +38,13 @@ _EARLIER = 16  # jobs in one read
 _LOADING_WAITS_S = (0.001,) * 20 + (0.01,) * 20  # for the jobs that were claimed before another
 _SAME_GRANT_S = 0.001  # for earlier jobs that have got their slots at the same time
 _QUICK_RATE_S = 0.02  # between starts; those that a job gives back at such a rate are lost
-_QUICK_TURNS = 5  # of a limit, see `Limits.recent_turns`
+_QUICK_GRANTS = 5  # of a limit, see `Limits.recent_grants`
 
-_Entry = tuple[float, str]  # the position of a job in a lane, and its id
+_Entry = tuple[float, str]  # the position of a job in a wait list, and its id
 
 _GAP_ROWS = 32
 
-_NOTICES = 256  # in one range
+_MARKERS = 256  # in one range
 _STATES = 1_000  # of queues, that one poll checks for changed limits
 _MANY_TURNS = 20  # enough for a batch of quick jobs
 _ANY_VERSION = keys.version(None, is_any=True)
@@ -215,11 +215,11 @@ class FlowRanges:
         self._known.discard(prefix)
 
 
-class Lanes:
-    """Reads the first rows of each lane: the turns of keys, or the jobs that wait for one limit.
+class WaitLists:
+    """Reads the first rows of each wait list: the turns of keys, or the jobs behind one limit.
 
-    It finds all lanes with one range for each that it knows, and one more. So a long lane hides no
-    other, and a store without lanes costs a single range.
+    It finds all lists with one range for each that it knows, and one more. So a long list hides no
+    other, and a store without wait lists costs a single range.
     """
 
     def __init__(self) -> None:
@@ -227,28 +227,31 @@ class Lanes:
 
     def ranges(self, limit: int) -> list[Range]:
         """Return what the next poll reads."""
-        bounds = [keys.LANES, *map(keys.after, self._known), keys.after(keys.LANES)]
+        bounds = [keys.WAIT_LISTS, *map(keys.after, self._known), keys.after(keys.WAIT_LISTS)]
         return [Range(start, end, limit) for start, end in pairwise(bounds)]
 
     def take(
         self, ranges: Sequence[Range], found: Sequence[Sequence[Row]]
     ) -> tuple[dict[bytes, list[Row]], bool]:
-        """Return the rows by the prefix of their lane, and whether a new lane may hide others."""
-        lanes: dict[bytes, list[Row]] = {}
+        """Return the rows by the prefix of their list, and whether a new list may hide others."""
+        wait_lists: dict[bytes, list[Row]] = {}
         hidden = []
         for wanted, rows in zip(ranges, found, strict=True):
             for row in rows:
-                lanes.setdefault(keys.lane_of(row.key), []).append(row)
-            if len(rows) == wanted.limit and keys.after(keys.lane_of(rows[-1].key)) != wanted.end:
+                wait_lists.setdefault(keys.wait_list_of(row.key), []).append(row)
+            if (
+                len(rows) == wanted.limit
+                and keys.after(keys.wait_list_of(rows[-1].key)) != wanted.end
+            ):
                 hidden.append(wanted)
-        # A known lane that a new one has hidden is not forgotten.
+        # A known wait list that a new one has hidden is not forgotten.
         kept = [each for each in self._known if any(keys.after(each) == r.end for r in hidden)]
-        self._known = sorted({*lanes, *kept})
-        return lanes, bool(hidden)
+        self._known = sorted({*wait_lists, *kept})
+        return wait_lists, bool(hidden)
 
 
 class ReadyJob(NamedTuple):
-    """A job as a row of the queue or of a lane names it."""
+    """A job as a row of the queue or of a wait list names it."""
 
     id: str
     nonce: bytes
@@ -277,7 +280,7 @@ class Chosen(NamedTuple):
 
 
 class ReadyJobs:
-    """Claims the jobs that rows of the queue or of a lane name, and removes outdated rows."""
+    """Claims the jobs that rows of the queue or of a wait list name, and removes outdated rows."""
 
     def __init__(self, claimer: Claimer, limits: Limits, order: StartOrder) -> None:
         self._claimer = claimer
@@ -322,7 +325,7 @@ class ReadyJobs:
         if capacity.suspended.holds_back(job.head):
             if job.head.held_by is None:
                 return None
-            # In the lane it would hide the jobs that continue.
+            # In the wait list it would hide the jobs that continue.
             self._limits.free_reserved(job.head.id)
             job.enqueue(self._claimer.connection.now())
             return self._claimer.write(job.write(self._claimer.connection.new_row_version()))
@@ -341,11 +344,11 @@ class ReadyJobs:
         version = connection.new_row_version()
         write = Write(ready.row_key, ready.row_version, version, None)
         if ready.admitted_by is not None and ready.place is not None:
-            notice = notice_for(*ready.admitted_by, version)
+            marker = key_marker_for(*ready.admitted_by, version)
             if job is None or job.head.nonce != ready.nonce:
-                write = write._replace(puts=[notice], deletes=[ready.place])
+                write = write._replace(puts=[marker], deletes=[ready.place])
             elif job.head.needs_place and job.head.ready_at is None:
-                for key, value in ((ready.row_key, None), (ready.place, None), notice):
+                for key, value in ((ready.row_key, None), (ready.place, None), marker):
                     job.put(key, value)
                 write = job.write(version)
         return self._claimer.write(write)
@@ -355,15 +358,15 @@ def _is_ready(job: JobRows, ready: ReadyJob, held_places: set[bytes]) -> bool:
     head = job.head
     if head.nonce != ready.nonce:
         return False
-    if ready.row_key[:1] == keys.LANES:
+    if ready.row_key[:1] == keys.WAIT_LISTS:
         return head.held_by is not None
     if ready.row_key[:1] == keys.IN_PROGRESS and not life_cycle.is_in_progress(head):
         return False
     return head.ready_at is not None and (not head.needs_place or ready.place in held_places)
 
 
-class _Held(NamedTuple):
-    """A row of a limit's lane."""
+class _WaitingJob(NamedTuple):
+    """A row of a limit's wait list."""
 
     id: str
     nonce: bytes
@@ -384,21 +387,21 @@ class HeldJobs:
         self._claimer = claimer
         self._limits = limits
         self.order = StartOrder(claimer)
-        self._early: dict[bytes, str] = {}  # by lane, the last job that was claimed without a slot
+        self._early: dict[bytes, str] = {}  # by wait list, the last job claimed without a slot
 
     def choose(
-        self, lanes: Mapping[bytes, Sequence[Row]], granted: dict[Reservation, list[Release]]
+        self, wait_lists: Mapping[bytes, Sequence[Row]], granted: dict[Reservation, list[Release]]
     ) -> tuple[list[Chosen], Counter[Reservation]]:
         """Return the jobs to claim, and the slots to wait for. It takes slots out of `granted`."""
         chosen: list[Chosen] = []
         wanted: Counter[Reservation] = Counter()
-        for lane, rows in lanes.items():
-            jobs = [_Held(*unpack(row.value)[:8]) for row in rows]
+        for wait_list, rows in wait_lists.items():
+            jobs = [_WaitingJob(*unpack(row.value)[:8]) for row in rows]
             first = jobs[0]
             self.order.note_next(first.limit, first.rank)
             flow = self._claimer.flow_for(first.flow, first.version)
             capacity = (
-                0 if flow is None else self._claimer.capacity.slots_for_held_jobs(first.priority)
+                0 if flow is None else self._claimer.capacity.slots_for_wait_list(first.priority)
             )
             ready = [
                 ReadyJob(job.id, job.nonce, row.key, row.stamp)
@@ -424,19 +427,19 @@ class HeldJobs:
                 leases.engine_id, first.flow, version
             ):
                 continue
-            reservation = Reservation(limit, first.priority, lane)
-            last = self._claimer.owned.get(self._early.get(lane, ""))
+            reservation = Reservation(limit, first.priority, wait_list)
+            last = self._claimer.owned.get(self._early.get(wait_list, ""))
             is_behind = last is not None and life_cycle.is_starting(last.head)
             slots = [] if is_behind else granted.get(reservation, [])
             while slots and ready:
                 chosen.append(Chosen(ready.pop(0), (limit, slots.pop())))
                 capacity -= 1
             # A limit whose slots are often freed would be idle during each claim.
-            spare = self._limits.spare_turns(limit, share=0.5) - self.order.returning
+            spare = self._limits.spare_grants(limit, share=0.5) - self.order.returning
             early = max(min(spare, capacity), 0)
             chosen += map(Chosen, ready[:early])
             if early and ready and first.is_starting:
-                self._early[lane] = ready[:early][-1].id
+                self._early[wait_list] = ready[:early][-1].id
                 is_behind = True
             most = limit.size
             # Behind jobs that wait in memory, a reservation only brings about the next poll. In
@@ -448,7 +451,7 @@ class HeldJobs:
 
 
 class LimitedJobs:
-    """Tells an engine of a large fleet which jobs to leave in the store, as it would only wait for
+    """Decides which jobs an engine of a large fleet leaves in the store, as it would only wait for
     their global limits. It is a `Watcher` of the demands that the last poll has needed.
     """
 
@@ -493,20 +496,20 @@ class LimitedJobs:
                 return True
         return False
 
-    async def is_lane_for_others(self, rows: Sequence[Row]) -> bool:
-        """Like `is_for_others`, for the jobs in the lane of a limit."""
-        job = _Held(*unpack(rows[0].value)[:8])
+    async def is_wait_list_for_others(self, rows: Sequence[Row]) -> bool:
+        """Like `is_for_others`, for the jobs in the wait list of a limit."""
+        job = _WaitingJob(*unpack(rows[0].value)[:8])
         if job.flow in self._claimer.capacity.suspended:
             return False
         limits = self.limits_of(job.flow, job.version, job.limit)
         return await self.is_for_others(limits, job.priority)
 
     def is_behind(self, limits: Iterable[Limit], priority: int, firsts: Iterable[Row]) -> bool:
-        """Return whether earlier jobs are coming back from the lane of a quick limit. A queue waits
-        for them, or each of its jobs would have to go through that lane too.
+        """Return whether earlier jobs are coming back from the wait list of a quick limit. A queue
+        waits for them, or each of its jobs would have to go through that list too.
         """
-        quick = {each.name for each in limits if self._limits.recent_turns(each) >= _QUICK_TURNS}
-        jobs = (_Held(*unpack(row.value)[:8]) for row in firsts if quick)
+        quick = {each.name for each in limits if self._limits.recent_grants(each) >= _QUICK_GRANTS}
+        jobs = (_WaitingJob(*unpack(row.value)[:8]) for row in firsts if quick)
         ahead = (job for job in jobs if job.limit in quick and job.priority >= priority)
         return any(self._claimer.flow_for(job.flow, job.version) is not None for job in ahead)
 
@@ -525,7 +528,7 @@ class _Visit(NamedTuple):
     flow: str
     key: str
     limits: KeyLimits
-    seen: Sequence[Row]  # its notices, or its turn
+    seen: Sequence[Row]  # its markers, or its turn
     jobs: int = 0  # to admit
     version: bytes = b""
 
@@ -535,10 +538,11 @@ class KeyedJobs:
 
     def __init__(self, claimer: Claimer) -> None:
         self._claimer = claimer
-        self.has_more = False  # the next poll may find further notices or turns
+        self.has_more = False  # the next poll may find further markers or turns
         self.lost = 0  # queues in the last `admit` that another engine has served meanwhile
         self.quick_turn = QUICK_TURN  # see `plan_claims`
-        self._starts = [keys.NOTICES, keys.TIMED_NOTICES]  # behind those that were read last
+        # Behind the markers that were read last.
+        self._starts = [keys.KEY_MARKERS, keys.TIMED_KEY_MARKERS]
         self._postponed: list[_Visit] = []  # to the `admit` of this poll
         self._unchecked: bytes | None = None  # where `_apply_changed_limits` continues
         self._flows: Sequence[str] = ()
@@ -546,11 +550,11 @@ class KeyedJobs:
         self.next_timer = keys.TIMERS  # see `Timers.handled_until`
 
     def ranges(self) -> list[Range]:
-        """Return the ranges of the notices that the next poll on duty reads."""
-        timed = keys.until(keys.TIMED_NOTICES, self._claimer.connection.now(), _NOTICES)
-        passed = Range(keys.NOTICES, self._starts[0], _NOTICES)
+        """Return the ranges of the markers that the next poll on duty reads."""
+        timed = keys.until(keys.TIMED_KEY_MARKERS, self._claimer.connection.now(), _MARKERS)
+        passed = Range(keys.KEY_MARKERS, self._starts[0], _MARKERS)
         return [
-            Range(self._starts[0], keys.after(keys.NOTICES), _NOTICES),
+            Range(self._starts[0], keys.after(keys.KEY_MARKERS), _MARKERS),
             timed._replace(start=min(self._starts[1], timed.end)),
             *([passed] if passed.start < passed.end else []),
         ]
@@ -566,19 +570,19 @@ class KeyedJobs:
         return KeyLimits(meta.key_concurrency, rate, meta.global_concurrency or burst)
 
     async def next_turns(
-        self, notices: Sequence[Sequence[Row]], turn_rows: Sequence[Row], *, is_quick: bool
-    ) -> dict[Turn, Sequence[Row]]:
+        self, markers: Sequence[Sequence[Row]], turn_rows: Sequence[Row], *, is_quick: bool
+    ) -> dict[KeyTurn, Sequence[Row]]:
         """Act on the rows of `ranges`. Returns the turns among `turn_rows` and the new ones, each
         with the row that was read.
 
-        Among quick jobs, the notices share the read and the commit of `admit`, unless one of their
+        Among quick jobs, the markers share the read and the commit of `admit`, unless one of their
         queues lacks a turn and would be served in this poll.
         """
         by_queue: dict[tuple[str, str], list[Row]] = {}
-        for row in (row for rows in notices for row in rows):
+        for row in (row for rows in markers for row in rows):
             flow, key = unpack(row.value)[:2]
             by_queue.setdefault((flow, key), []).append(row)
-        self._move_starts(*notices or ((), ()))
+        self._move_starts(*markers or ((), ()))
         self.has_more |= await self._apply_changed_limits()
         flows = {flow for flow, _ in by_queue}
         limits_by_flow = {flow: self._limits_of(flow, _ANY_VERSION) for flow in flows}
@@ -587,8 +591,8 @@ class KeyedJobs:
             for (flow, key), rows in by_queue.items()
             if (limits := limits_by_flow[flow]) is not None
         ]
-        turns: dict[Turn, Sequence[Row]] = {
-            Turn(*unpack(row.value)[:5]): [row] for row in turn_rows
+        turns: dict[KeyTurn, Sequence[Row]] = {
+            KeyTurn(*unpack(row.value)[:5]): [row] for row in turn_rows
         }
         self._postponed = []
         if is_quick and visits and _can_wait(visits, turns):
@@ -597,7 +601,7 @@ class KeyedJobs:
         changed = {(queue.flow, queue.key): queue.turn for queue in await self._visit(visits)}
         turns = {turn: rows for turn, rows in turns.items() if (turn.flow, turn.key) not in changed}
         turns.update((turn, ()) for turn in changed.values() if turn is not None)
-        own = {lane for lane in {turn[:2] for turn in turns} if self._limits_of(*lane)}
+        own = {flow for flow in {turn[:2] for turn in turns} if self._limits_of(*flow)}
         return {turn: rows for turn, rows in turns.items() if turn[:2] in own}
 
     async def _apply_changed_limits(self) -> bool:
@@ -633,29 +637,29 @@ class KeyedJobs:
         return bool(changed or self._unchecked)
 
     def _move_starts(
-        self, notices: Sequence[Row], timed: Sequence[Row], passed: Sequence[Row] = ()
+        self, markers: Sequence[Row], timed: Sequence[Row], passed: Sequence[Row] = ()
     ) -> None:
-        """Continue behind the last queue that was read, so that its notices delay no other."""
-        self._starts = [keys.NOTICES, keys.TIMED_NOTICES]
-        self.has_more = _NOTICES in (len(notices), len(timed))
-        if cut_off := next((rows for rows in (notices, passed) if len(rows) == _NOTICES), None):
+        """Continue behind the last queue that was read, so that its markers delay no other."""
+        self._starts = [keys.KEY_MARKERS, keys.TIMED_KEY_MARKERS]
+        self.has_more = _MARKERS in (len(markers), len(timed))
+        if cut_off := next((rows for rows in (markers, passed) if len(rows) == _MARKERS), None):
             flow, key = unpack(cut_off[-1].value)[:2]
             is_own = self._limits_of(flow, _ANY_VERSION) is not None
-            self._starts[0] = keys.after(keys.notices(flow, key if is_own else None))
+            self._starts[0] = keys.after(keys.key_markers(flow, key if is_own else None))
             self.has_more |= is_own
-        if len(timed) == _NOTICES:
+        if len(timed) == _MARKERS:
             self._starts[1] = timed[-1].key + b"\x00"
 
     async def admit(
-        self, wanted: Mapping[Turn, int], turns: Mapping[Turn, Sequence[Row]]
+        self, wanted: Mapping[KeyTurn, int], turns: Mapping[KeyTurn, Sequence[Row]]
     ) -> dict[tuple[str, str], list[ReadyJob]]:
         """Admit up to so many jobs of each queue, and return them by queue."""
         visits = {(each.flow, each.key): each for each in self._postponed}
         for turn, jobs in wanted.items():
             if (limits := self._limits_of(turn.flow, turn.version)) is not None:
                 name = turn.flow, turn.key
-                notices = visits[name].seen if name in visits else ()
-                visits[name] = _Visit(*name, limits, [*notices, *turns[turn]], jobs, turn.version)
+                markers = visits[name].seen if name in visits else ()
+                visits[name] = _Visit(*name, limits, [*markers, *turns[turn]], jobs, turn.version)
         served = [queue for queue in await self._visit([*visits.values()]) if queue.admitted]
         self.lost = len(wanted) - len(served)
         if served:
@@ -703,7 +707,7 @@ class KeyedJobs:
         ]
 
 
-def _can_wait(visits: Sequence[_Visit], turns: Collection[Turn]) -> bool:
+def _can_wait(visits: Sequence[_Visit], turns: Collection[KeyTurn]) -> bool:
     if len(turns) >= _MANY_TURNS:
         return True
     return {(each.flow, each.key) for each in visits} <= {(turn.flow, turn.key) for turn in turns}

@@ -387,7 +387,9 @@ class GlobalRate(SharedLimit):
         demands = [*self._own_demands(now), *others]
         # One that is not first does not write at all, or a distant engine would never succeed.
         if is_first(self._engine, demands):
-            starts = min(share_of(self._engine, bucket.free(rate), demands, {}), self._room)
+            starts = min(
+                share_of(self._engine, bucket.free(rate), demands, {}), self._starts_allowed
+            )
             bucket = bucket._replace(used=bucket.used + starts)
             if starts and await self._commit(write := self._write(self._key, row, *bucket)):
                 batch = _Batch(write, bucket, fresh_until)
@@ -397,7 +399,7 @@ class GlobalRate(SharedLimit):
             elif starts:
                 bucket = bucket._replace(used=bucket.used - starts)
         await self._publish(stored, now, own := self._own_demands(now))
-        if not self._room:
+        if not self._starts_allowed:
             return POLL_S
         wait_s = bucket.wait_s(rate) - (connection.local_time() - read_at)
         # Any engine of the same rank can take the next start, so each may read less often.
@@ -410,16 +412,16 @@ class GlobalRate(SharedLimit):
         return self._connection.poll_until(delay_s, self._has_changed.set)
 
     @property
-    def _room(self) -> int:
+    def _starts_allowed(self) -> int:
         """How many starts the engine may take. One that is full leaves them to the others."""
         most = 1 if self._is_scarce and self._engine_slots.is_full else self._unused_max
         return max(most - self._unused, self._counts[_RENEWAL])
 
     def _own_demands(self, now: float) -> list[Demand]:
-        return super()._own_demands(now) if self._room else []
+        return super()._own_demands(now) if self._starts_allowed else []
 
     def _note_gone(self) -> None:
-        if not self._room:
+        if not self._starts_allowed:
             self._has_changed.set()
         self._unused -= 1
 

@@ -33,7 +33,7 @@ _PAGE = 256  # rows in one poll
 _CATCH_UP_PAGES = 16  # of due timers, for which claims wait
 _FIRST_TIMER = keys.after(INBOX_MARKERS)
 
-_WAITING = (keys.QUEUE, keys.BACKLOGS, keys.LANES)  # each continues with a flow
+_WAITING = (keys.QUEUE, keys.BACKLOGS, keys.WAIT_LISTS)  # each continues with a flow
 _CHECK_CHILDREN_S = 2.0
 _WARN_AFTER_S = 5.0  # as the engine with the flow may be starting
 

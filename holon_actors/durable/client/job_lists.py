@@ -49,17 +49,17 @@ async def measure_queue(connection: StoreConnection, flow: str) -> tuple[int, fl
     """Return the number of jobs that are due and wait in the store, and the longest wait among the
     oldest of those that are held back.
     """
-    lanes = keys.LANES + keys.text(flow)
+    wait_lists = keys.WAIT_LISTS + keys.text(flow)
     held: list[Range] = [keys.under(keys.backlog(flow))]
-    start = lanes
+    start = wait_lists
     while True:
-        wanted = Range(start, keys.after(lanes), 1)
+        wanted = Range(start, keys.after(wait_lists), 1)
         (rows,) = (await connection.read([wanted])).rows
         if not rows:
             break
-        lane = keys.lane_of(rows[0].key)
-        held += [] if keys.has_turns(lane) else [keys.under(lane)]
-        start = keys.after(lane)
+        wait_list = keys.wait_list_of(rows[0].key)
+        held += [] if keys.has_turns(wait_list) else [keys.under(wait_list)]
+        start = keys.after(wait_list)
     snapshot = await connection.read(
         [keys.under(keys.listed("queued", flow), _OLDEST), keys.under(keys.backlog(flow), _OLDEST)],
         [keys.under(keys.queue(flow)), *held],

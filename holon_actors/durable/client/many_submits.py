@@ -22,7 +22,7 @@ _COMMIT_BYTES = 4 << 20
 class ManySubmits:
     """Jobs that differ only in their ids, inputs, keys and tags. `submit` stores a single one.
 
-    Each commit has a time limit of its own, and begins when the last one has been applied.
+    Each commit has a time limit of its own, and starts when the last one has been applied.
     """
 
     def __init__(

@@ -136,9 +136,9 @@ def steps_of(records: Sequence[JobRecord]) -> list[StepInfo]:
     steps: dict[str, StepInfo] = {}
     failed: dict[tuple[int, str], str] = {}  # the key of the last failed step in each scope
     for record in records:
-        place = record.loop, record.scope
-        if record.kind == "backoff" and record.status == "waiting" and place in failed:
-            steps[failed[place]] = replace(steps[failed[place]], due_at=record.due)
+        position = record.loop, record.scope
+        if record.kind == "backoff" and record.status == "waiting" and position in failed:
+            steps[failed[position]] = replace(steps[failed[position]], due_at=record.due)
         if record.kind not in STEP_KINDS:
             continue
         earlier = steps.get(step_id(record))
@@ -156,5 +156,5 @@ def steps_of(records: Sequence[JobRecord]) -> list[StepInfo]:
             child=record.child,
         )
         if record.status == "failed":
-            failed[place] = step_id(record)
+            failed[position] = step_id(record)
     return list(steps.values())

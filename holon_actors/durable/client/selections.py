@@ -161,7 +161,7 @@ class Selections:
         if dry_run:
             return sum(found.sizes[job.nonce] for job in wanted)
         deleted = await self._delete(wanted, selected.statuses)
-        # Any other filter only makes room, and must not reset the rate of a key.
+        # Any other filter only frees space, and must not reset the rate of a key.
         if selected in (JobFilter(key=selected.key), JobFilter(tag=selected.tag)):
             queues = [*{job.queue: None for job in found.jobs.values() if job.queue is not None}]
             for at in range(0, len(queues), _BATCH):
@@ -172,15 +172,18 @@ class Selections:
     async def _remove_empty_queue(self, flow: str, key: str) -> None:
         """Delete the rows that keep a key for its `key_rate`, unless its queue has a job."""
         connection = self._connection
-        wanted = [keys.only(keys.key_queue(flow, key)), keys.under(keys.notices(flow, key), _BATCH)]
+        wanted = [
+            keys.only(keys.key_queue(flow, key)),
+            keys.under(keys.key_markers(flow, key), _BATCH),
+        ]
         while True:
             async with connection.time_limit():
-                own, notices = (await connection.read(wanted)).rows
+                own, markers = (await connection.read(wanted)).rows
             # Counted afterwards, so that a job which it misses has no part in these rows.
-            if not (own or notices) or await self._lists.count(JobFilter(flow=flow, key=key)):
+            if not (own or markers) or await self._lists.count(JobFilter(flow=flow, key=key)):
                 return
             async with connection.time_limit():
-                writes = KeyQueue.removal(own, notices, connection.new_row_version())
+                writes = KeyQueue.removal(own, markers, connection.new_row_version())
                 await asyncio.gather(*map(connection.write, writes))
 
     async def delete(self, job_id: str, *, dry_run: bool = False) -> None:
@@ -190,7 +193,7 @@ class Selections:
             async with self._connection.time_limit(job_id):
                 (row,) = await self._connection.get_job(job_id)
             if job is not None and (row is None or Head.of(row.value).nonce != job.nonce):
-                return  # another writer has begun the deletion
+                return  # another writer has started the deletion
             if row is None:
                 raise not_found(job_id)
             job = _Job.of(Head.of(row.value))
@@ -209,8 +212,8 @@ class Selections:
                 return
 
     async def _delete(self, wanted: Sequence[_Job], statuses: Container[str]) -> set[bytes]:
-        """Return the nonces of the jobs whose deletion this call has begun. It also completes those
-        that others have begun.
+        """Return the nonces of the jobs whose deletion this call has started. It also completes
+        those that others have started.
         """
         deletion = Deletion(self._connection, self._unreadable)
         while wanted:

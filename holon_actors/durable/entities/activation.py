@@ -48,7 +48,7 @@ _log = logging.getLogger("holon_actors.durable")
 # Finds the stored message, reminder or ask whose handler crashes the process.
 #
 # The rules are those of jobs, see `claiming.slots`. An activation that finds stored work counts a
-# crash in advance, and takes it back when it has got past the place of the last one. The crashes of
+# crash in advance, and takes it back when it has got past the point of the last one. The crashes of
 # an ask are counted by its caller.
 
 
@@ -272,8 +272,8 @@ class Activation:
         """Store a "message", a "reminder" or an "ask" as a dead letter."""
         data = dump_error(error)
         now = self.host.connection.now()
-        letter = DeadLetter(*self.name, kind, stored.packed(), data, attempts, now)
-        self.buffer.add_dead_letter(letter)
+        dead_letter = DeadLetter(*self.name, kind, stored.packed(), data, attempts, now)
+        self.buffer.add_dead_letter(dead_letter)
         self.host.dead_letters[self.name.type] += 1
         what = "an ask" if kind == "ask" else f"a stored {kind}"
         _log.error("%s: %s is now a dead letter: %r", self.name, what, error_text(data))

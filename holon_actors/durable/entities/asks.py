@@ -46,7 +46,7 @@ _DEAD_LETTER = 2
 
 
 @dataclass(slots=True)
-class _Held(Generic[T]):
+class _WaitingJob(Generic[T]):
     ask: T
     sent_until: float  # infinite until the first read, if the caller does not know it
     first_read: int  # the number of the first read that has all sends of its caller
@@ -56,7 +56,7 @@ class HeldAsks(Generic[T]):
     """The asks that wait for the inbox of one entity. `now` is always the local time."""
 
     def __init__(self) -> None:
-        self._held: list[_Held[T]] = []
+        self._held: list[_WaitingJob[T]] = []
         self._reads = 0
         self._backlog_since: float | None = None
 
@@ -69,7 +69,7 @@ class HeldAsks(Generic[T]):
 
     def add(self, ask: T, sent_until: float) -> None:
         """Hold an ask whose caller has sent messages up to this time of the store, or none (0)."""
-        self._held.append(_Held(ask, sent_until, self._reads + 1))
+        self._held.append(_WaitingJob(ask, sent_until, self._reads + 1))
 
     def start_read(self, now: float) -> None:
         """Note that a read of the inbox starts."""
@@ -95,9 +95,9 @@ class HeldAsks(Generic[T]):
         """Remove some asks, whatever they wait for."""
         return self._take(lambda each: is_wanted(each.ask))
 
-    def _take(self, is_wanted: Callable[[_Held[T]], bool]) -> list[T]:
-        taken: list[_Held[T]] = []
-        kept: list[_Held[T]] = []
+    def _take(self, is_wanted: Callable[[_WaitingJob[T]], bool]) -> list[T]:
+        taken: list[_WaitingJob[T]] = []
+        kept: list[_WaitingJob[T]] = []
         for each in self._held:
             (taken if is_wanted(each) else kept).append(each)
         self._held = kept

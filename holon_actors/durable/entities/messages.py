@@ -82,7 +82,7 @@ class Escaped(Request[Reply]):
 
 
 def message_classes_digest() -> str:
-    """Return a text that differs between processes which can decode different messages."""
+    """Return a string that differs between processes which can decode different messages."""
     described = [
         (name, _fields_of(cls))
         for name, cls in sorted(REGISTRY.by_name().items())

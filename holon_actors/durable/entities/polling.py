@@ -187,8 +187,8 @@ class EntityPoller:
         error = _conflict(job, other)
         puts = []
         if error is not None:
-            letter = DeadLetter(*name, "job", row.value, dump_error(error), 1, snapshot.now)
-            puts = [(entity_layouts.DEAD_LETTERS + row.key[1:], letter.packed())]
+            dead_letter = DeadLetter(*name, "job", row.value, dump_error(error), 1, snapshot.now)
+            puts = [(entity_layouts.DEAD_LETTERS + row.key[1:], dead_letter.packed())]
         elif job.head.subscriber is not None and other.status in (*FINISHED, "paused"):
             update = _update_of(other, outcomes, snapshot.now)
             update.trace = job.given.trace

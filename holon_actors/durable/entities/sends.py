@@ -27,7 +27,7 @@ def stored_message(message: object, version: int) -> Stored:
 
 
 def digest_of(message: object) -> bytes:
-    """Return what tells a repeated message from another one with its id."""
+    """Return what distinguishes a repeated message from another one with its id."""
     kind = type(message).__name__.encode()
     return blake2b(kind + value_digest(message), digest_size=16).digest()
 

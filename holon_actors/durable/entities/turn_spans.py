@@ -26,7 +26,7 @@ class TurnSpan:
         self._entity = entity
         self._delivery = delivery
         self._name = entity.type  # and that of the message's class, once it is decoded
-        self._began = tracer.clock()
+        self._started_at = tracer.clock()
         self._parent_id = ""
         self._links: tuple[tuple[str, str], ...] = ()
         cause = TraceContext._of_parts(trace)
@@ -80,7 +80,7 @@ class TurnSpan:
             self._parent_id,
             self._name,
             "message",
-            self._began,
+            self._started_at,
             error,
             attributes,
             links=self._links,

@@ -69,7 +69,7 @@ class WriteBuffer:
         self.is_changed = True
 
     def release(self, wanted: list[Any] | None) -> None:
-        """Release the entity. With `wanted`, a host that fits activates it at once."""
+        """Release the entity. With `wanted`, a suitable host activates it at once."""
         self.own(None)
         self.head.wanted = wanted
         if wanted is not None:
@@ -234,10 +234,11 @@ class WriteBuffer:
         self._plan_wake()
         return None
 
-    def add_dead_letter(self, letter: DeadLetter) -> None:
+    def add_dead_letter(self, dead_letter: DeadLetter) -> None:
         """Store a dead letter."""
         self.put(
-            entity_layouts.DEAD_LETTERS + keys.time(letter.at) + self._unique(), letter.packed()
+            entity_layouts.DEAD_LETTERS + keys.time(dead_letter.at) + self._unique(),
+            dead_letter.packed(),
         )
 
     def _plan_wake(self) -> None:

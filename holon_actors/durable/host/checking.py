@@ -15,7 +15,15 @@ from holon_actors.durable.client import read_records
 from holon_actors.durable.codec import dump_error, values
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.host.journal import LargeResults
-from holon_actors.durable.replay import Call, Finished, Pause, Program, ReadResult, Start, pause_for
+from holon_actors.durable.replay import (
+    Call,
+    Finished,
+    Pause,
+    Program,
+    ReadResult,
+    Start,
+    pause_for,
+)
 from holon_actors.durable.rows import Head, JobInput, JobRecord, keys
 from holon_actors.flows import Flow, FlowInputError, active_probe
 from holon_actors.flows.running import StepInfo, current_step

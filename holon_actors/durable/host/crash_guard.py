@@ -1,8 +1,8 @@
 """Finds the job whose own code crashes the process, among all that were in memory at the time.
 
-A job counts the crashes of its owners until its code has got past the place where it was. See
+A job counts the crashes of its owners until its code has got past the point where it was. See
 `claiming.slots` for what follows. A crash is blamed on a job only while its code runs or
-replays. Other jobs, and these once they have got past that place, make no further commit.
+replays. Other jobs, and these once they have got past that point, make no further commit.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ class CrashGuard:
 
     def note_waiting(self, operations: Operations) -> bool:
         """Note that the code has received all that there is. Returns True if it has got past the
-        place of the last crash, which may be behind a step that was in flight.
+        point of the last crash, which may be behind a step that was in flight.
         """
         self._has_replayed = True
         self.leave()

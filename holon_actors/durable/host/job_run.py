@@ -168,7 +168,7 @@ class JobRun:
         self._program: Program | None = None
         self._large_results: LargeResults | None = None
         self._reading_results: asyncio.Task[None] | None = None
-        self._crash_guard: CrashGuard | None = None  # until it is past the place of a crash
+        self._crash_guard: CrashGuard | None = None  # until it is past the point of a crash
         self._is_scheduled = False
         self._state: _State = "running"
         self._possible = _TRANSITIONS[self._state]  # by event

@@ -527,7 +527,7 @@ class Operations:
                 journal.rows.discard(each)
                 record.note_dropped(each)
                 has_receipt = each.has_receipt or is_submission(each)
-                if has_receipt and not call.place.is_retried:  # else it may be repeated
+                if has_receipt and not call.position.is_retried:  # else it may be repeated
                     head = journal.head
                     journal.rows.put(keys.receipt(head.id, head.nonce, each.key), None)
             journal.succeed(record, data)

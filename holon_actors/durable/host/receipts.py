@@ -70,7 +70,7 @@ class _OpenReceipt(NamedTuple):
         await connection.start_step(self.stamp)
         if not connection.is_in_transaction:
             raise ConfigError(
-                f"{where}: the connection would commit each statement: let the resource begin a"
+                f"{where}: the connection would commit each statement: let the resource start a"
                 " transaction"
             )
 

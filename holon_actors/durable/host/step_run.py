@@ -14,7 +14,7 @@ from typing import Any, NamedTuple, Protocol, TypeVar
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable.claiming import PATIENCE_S, Release
+from holon_actors.durable.claiming import LIMIT_WAIT_S, Release
 from holon_actors.durable.codec import values
 from holon_actors.durable.connection import Cancellable, StoreConnection
 from holon_actors.durable.host.job_output import StepOutput
@@ -55,7 +55,7 @@ _PROCESSES = Limit("processes", max(4, os.cpu_count() or 1), "worker processes")
 RECORDS_TO_REPLAY = 200
 
 
-# Starts the timer of a `timeout` when the work within it begins.
+# Starts the timer of a `timeout` when the work within it starts.
 #
 # As on an `Engine`, the wait for a limit around the timeout does not count, nor that for a slot of
 # the engine. The wait for a limit within it does. Until then the timeout has no record.
@@ -71,7 +71,7 @@ class Timeouts:
         self._waiting: dict[object, Call] = {}  # by their watches
 
     def add(self, timeout: Call) -> None:
-        """Start a timer, unless all that is within it has still to begin."""
+        """Start a timer, unless all that is within it has still to start."""
         watch = timeout.subject[1]
         inside = [call for call in watch.calls if not call.future.done()]
         if any(call.kind in ("step", "loop") for call in inside) and not any(map(_runs, inside)):
@@ -88,9 +88,9 @@ class Timeouts:
         """Start the timers around a call. With `passed`, only those that are within no more than
         that many of its permits.
         """
-        for watch in call.place.watches if self._waiting else ():
+        for watch in call.position.watches if self._waiting else ():
             timeout = self._waiting.get(watch)
-            if timeout is not None and (passed is None or len(timeout.place.permits) <= passed):
+            if timeout is not None and (passed is None or len(timeout.position.permits) <= passed):
                 self._start(self._waiting.pop(watch))
 
     def start_all(self) -> None:
@@ -228,7 +228,7 @@ class StepRun:
         assert call.context is not None
         self._context = context = call.context.copy()
         context.run(active_probe.set, None)
-        used_retries = call.place.used_retries
+        used_retries = call.position.used_retries
         info = StepInfo(run.head.id, call.key.text, run.head.key, used_retries=used_retries)
         context.run(current_step.set, info)
         if started is not None:
@@ -237,7 +237,7 @@ class StepRun:
         if self._step.flow.meta.requires:
             self._services.report.check_labels(self._step, run.head, self._services.registry.labels)
         needs_task = self._step.pacing or self._step.has_transaction
-        if not (needs_task or call.place.permits or self._limits()):
+        if not (needs_task or call.position.permits or self._limits()):
             self._release = self._services.steps.limits.take_free_slot(run.head)
         if self._release is None:
             run.new_steps += 1
@@ -352,7 +352,7 @@ class StepRun:
         now = self._services.connection.local_time()
         if delay_s := self._services.steps.limits.crashed.delay_s(self._crashes, now):
             await asyncio.sleep(delay_s)
-        for passed, permit in enumerate(self.call.place.permits):
+        for passed, permit in enumerate(self.call.position.permits):
             self._run.permits[permit] = None
             self._timeouts.start_around(self.call, passed)
             await self._hold(permit)
@@ -392,7 +392,7 @@ class StepRun:
     async def _within_limits(self) -> Any:
         run = self._run
         limits = self._services.steps.limits
-        shared = self.call.place.permits
+        shared = self.call.position.permits
         held = {permit.limit.key for permit in shared}
         own = [Permit(limit) for limit in self._limits() if limit.key not in held]
         try:
@@ -436,7 +436,7 @@ class StepRun:
             if limit is not None:
                 if timer is not None:
                     self._run.leave_full_engine(limit.name)
-                timer = services.connection.call_later(PATIENCE_S, check, services.context)
+                timer = services.connection.call_later(LIMIT_WAIT_S, check, services.context)
 
         check()
         try:
@@ -649,7 +649,7 @@ class LimitWait:
         self._timer = None
         if limit is not None:
             self._timer = self._services.connection.call_later(
-                PATIENCE_S, self._on_timer, self._services.context
+                LIMIT_WAIT_S, self._on_timer, self._services.context
             )
 
     def _on_timer(self) -> None:

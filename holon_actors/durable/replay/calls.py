@@ -1,4 +1,4 @@
-"""A call that the code of a job makes, and its place among the combinators around it."""
+"""A call that the code of a job makes, and its position among the combinators around it."""
 
 from __future__ import annotations
 
@@ -131,7 +131,7 @@ class Barrier:
     calls: dict[Call, None] = field(default_factory=dict)
 
 
-class Place(NamedTuple):
+class Position(NamedTuple):
     """Where in a job the running code is."""
 
     program: Program
@@ -150,18 +150,18 @@ class Place(NamedTuple):
     timed_out: tuple[list[str], ...] = ()  # see `with_unknown_outcomes`
 
 
-current_place: ContextVar[Place] = ContextVar("holon_job_place")
+current_position: ContextVar[Position] = ContextVar("holon_job_position")
 
 
-async def run_at(place: Place, call: AsyncCall, value: Any) -> Any:
-    """Run a part at a place."""
-    outer = current_place.get()
-    current_place.set(place)
+async def run_at(position: Position, call: AsyncCall, value: Any) -> Any:
+    """Run a part at a position."""
+    outer = current_position.get()
+    current_position.set(position)
     try:
         return await call(value)
     finally:
-        if running_loop() is place.program._loop:  # else the collector closes it
-            current_place.set(outer)
+        if running_loop() is position.program._loop:  # else the collector closes it
+            current_position.set(outer)
 
 
 @dataclass(slots=True, eq=False)
@@ -172,7 +172,7 @@ class Call:
     name: str
     digest: bytes
     has_effects: bool
-    place: Place
+    position: Position
     future: asyncio.Future[Any]  # of the job's loop
     # For a step its `Step`, for a child its flow, for a wait its body, for a backoff a function
     # that returns its `RetryWait`, and for a timeout the seconds and its `Watch`. For the "loop"
@@ -183,7 +183,7 @@ class Call:
     number: int = 0
     key: Key = field(default_factory=lambda: Key(""))
     record: JobRecord | None = None
-    # Those of its place that had not lost yet. What a `finally` block calls after a loss is wanted.
+    # Those around it that had not lost yet. What a `finally` block calls after a loss is wanted.
     watches: tuple[Watch, ...] = ()
     task: JobTask | None = None  # while it waits for the result
     level: int = 0  # see `JobTask`
@@ -196,12 +196,12 @@ class Call:
     @property
     def loop(self) -> int:
         """See `JobRecord.loop`."""
-        return self.place.loop
+        return self.position.loop
 
     @property
     def scope(self) -> str:
         """See `JobRecord.scope`."""
-        return self.place.scope + self.place.late_attempt
+        return self.position.scope + self.position.late_attempt
 
     @property
     def has_lost(self) -> bool:
@@ -229,7 +229,7 @@ class Call:
 
     def is_protected_from(self, timeout: Call) -> bool:
         """Return whether it is cleanup of a handler within a timeout, which then has to wait."""
-        return self.level > timeout.level and (self.kind == "step" or self.place.is_shielded)
+        return self.level > timeout.level and (self.kind == "step" or self.position.is_shielded)
 
     def leave_barriers(self) -> None:
         """Note that its work has finished."""

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any
 
 from holon_actors.durable.codec import value_digest, values
-from holon_actors.durable.replay.calls import Place, Watch, current_place, run_at
+from holon_actors.durable.replay.calls import Position, Watch, current_position, run_at
 from holon_actors.durable.replay.retries import retrying, watch_cancellations, with_unknown_outcomes
 from holon_actors.durable.replay.tasks import JobTask, current_job_task
 from holon_actors.errors import OutcomeUnknown as AnyOutcomeUnknown
@@ -37,8 +37,8 @@ def combined(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
 
 
 def _in_scope(selector: object, call: AsyncCall, value: Any) -> Any:
-    place = current_place.get()
-    return run_at(place._replace(scope=f"{place.scope}/{selector}"), call, value)
+    position = current_position.get()
+    return run_at(position._replace(scope=f"{position.scope}/{selector}"), call, value)
 
 
 # --- waits ---
@@ -48,7 +48,7 @@ def sleeping(body: SleepBody) -> AsyncCall:
     """Return the callable of `flows.sleep`."""
 
     async def run(value: Any) -> Any:
-        program = current_place.get().program
+        program = current_position.get().program
         await program.result_of(program.request("sleep", "sleep", subject=body))
         return value
 
@@ -62,7 +62,7 @@ def waiting_for_event(body: EventBody) -> AsyncCall:
     digest = value_digest(sorted(body.types)) if is_any else b""
 
     async def run(_: Any) -> Any:
-        program = current_place.get().program
+        program = current_position.get().program
         program.head.needs_0_4 |= is_any
         call = program.request("event", body.name, digest, body, has_effects=True)
         program.lost_events.note_wait(call)
@@ -79,11 +79,11 @@ def keeping_events(flow: AnyFlow, call: AsyncCall) -> AsyncCall:
         return call
 
     async def run(value: Any) -> Any:
-        place, watch = current_place.get(), Watch()
+        position, watch = current_position.get(), Watch()
         try:
-            return await run_at(place._replace(watches=(*place.watches, watch)), call, value)
+            return await run_at(position._replace(watches=(*position.watches, watch)), call, value)
         except asyncio.CancelledError:
-            place.program.lost_events.add(watch.calls)
+            position.program.lost_events.add(watch.calls)
             raise
 
     return run
@@ -112,15 +112,15 @@ def _timeout(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
     (call,) = calls
 
     async def run(value: Any) -> Any:
-        place = current_place.get()
+        position = current_position.get()
         watch = Watch()
         task = current_job_task()
-        program = place.program
+        program = position.program
         cancels = task.cancelling()
         timer = program.request("timeout", name, subject=(body.limit_s, watch))
         # A task of its own: before Python 3.13, a `TaskGroup` whose child has failed leaves its
         # task counted as cancelled, which would look like a cancellation from outside.
-        inside = place._replace(watches=(*place.watches, watch))
+        inside = position._replace(watches=(*position.watches, watch))
         work = program.code.loop.create_task(run_at(inside, call, value))
 
         def expire(future: asyncio.Future[Any]) -> None:
@@ -151,9 +151,9 @@ def _shield(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
     (call,) = calls
 
     async def run(value: Any) -> Any:
-        place = current_place.get()
-        code = place.program.code
-        work = code.loop.create_task(run_at(place._replace(is_shielded=True), call, value))
+        position = current_position.get()
+        code = position.program.code
+        work = code.loop.create_task(run_at(position._replace(is_shielded=True), call, value))
         code.cancellations.add_shield(work)
         return await work
 
@@ -256,31 +256,33 @@ def _race(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
         raise first_of(errors)
 
     async def run(value: Any) -> Any:
-        place = current_place.get()
+        position = current_position.get()
         watches = [Watch() for _ in calls]
         tasks: list[JobTask] = []
 
         async def branch(at: int) -> Any:
             tasks.append(current_job_task())
             own = watches[at]
-            inside = place._replace(scope=f"{place.scope}/{at}", watches=(*place.watches, own))
+            inside = position._replace(
+                scope=f"{position.scope}/{at}", watches=(*position.watches, own)
+            )
             result = await run_at(inside, calls[at], value)
             for other, watch in enumerate(() if own.has_lost else watches):
                 watch.has_lost = watch is not own
                 # The event of a branch that has failed would make it fail again.
                 if watch.calls and other != at and is_repeatable[other] and not tasks[other].done():
-                    place.program.lost_events.add(watch.calls, gives_back=True)
+                    position.program.lost_events.add(watch.calls, gives_back=True)
             return result
 
         try:
             outcome = await first_success([branch(at) for at in range(len(calls))])
         except asyncio.CancelledError:
-            if place.program.code.cancellations.protects_cleanup:
+            if position.program.code.cancellations.protects_cleanup:
                 await _wait_for_all(tasks)  # it may have been waiting for the losers
             raise
         if not isinstance(outcome, Ok):
             raise first_of(outcome)
-        _exempt_losers(place, watches)
+        _exempt_losers(position, watches)
         return outcome.value
 
     return run if flow.is_async else in_turn
@@ -293,12 +295,12 @@ def _has_no_effects(flow: AnyFlow) -> bool:
     return flow.meta.pure or isinstance(flow.body, EventBody)
 
 
-def _exempt_losers(place: Place, watches: Sequence[Watch]) -> None:
+def _exempt_losers(position: Position, watches: Sequence[Watch]) -> None:
     for call in (call for watch in watches if watch.has_lost for call in watch.calls):
-        place.program.lost_events.add([call])
+        position.program.lost_events.add([call])
         if call.record is not None and not call.record.is_exempt:
             call.record.is_exempt = True
-            place.program.replay.exempted.append(call.record)
+            position.program.replay.exempted.append(call.record)
 
 
 async def _wait_for_all(tasks: Sequence[JobTask]) -> None:
@@ -319,7 +321,7 @@ def _iterating(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
     has_effects = not flow.meta.pure
 
     async def run(value: Any) -> Any:
-        outer = current_place.get()
+        outer = current_position.get()
         program = outer.program
         digest = outer.program.digest(name, flow, value)
         first = program.request("loop", name, digest, has_effects=has_effects)

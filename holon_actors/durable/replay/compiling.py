@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from holon_actors.durable.codec import values
 from holon_actors.durable.replay import combinators
-from holon_actors.durable.replay.calls import Limit, Permit, Step, current_place, run_at
+from holon_actors.durable.replay.calls import Limit, Permit, Step, current_position, run_at
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, identity
 from holon_actors.flows._body import AsyncCall, Wiring, lift
@@ -184,7 +184,7 @@ def _pacing_limit(name: str, pacing: Sequence[Flow[Any, Any]]) -> Limit | None:
     bodies: list[Any] = [each.body for each in pacing]
     slowest = max(bodies, key=lambda body: body.distance_s)
     size = math.ceil(_PACED_AHEAD_S / max(slowest.distance_s, _PACED_AHEAD_S / _PACED_MAX))
-    # A pacer with a store may be built anew for each call.
+    # A pacer with a store may be rebuilt for each call.
     key = tuple(getattr(body, "name", "") or body for body in bodies)
     return Limit(key, size, f"{slowest.kind} of {name}")
 
@@ -193,14 +193,14 @@ def _limited(call: AsyncCall, limits: tuple[Limit, ...]) -> AsyncCall:
     """Return the callable of a composition whose steps share one permit for each limit."""
 
     async def run(value: Any) -> Any:
-        place = current_place.get()
-        held = {permit.limit.key for permit in place.permits}
+        position = current_position.get()
+        held = {permit.limit.key for permit in position.permits}
         permits = [Permit(limit) for limit in limits if limit.key not in held]
         try:
-            inside = place._replace(permits=(*place.permits, *permits))
+            inside = position._replace(permits=(*position.permits, *permits))
             return await run_at(inside, call, value)
         finally:
-            place.program.unused += permits
+            position.program.unused += permits
 
     return run
 
@@ -211,7 +211,7 @@ def _as_step(flow: Flow[Any, Any], inherited: _Inherited) -> AsyncCall:
     values.allow_flow(flow)
 
     async def run(value: Any) -> Any:
-        program = current_place.get().program
+        program = current_position.get().program
         digest = program.digest(step.name, flow, value)
         call = program.request("step", step.name, digest, step, value, has_effects=has_effects)
         return await program.result_of(call)
@@ -277,7 +277,7 @@ def _as_child(flow: Flow[Any, Any]) -> AsyncCall:
     values.allow_flow(flow)
 
     async def run(value: Any) -> Any:
-        program = current_place.get().program
+        program = current_position.get().program
         digest = program.digest(name, flow, value)
         call = program.request("child", name, digest, flow, value, has_effects=True)
         return await program.result_of(call)

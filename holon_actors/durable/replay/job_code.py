@@ -517,7 +517,7 @@ class LostEvents:
 
 
 class Unawaited:
-    """For each place in the code, the first step or wait from there that is still unused."""
+    """For each location in the code, the first step or wait from there that is still unused."""
 
     def __init__(self) -> None:
         self._made: dict[tuple[int, int], tuple[Any, str, CodeType]] = {}
@@ -527,10 +527,10 @@ class Unawaited:
         frame = sys._getframe(3)
         while frame.f_back and frame.f_globals.get("__name__", "").startswith("holon_actors.flows"):
             frame = frame.f_back
-        place = id(frame.f_code), frame.f_lasti  # faster than its line
-        earlier = self._made.get(place)
+        location = id(frame.f_code), frame.f_lasti  # faster than its line
+        earlier = self._made.get(location)
         if earlier is None or not _is_unused(earlier[0]):
-            self._made[place] = made, name, frame.f_code
+            self._made[location] = made, name, frame.f_code
 
     def report(self, job_id: str) -> None:
         """Log those that a finished function has left."""

@@ -20,7 +20,7 @@ from types import FrameType, MethodType, SimpleNamespace
 from typing import Any, NoReturn
 
 import holon_actors
-from holon_actors.durable.replay.calls import current_place
+from holon_actors.durable.replay.calls import current_position
 from holon_actors.durable.replay.matching import Timer
 from holon_actors.durable.replay.tasks import JobTask, TaskObserver
 from holon_actors.flows.function_calls import is_executor_inline
@@ -363,8 +363,8 @@ class JobLoop(asyncio.AbstractEventLoop):
             task.observer.task_created(task, sys._getframe(1))
         self.tasks[task] = None
         task.add_done_callback(self._task_finished)
-        place = context.get(current_place)
-        for tasks in () if place is None else place.task_sets:
+        position = context.get(current_position)
+        for tasks in () if position is None else position.task_sets:
             tasks.add(task)
             task.add_done_callback(tasks.discard)
         return task
@@ -372,7 +372,7 @@ class JobLoop(asyncio.AbstractEventLoop):
     def _within_job(self, context: Context | None) -> Context:
         """Return the context for a task or a timer. In an empty one, a flow would be no step."""
         context = copy_context() if context is None else context
-        if current_place not in context:
+        if current_position not in context:
             creator: Any = asyncio.current_task(self)
             for variable, value in (creator.context if creator else copy_context()).items():
                 if variable.name.startswith("holon_") and variable not in context:
@@ -444,10 +444,10 @@ def _raised_in(error: BaseException) -> Iterator[tuple[FrameType, int]]:
 
 def _line_of(frames: Iterable[tuple[FrameType, int]]) -> str:
     """Name the innermost line that belongs to the application, and the outermost one."""
-    places = [(frame.f_code, line) for frame, line in frames]
-    own = [each for each in places if not each[0].co_filename.startswith(_LIBRARIES)]
+    locations = [(frame.f_code, line) for frame, line in frames]
+    own = [each for each in locations if not each[0].co_filename.startswith(_LIBRARIES)]
     # An application may be installed like a library.
-    own = own or [each for each in places if not each[0].co_filename.startswith(_INTERNALS)][:1]
+    own = own or [each for each in locations if not each[0].co_filename.startswith(_INTERNALS)][:1]
     texts = [f"{code.co_filename}:{line} in {code.co_name}" for code, line in own]
     if not texts:
         return ""

@@ -20,7 +20,7 @@ from heapq import heappop, heappush
 from typing import Any, NamedTuple
 
 from holon_actors.durable.codec import values
-from holon_actors.durable.replay.calls import LATE_ATTEMPT, Call, current_place
+from holon_actors.durable.replay.calls import LATE_ATTEMPT, Call, current_position
 from holon_actors.durable.rows import JobRecord
 from holon_actors.util.asyncio_private import callback_of, run_handle
 
@@ -51,22 +51,26 @@ class Timer(asyncio.TimerHandle):
         """Make its call, which is requested when the job next waits."""
         is_sleep = getattr(callback_of(self), "__module__", "") == "asyncio.futures"
         name = "asyncio.sleep" if is_sleep else "timer"
-        place = current_place.get()
-        after = place.scope, place.late_attempt, getattr(asyncio.current_task(), "last_step", None)
+        position = current_position.get()
+        after = (
+            position.scope,
+            position.late_attempt,
+            getattr(asyncio.current_task(), "last_step", None),
+        )
         digest = blake2b(ascii(after).encode(), digest_size=16).digest()
         body = _Replaced(round(seconds, 6), None, round(seconds, 4))
-        place = place._replace(scope=f"{place.scope}/{body.length}s")
-        self.call = Call("sleep", name, digest, False, place, loop.create_future(), body)
+        position = position._replace(scope=f"{position.scope}/{body.length}s")
+        self.call = Call("sleep", name, digest, False, position, loop.create_future(), body)
         self.call.future.add_done_callback(self._expire)
-        for tasks in place.task_sets:
+        for tasks in position.task_sets:
             tasks.add(self.call)
 
     def withdraw(self) -> None:
         """Give up its call, as it has expired or is cancelled."""
         call, self.call = self.call, None
         if call is not None:
-            call.place.program.withdraw(call)
-            for tasks in call.place.task_sets:
+            call.position.program.withdraw(call)
+            for tasks in call.position.task_sets:
                 tasks.discard(call)
 
     def _expire(self, future: Any) -> None:
@@ -75,7 +79,7 @@ class Timer(asyncio.TimerHandle):
             if 0 < self.when() - loop.now < _ROUNDING_S:
                 loop.now = self.when()  # or anyio would set timers for the rest without end
             if call.name == "timer":
-                call.place.program.last_timer = call.record
+                call.position.program.last_timer = call.record
             self.withdraw()
             run_handle(self)
 
@@ -135,11 +139,11 @@ class AddedSleeps:
         """Register a call, with the record that it continues."""
         if not self._taken and call.kind != "sleep":
             return
-        place = call.loop, call.digest if call.name == "asyncio.sleep" else call.scope
-        taken = self._taken.pop(place, None)
+        position = call.loop, call.digest if call.name == "asyncio.sleep" else call.scope
+        taken = self._taken.pop(position, None)
         if call.kind != "sleep":
             if taken is not None and record is not None and record.seq < taken.record.seq:
-                self._taken[place] = taken.after_step(record)
+                self._taken[position] = taken.after_step(record)
             return
         body = call.subject
         if taken is not None:
@@ -147,11 +151,11 @@ class AddedSleeps:
             if taken.belongs_to(call):
                 body, added = added, body
             # If more of the earlier steps follow, this sleep was added too.
-            self._taken[place] = _Taken(taken.record, taken.by, added, is_latest=False)
+            self._taken[position] = _Taken(taken.record, taken.by, added, is_latest=False)
         if record is None:
             call.subject = _Replaced(body.seconds, body.until, call.subject.length)
         elif _length_of(record) != call.subject.length:
-            self._taken[place] = _Taken(record, call, body)
+            self._taken[position] = _Taken(record, call, body)
 
 
 class Start(NamedTuple):
@@ -178,9 +182,8 @@ class Replay:
 
     def __init__(self, records: Iterable[JobRecord], *, is_forced: bool = False) -> None:
         self.records = {record.seq: record for record in records}
-        self.exempted: list[
-            JobRecord
-        ] = []  # or changed otherwise; for the caller to take and store
+        # Records that were exempted or otherwise changed, for the caller to take and store.
+        self.exempted: list[JobRecord] = []
         self.starts = Starts()
         # Of the last result that the code has received, apart from those that have passed others.
         self.last_order = 0
@@ -193,15 +196,15 @@ class Replay:
         self._order = deque(received)
         self._by_loop: dict[int, dict[int, JobRecord]] = {}
         self._unrequested = dict(self.records)
-        self._by_place: dict[tuple[int, _Identity, int], JobRecord] = {}
+        self._by_position: dict[tuple[int, _Identity, int], JobRecord] = {}
         self._by_content: dict[tuple[str, str, bytes], deque[JobRecord]] = {}
         self._combinators: dict[tuple[int, str, str, bytes], list[JobRecord]] = {}
         for each in every:
             if each.kind in _NAMED_BY_PARTS:
-                place = each.loop, each.kind, each.scope, each.digest
-                self._combinators.setdefault(place, []).append(each)
+                position = each.loop, each.kind, each.scope, each.digest
+                self._combinators.setdefault(position, []).append(each)
             self._by_loop.setdefault(each.loop, {})[each.seq] = each
-            self._by_place.setdefault((each.loop, _identity(each), each.number), each)
+            self._by_position.setdefault((each.loop, _identity(each), each.number), each)
             self._by_content.setdefault((each.kind, each.name, each.digest), deque()).append(each)
         self._owed = {each.seq: each for each in every if each.has_effects and not each.is_exempt}
         self._passed: set[int] = set()
@@ -212,7 +215,8 @@ class Replay:
         self._deliverable: dict[int, Call] = {}  # by the order of their results
         self._deliverable_order: list[int] = []  # heaps of its keys
         self._inserted_order: list[int] = []
-        self._unmatched: list[Call] = []  # new calls, which may still get a record of another scope
+        # New calls, which may still get a record of another scope.
+        self._unmatched: list[Call] = []
         # Calls that have not started: new ones with side effects, pure steps, and the rest.
         self._new: dict[Call, None] = {}
         self._pure: dict[Call, None] = {}
@@ -244,9 +248,9 @@ class Replay:
         """Return the number of a step's attempt, whose start is in its record."""
         record = call.record
         assert record is not None
-        if not call.place.is_retried:
+        if not call.position.is_retried:
             return record.attempts
-        return max(self.starts.of(record), call.place.earlier_loops + record.attempts)
+        return max(self.starts.of(record), call.position.earlier_loops + record.attempts)
 
     # --- what the code does ---
 
@@ -300,7 +304,7 @@ class Replay:
         return records
 
     def _numbered(self, call: Call, number: int) -> JobRecord | None:
-        record = self._by_place.get((call.loop, _identity(call), number))
+        record = self._by_position.get((call.loop, _identity(call), number))
         return record if record is not None and record.seq in self._unrequested else None
 
     def forget(self, call: Call) -> None:
@@ -425,7 +429,7 @@ class Replay:
         return None
 
     def _past_a_change(self) -> tuple[bool, Decision]:
-        """Try the ways to continue, safest first. Returns True if `decide` has to try again."""
+        """Try the ways to continue, safest first. Returns True if `decide` has to retry."""
         if self._pure or self._running_pure:
             return False, self._start(self._pure)
         if self._order and self._is_passed(self._order[0]):

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple, NoReturn, Union, get_args, get_origin
 from holon_transports.errors import CodecError
 
 from holon_actors.durable.codec import Histories, input_digest, load_error, values
-from holon_actors.durable.replay.calls import Call, Key, Permit, Place, Step, current_place
+from holon_actors.durable.replay.calls import Call, Key, Permit, Position, Step, current_position
 from holon_actors.durable.replay.compiling import compiled, only_step_of, reject_key_limits
 from holon_actors.durable.replay.job_code import Causes, Failures, JobCode, LostEvents, Unawaited
 from holon_actors.durable.replay.job_loop import Unwind
@@ -123,7 +123,7 @@ class Program(Recorder):
         self.has_input = True
         self.input = value
         function_clock.set(lambda: self._loop.now)
-        current_place.set(Place(self, head.nonce.hex()))
+        current_position.set(Position(self, head.nonce.hex()))
         active_probe.set(self)
         return await self._call(flow, value, is_job=True)
 
@@ -333,18 +333,20 @@ class Program(Recorder):
         if self._loop.is_unwinding:
             raise Unwind
         task = current_job_task()
-        place = current_place.get()
+        position = current_position.get()
         future: asyncio.Future[Any] = asyncio.Future(loop=self._loop)
-        call = Call(kind, name, digest, has_effects, place, future, subject, value, record=record)
-        call.watches = tuple(watch for watch in place.watches if not watch.has_lost)
+        call = Call(
+            kind, name, digest, has_effects, position, future, subject, value, record=record
+        )
+        call.watches = tuple(watch for watch in position.watches if not watch.has_lost)
         if kind in ("step", "child"):
             call.context = copy_context()
-            if place.is_retried:  # the records count the attempts of a step
+            if position.is_retried:  # the records count the attempts of a step
                 call.context.run(earlier_attempts.set, 0)
         if record is None:
             self.replay.number(call)
             call.key = key_of(call)
-            for watch in place.watches:
+            for watch in position.watches:
                 watch.calls[call] = None
         self.replay.request(call)
         self.code.call_made(task, call)
@@ -360,9 +362,9 @@ class Program(Recorder):
     def withdraw(self, call: Call) -> None:
         """Stop waiting for a call, unless it has its result."""
         call.future.cancel()
-        if call.place.is_retried and call.record is not None:
-            if call.place.attempts is not None:
-                call.place.attempts.note(call.record)
+        if call.position.is_retried and call.record is not None:
+            if call.position.attempts is not None:
+                call.position.attempts.note(call.record)
             if call.record.seq in self.replay.records:
                 self.replay.starts.add(call.record)
         if self._loop.is_unwinding or running_loop() is not self._loop:
@@ -373,7 +375,7 @@ class Program(Recorder):
             self.withdrawn.append(call)
             is_timed_out = self.last_timer and self.last_timer is self.failures.last_received
             if is_timed_out and call.is_unknown_if_interrupted:
-                for names in call.place.timed_out:
+                for names in call.position.timed_out:
                     names.append(call.name)
         if call.task is not None:
             self.code.call_finished(call.task, call)
@@ -405,11 +407,11 @@ def _trace_of(span: list[Any], given: JobInput) -> TraceContext:
 
 def key_of(call: Call) -> Key:
     """Return the idempotency key of a numbered call."""
-    place = call.place
-    identity = (call.kind, place.scope, call.name, call.digest)
-    text = ascii((place.salt, *identity, call.number))
+    position = call.position
+    identity = (call.kind, position.scope, call.name, call.digest)
+    text = ascii((position.salt, *identity, call.number))
     key = Key(blake2b(text.encode(), digest_size=16).hexdigest())
-    return key if place.attempts is None else place.attempts.key_for(identity, key)
+    return key if position.attempts is None else position.attempts.key_for(identity, key)
 
 
 def _raisable(error: Exception) -> Exception:
@@ -450,9 +452,9 @@ class SingleStep(NamedTuple):
             digest = input_digest(step.flow, value)
         except BaseException:  # noqa: BLE001  # a validator may even call `sys.exit`
             return None
-        place = Place(_ABSENT, head.nonce.hex())
+        position = Position(_ABSENT, head.nonce.hex())
         has_effects = not step.flow.meta.pure
-        call = Call("step", step.name, digest, has_effects, place, _ABSENT, step, value, context)
+        call = Call("step", step.name, digest, has_effects, position, _ABSENT, step, value, context)
         call.key = key_of(call)
         context.run(current_step.set, StepInfo(head.id, call.key.text, head.key))
         return call

@@ -15,8 +15,8 @@ from holon_actors.durable.replay.calls import (
     LATE_ATTEMPT,
     Attempts,
     Call,
-    Place,
-    current_place,
+    Position,
+    current_position,
     run_at,
 )
 from holon_actors.durable.replay.tasks import current_job_task
@@ -48,17 +48,17 @@ BackoffPlan = Callable[
 
 
 class LateAttempts:
-    """The attempts of one call of a `retry` that follow `backoff`. `place` is that of the first."""
+    """The attempts of one call of a `retry` that follow `backoff`. The first is at `position`."""
 
-    def __init__(self, place: Place, backoff: Call, flow: Flow[Any, Any], value: Any) -> None:
-        assert place.attempts is not None
+    def __init__(self, position: Position, backoff: Call, flow: Flow[Any, Any], value: Any) -> None:
+        assert position.attempts is not None
         assert backoff.record is not None
-        self._first = self._current = place
-        self._attempts = place.attempts
+        self._first = self._current = position
+        self._attempts = position.attempts
         self._backoff = backoff.record
         self._flow = flow
         self._value = value
-        self._kept = {record.key: record for record in place.attempts.take_records()}
+        self._kept = {record.key: record for record in position.attempts.take_records()}
         self._tasks: set[object] = set()
         self._functions = [
             stage.body.wrapped_function
@@ -69,8 +69,8 @@ class LateAttempts:
         # A replay skips what a deleted attempt has done to the variables of the job.
         self._may_drop = not any(map(_is_defined_by_job, self._functions))
 
-    def place_after(self, failed: int) -> Place:
-        """Return the place of the attempt that follows a number of failures."""
+    def position_after(self, failed: int) -> Position:
+        """Return the position of the attempt that follows a number of failures."""
         first = self._first
         self._current = first._replace(
             salt=self._backoff.key,
@@ -79,9 +79,9 @@ class LateAttempts:
         )
         return self._current
 
-    async def drop_failed(self, failed: int) -> Place:
-        """Delete the records of the failed attempts, unless a replay needs them. Returns the place
-        of the next attempt.
+    async def drop_failed(self, failed: int) -> Position:
+        """Delete the records of the failed attempts, unless a replay needs them. Returns the
+        position of the next attempt.
         """
         self._may_drop = self._may_drop and self._digest_of_input() == self._digest
         if self._tasks or not self._may_drop:
@@ -96,7 +96,7 @@ class LateAttempts:
         self._attempts.forget(records)
         for watch in self._first.watches:
             watch.forget_discarded(program.replay.records)
-        return self.place_after(failed)
+        return self.position_after(failed)
 
     def _digest_of_input(self) -> bytes | None:
         """Return what shows whether a durable function changes the input of the retry."""
@@ -130,7 +130,7 @@ def watch_cancellations() -> Callable[[], bool]:
     then that of its cleanup, and no reason to do the work again.
     """
     task = current_job_task()
-    cancellations = current_place.get().program.code.cancellations
+    cancellations = current_position.get().program.code.cancellations
     before = cancellations.last_delivery(task)
     return lambda: (
         cancellations.last_delivery(task) is not before and task not in cancellations.deferred
@@ -141,10 +141,10 @@ async def with_unknown_outcomes(call: AsyncCall, value: Any) -> Any:
     """Run a part whose failure starts other work. If a time limit of asyncio or anyio interrupts a
     step with `idempotent=False`, its `TimeoutError` becomes `OutcomeUnknown`.
     """
-    place = current_place.get()
+    position = current_position.get()
     names: list[str] = []
     try:
-        return await run_at(place._replace(timed_out=(*place.timed_out, names)), call, value)
+        return await run_at(position._replace(timed_out=(*position.timed_out, names)), call, value)
     except TimeoutError as error:
         if names and type(error) is TimeoutError:
             raise serving_errors.OutcomeUnknown(names[-1]) from error
@@ -163,7 +163,7 @@ def retrying(flow: Flow[Any, Any], calls: Sequence[AsyncCall], name: str) -> Asy
         try:
             while True:
                 try:
-                    return await run_at(retry.place, call, value)
+                    return await run_at(retry.position, call, value)
                 except Exception as error:
                     plan = retry.plan_after(error)
                     if plan is None:
@@ -178,12 +178,12 @@ def retrying(flow: Flow[Any, Any], calls: Sequence[AsyncCall], name: str) -> Asy
 
 
 class _Retry:
-    """One call of a `retry`. `place` is that of its next attempt."""
+    """One call of a `retry`. `position` is that of its next attempt."""
 
     def __init__(self, flow: Flow[Any, Any], body: RetryBody, name: str, value: Any) -> None:
-        outer = current_place.get()
+        outer = current_position.get()
         self._attempts = Attempts(outer.attempts)
-        self.place = outer._replace(attempts=self._attempts, is_retried=True, used_retries=0)
+        self.position = outer._replace(attempts=self._attempts, is_retried=True, used_retries=0)
         self._flow = flow
         self._body = body
         self._name = name
@@ -204,7 +204,7 @@ class _Retry:
         if not isinstance(error, OutcomeUnknown) and body.may_retry(counted, error):
             return partial(body.next_backoff, counted, error) if counted > 0 else _no_backoff
         if counted > body.policy.max_retries and self._backoff is not None:
-            failures = self.place.program.failures
+            failures = self.position.program.failures
             failures.retry_exhausted(current_job_task(), error, self._backoff, self._failed)
         return None
 
@@ -214,8 +214,8 @@ class _Retry:
         """
         failed = self._failed
         if self._late is not None:
-            await run_at(self.place, partial(self._wait, plan), None)
-            self.place = await self._late.drop_failed(failed)
+            await run_at(self.position, partial(self._wait, plan), None)
+            self.position = await self._late.drop_failed(failed)
         else:
             backoff, stored = await self._wait(plan, failed if failed >= ATTEMPTS_KEPT else None)
             assert backoff.record is not None
@@ -223,15 +223,15 @@ class _Retry:
             self._uncounted = max(self._uncounted, backoff.record.uncounted)
             if stored is not None:  # a backoff that 0.2.0 has finished has no result
                 self._failed = stored
-                self.place.program.replay.starts.add(backoff.record)
-                self._late = LateAttempts(self.place, backoff, self._flow, self._value)
-                self.place = self._late.place_after(stored)
-        self.place = self.place._replace(used_retries=self._failed - self._uncounted)
+                self.position.program.replay.starts.add(backoff.record)
+                self._late = LateAttempts(self.position, backoff, self._flow, self._value)
+                self.position = self._late.position_after(stored)
+        self.position = self.position._replace(used_retries=self._failed - self._uncounted)
         self._attempts.start_next()
         return 1 + self._failed - failed
 
     async def _wait(self, plan: BackoffPlan, failed: int | None) -> tuple[Call, Any]:
-        program = self.place.program
+        program = self.position.program
         backoff = program.request("backoff", self._name, subject=plan, value=failed)
         return backoff, await program.result_of(backoff)
 

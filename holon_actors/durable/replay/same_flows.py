@@ -136,7 +136,9 @@ def _sources_of(flow: Flow[Any, Any]) -> set[object]:
         function: Any = body.function if isinstance(body, FunctionBody) else None
         function = function.func if isinstance(function, partial) else function
         function = getattr(function, "__func__", function)
-        sources.add(_place_of(function) if isinstance(function, FunctionType) else type(function))
+        sources.add(
+            _location_of(function) if isinstance(function, FunctionType) else type(function)
+        )
     return sources
 
 
@@ -145,10 +147,14 @@ def _is_redefined(one: object, other: object) -> bool:
     if not isinstance(one, FunctionType) or not isinstance(other, FunctionType):
         return False
     is_global = "<" not in one.__code__.co_qualname
-    return is_global and one.__code__ is not other.__code__ and _place_of(one) == _place_of(other)
+    return (
+        is_global
+        and one.__code__ is not other.__code__
+        and _location_of(one) == _location_of(other)
+    )
 
 
-def _place_of(function: FunctionType) -> tuple[object, str]:
+def _location_of(function: FunctionType) -> tuple[object, str]:
     module = function.__globals__
     return module.get("__file__") or module.get("__name__"), function.__code__.co_qualname
 
@@ -165,7 +171,7 @@ def _parts_of(value: Any) -> list[Any]:
             parts = [value.function]
         case FunctionType():
             defaults = value.__defaults__, value.__kwdefaults__
-            parts = [_place_of(value), value.__code__, defaults, value.__closure__]
+            parts = [_location_of(value), value.__code__, defaults, value.__closure__]
         case CodeType():
             parts = [value.co_code, value.co_consts, value.co_names]
         case CellType():

@@ -10,7 +10,7 @@ from functools import lru_cache
 from typing import Any
 
 from holon_actors.durable.codec import plain_form
-from holon_actors.durable.replay.calls import Step, current_place
+from holon_actors.durable.replay.calls import Step, current_position
 from holon_actors.durable.replay.compiling import step_name
 from holon_actors.durable.rows import JobRecord
 from holon_actors.flows import flow
@@ -35,7 +35,7 @@ async def submit_as_step(submission: Submission) -> str:
     target = submission.target
     known = None if isinstance(target, str) else to_flow(target)
     step = _step_for(target if known is None else step_name(known))
-    program = current_place.get().program
+    program = current_position.get().program
     names = (submission.options[each] for each in ("id", "key"))
     data = plain_form(known, submission.data)
     identity = [data, *(each if isinstance(each, str) else None for each in names)]

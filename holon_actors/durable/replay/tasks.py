@@ -75,23 +75,23 @@ def _depths_of(code: CodeType) -> dict[int, int]:
     bytecode = dis.Bytecode(code)
     instructions = list(bytecode)
     offsets = [*(each.offset for each in instructions), len(code.co_code)]
-    places = list(_source_places(instructions))
+    locations = list(_source_locations(instructions))
     # A `finally` block and an exit are compiled several times. Only the copy for an exception is a
-    # handler by the table, and the others have the same place in the source.
+    # handler by the table, and the others have the same location in the source.
     deepest: dict[object, int] = {}
-    for place, depth in zip(places, _table_depths(bytecode, instructions), strict=True):
-        deepest[place] = max(depth, deepest.get(place, 0))
+    for location, depth in zip(locations, _table_depths(bytecode, instructions), strict=True):
+        deepest[location] = max(depth, deepest.get(location, 0))
     return {
-        offset: deepest[place]
-        for place, (start, end) in zip(places, pairwise(offsets), strict=True)
-        if deepest[place]
+        offset: deepest[location]
+        for location, (start, end) in zip(locations, pairwise(offsets), strict=True)
+        if deepest[location]
         for offset in range(start, end, 2)  # a frame may point into the cache of an instruction
     }
 
 
-def _source_places(instructions: list[dis.Instruction]) -> Iterator[object]:
+def _source_locations(instructions: list[dis.Instruction]) -> Iterator[object]:
     """Yield a value for each instruction that its copies share."""
-    awaits = None  # tells the entry of an `async with` from its exit, which has the same position
+    awaits = None  # separates the entry of an `async with` from its exit, at the same location
     for each in instructions:
         if each.opname == "GET_AWAITABLE":
             awaits = each.arg

@@ -34,7 +34,13 @@ from holon_actors.durable.rows.job_rows import (
     marker_for,
     request_to,
 )
-from holon_actors.durable.rows.key_queues import KeyLimits, KeyQueue, QueueState, Turn, notice_for
+from holon_actors.durable.rows.key_queues import (
+    KeyLimits,
+    KeyQueue,
+    KeyTurn,
+    QueueState,
+    key_marker_for,
+)
 from holon_actors.durable.rows.layouts import (
     HOLON_VERSION,
     Event,
@@ -92,6 +98,7 @@ __all__ = [
     "JobSpan",
     "KeyLimits",
     "KeyQueue",
+    "KeyTurn",
     "Kind",
     "Lease",
     "Name",
@@ -112,7 +119,6 @@ __all__ = [
     "Stored",
     "Submitted",
     "Times",
-    "Turn",
     "UsedId",
     "child_nonce",
     "declared_by",
@@ -121,12 +127,12 @@ __all__ = [
     "expiry_of",
     "id_rows",
     "job_id_of",
+    "key_marker_for",
     "keys",
     "life_cycle",
     "marker_for",
     "moment_of",
     "needs_force",
-    "notice_for",
     "only_with_force",
     "output_rows",
     "pack",

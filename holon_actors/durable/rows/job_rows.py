@@ -14,7 +14,7 @@ from typing import Literal, NamedTuple
 from holon_actors.durable.codec import dump_error, error_text
 from holon_actors.durable.rows import keys, life_cycle
 from holon_actors.durable.rows.entity_layouts import Name, Stored, delivery
-from holon_actors.durable.rows.key_queues import DueJob, backlog_row, notice_for
+from holon_actors.durable.rows.key_queues import DueJob, backlog_row, key_marker_for
 from holon_actors.durable.rows.layouts import Event, Head, JobRecord, Outcome, pack, unpack
 from holon_actors.jobs import FINISHED, JobCancelled, JobStatus, JobTimeout
 from holon_actors.storage.store import ABSENT, Row, Write
@@ -24,7 +24,7 @@ CLOCKS_DIFFER_S = 1.0  # the store's time, as two engines estimate it
 INBOX_MARKERS = keys.TIMERS + keys.time(0)
 _EVENT_MARK_S = 3600.0  # for which a repeated write of an event without a key is recognized
 _INLINE_MAX = 512  # bytes; larger results are not read for a list of steps
-_HELD_MAX_S = 3_600.0  # after which a job leaves the lane of a limit, which 0.2.0 does not read
+_WAIT_LIST_MAX_S = 3_600.0  # after which a job leaves a limit's list, which 0.2.0 does not read
 # The value of a request. An engine of 0.2.0 reads all messages but the cancellation as outcomes.
 _REQUEST = Outcome(is_error=False, data=b"", at=0.0).packed()
 
@@ -137,8 +137,10 @@ def _waiting_rows(head: Head) -> dict[bytes, bytes]:
     by_age = priority + keys.time(head.created_at) + name
     if head.held_by is not None:
         rank = head.held_rank
-        lane = keys.lane(head.flow, version, head.held_by + ("" if rank is None else ", by key"))
-        key = lane + (by_age if rank is None else priority + keys.number(rank) + name)
+        wait_list = keys.wait_list(
+            head.flow, version, head.held_by + ("" if rank is None else ", by key")
+        )
+        key = wait_list + (by_age if rank is None else priority + keys.number(rank) + name)
         job = head.id, head.nonce, head.flow, version, head.held_by, head.priority, rank
         return {key: pack(*job, life_cycle.is_starting(head))}
     if head.ready_at is None:
@@ -262,7 +264,7 @@ class JobRows:
             if self.head.key is not None:
                 self._update_key_queue(self.head.key, before, rows, row_version)
         if self._is_start and self.has_waited and self.head.key is not None:
-            rows.update([notice_for(self.head.flow, self.head.key, row_version)])
+            rows.update([key_marker_for(self.head.flow, self.head.key, row_version)])
             self.has_sent_message = True
         self.is_changed = self._is_start = False
         self._records = {}
@@ -294,7 +296,7 @@ class JobRows:
                 rows[place] = None
         has_left_place = place in before and not head.has_place
         if has_left_place or (was_due != is_due and (head.owner is None or head.needs_place)):
-            rows.update([notice_for(head.flow, key, version)])
+            rows.update([key_marker_for(head.flow, key, version)])
             self.has_sent_message = True
 
     def deletion(self, row_version: int) -> Write:
@@ -396,7 +398,7 @@ class JobRows:
         head.owner = None
         head.held_by = limit
         head.held_at = now
-        head.wake_at = min(wake_at or math.inf, now + _HELD_MAX_S)
+        head.wake_at = min(wake_at or math.inf, now + _WAIT_LIST_MAX_S)
 
     def evict(self, wake_at: float | None) -> None:
         """Release the waiting job, until a time or until a message arrives."""
@@ -446,7 +448,7 @@ class JobRows:
         return self.finish("failed", dump_error(late), now, retention_s)
 
     def terminate(self, records: Sequence[JobRecord], now: float, retention_s: float) -> Outcome:
-        """Finish a job as cancelled, whoever owns it, and ask its children to terminate too."""
+        """Finish a job as cancelled, on any engine, and ask its children to terminate too."""
         head = self.head
         for record in records:
             record.is_stopping = record.has_open_child

@@ -1,9 +1,10 @@
 """The queue of the jobs that have one flow and one key, and which of them may start.
 
 A job that is due waits in the queue's *backlog*. It is *admitted* by a write that the queue's row
-guards: that gives it a *place*, and moves it among the jobs that are ready to run. Engines look at
-a queue only when it has a *turn*, so one that a limit holds back costs nothing. A write that may
-give it a turn leaves a *notice*.
+guards: that moves it among the jobs that are ready to run, and gives it a *place*, which counts for
+`key_concurrency` and, unlike a slot, is kept during waits. A queue that can start a job has a
+*turn*: its position in the round robin of keys. Engines look at no other queue, so one that a limit
+holds back costs nothing. A write that may give a queue a turn leaves a *key marker*.
 
 A backlog has three sections, so that a job which a limit holds back hides none that is exempt:
 jobs that continue after a wait, those that start in the place of an ancestor, and all others.
@@ -31,7 +32,7 @@ _SHARING = b"\x02"
 _NEW = b"\x03"  # or more
 
 _STARTING_MAX = 128  # of one queue, as each visit reads them
-_CHECK_MIN_S, _CHECK_MAX_S = 0.1, 600.0  # until a queue looks for starts that left no notice
+_CHECK_MIN_S, _CHECK_MAX_S = 0.1, 600.0  # until a queue looks for starts that left no marker
 
 
 class KeyLimits(NamedTuple):
@@ -54,7 +55,7 @@ class QueueState(Layout):
     rate.
     """
 
-    next_row: bytes | None = None  # the key of its turn, or of the notice for a later time
+    next_row: bytes | None = None  # the key of its turn, or of the marker for a later time
     held_by: str | None = None  # "key_concurrency", "key_rate" or "window"
     served_at: float = 0.0
     paced_until: float = 0.0  # when its starts so far would be over at an even pace
@@ -79,7 +80,7 @@ class QueueState(Layout):
     @property
     def waits_for_rate(self) -> bool:
         """True if it has jobs that only the rate holds back."""
-        is_timed = self.next_row is not None and self.next_row.startswith(keys.TIMED_NOTICES)
+        is_timed = self.next_row is not None and self.next_row.startswith(keys.TIMED_KEY_MARKERS)
         return self.held_by == "key_rate" or (self.held_by == "key_concurrency" and is_timed)
 
 
@@ -104,7 +105,7 @@ class _Starting(NamedTuple):
     admitted_at: float
 
 
-class Turn(NamedTuple):
+class KeyTurn(NamedTuple):
     """A queue that can start a job. Of those with one priority, the earliest goes first."""
 
     flow: str
@@ -117,7 +118,7 @@ class Turn(NamedTuple):
     def row_key(self) -> bytes:
         """The key of its row."""
         rank = keys.priority(self.priority) + keys.time(self.at) + keys.text(self.key)
-        return keys.lane(self.flow, self.version, keys.TURNS) + rank
+        return keys.wait_list(self.flow, self.version, keys.TURNS) + rank
 
 
 class KeyQueue:
@@ -128,7 +129,7 @@ class KeyQueue:
         self.flow = flow
         self.key = key
         self.admitted: list[DueJob] = []
-        self.turn: Turn | None = None
+        self.turn: KeyTurn | None = None
         self._row_version = own[0].stamp if own else ABSENT
         self._state = QueueState.of(own[0].value) if own else QueueState()
         self._next_row_before = self._state.next_row
@@ -241,21 +242,21 @@ class KeyQueue:
         if (section := self._next_section(limits)) is not None:
             first = section[0]
             at = max(first.due_at, state.served_at)
-            self.turn = Turn(self.flow, first.version, self.key, first.priority, at)
+            self.turn = KeyTurn(self.flow, first.version, self.key, first.priority, at)
             state.next_row = self.turn.row_key
         elif "key_rate" in held_by and limits.rate is not None:
             due = paced_until - limits.rate.burst_s
             if len(self._starting) >= limits.rate.starts:  # time alone frees nothing
                 due = max(due, self._now + waited_s)
-            state.next_row = keys.timed_notice(due, self.flow, self.key)
+            state.next_row = keys.timed_key_marker(due, self.flow, self.key)
         elif self._starting and ("window" in held_by or not held_by):
             due = max(self._now + max(waited_s, _CHECK_MIN_S), 0.0 if held_by else paced_until)
-            state.next_row = keys.timed_notice(due, self.flow, self.key)
+            state.next_row = keys.timed_key_marker(due, self.flow, self.key)
         elif not held_by and paced_until > self._now:
-            state.next_row = keys.timed_notice(paced_until, self.flow, self.key)
+            state.next_row = keys.timed_key_marker(paced_until, self.flow, self.key)
 
     def writes(self, seen: Sequence[Row], row_version: int) -> list[Write]:
-        """Return the writes of the changes. They delete the notices and turns that were `seen`
+        """Return the writes of the changes. They delete the markers and turns that were `seen`
         before the snapshot. The queue's row is written even if it is unchanged, so that no decision
         on an earlier snapshot can follow.
         """
@@ -268,7 +269,7 @@ class KeyQueue:
             value = pack(self.flow, self.key) if self.turn is None else pack(*self.turn)
             puts.append((state.next_row, value))
         elif self._row_version == ABSENT:  # a late copy of this write would leave the row for ever
-            puts.append(notice_for(self.flow, self.key, row_version))
+            puts.append(key_marker_for(self.flow, self.key, row_version))
         outdated = {self._next_row_before, *(row.key for row in seen)} - {state.next_row}
         deletes = sorted(key for key in outdated if key is not None)
         puts += [(self.place_of(job), pack(job.id, job.nonce)) for job in self._placed]
@@ -284,9 +285,9 @@ class KeyQueue:
         ]
 
     @staticmethod
-    def removal(own: Sequence[Row], notices: Sequence[Row], row_version: int) -> list[Write]:
-        """Return the writes that remove the row of a queue without jobs, and its notices."""
-        writes = [Write(row.key, row.stamp, row_version, None) for row in notices]
+    def removal(own: Sequence[Row], markers: Sequence[Row], row_version: int) -> list[Write]:
+        """Return the writes that remove the row of a queue without jobs, and its markers."""
+        writes = [Write(row.key, row.stamp, row_version, None) for row in markers]
         for row in own:
             next_row = QueueState.of(row.value).next_row
             deletes = [] if next_row is None else [next_row]
@@ -310,6 +311,6 @@ def backlog_row(head: Head, key: str, version: bytes, ready_key: bytes) -> tuple
     return keys.backlog(head.flow, key) + section + rank, value
 
 
-def notice_for(flow: str, key: str, row_version: int) -> tuple[bytes, bytes]:
+def key_marker_for(flow: str, key: str, row_version: int) -> tuple[bytes, bytes]:
     """Return the row which announces that a queue may have a turn. Writers share no such row."""
-    return keys.notices(flow, key) + keys.number(row_version), pack(flow, key)
+    return keys.key_markers(flow, key) + keys.number(row_version), pack(flow, key)

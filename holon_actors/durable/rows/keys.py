@@ -8,9 +8,9 @@
     q FLOW VERSION PRIORITY TIME ID   the queue of jobs that are ready to run
     f FLOW VERSION PRIORITY TIME ID   those of them that continue while their flow is suspended
     t ID                              those of them that are being stopped
-    w FLOW VERSION NAME PRIORITY ...  lanes: the turns of keys, or the jobs that wait for a limit
+    w FLOW VERSION NAME PRIORITY ...  wait lists: the turns of keys, or the jobs behind a limit
     b | h | k | d FLOW KEY ...        the queue of a key: backlog, places, state, `if_queued`
-    n FLOW KEY ... | z TIME ...       notices that such a queue may have a turn, now or at a time
+    n FLOW KEY ... | z TIME ...       markers: such a queue may have a turn, now or at a time
     s TIME ...                        timer rows, and (at time 0) markers of new rows in an inbox
     o ENGINE ID                       the jobs that an engine owns
     l STATUS FLOW TIME ID             all jobs, for lists
@@ -42,11 +42,11 @@ CHANGED = b"p"
 EXPIRIES = b"x"
 IN_PROGRESS = b"f"
 KEY_QUEUES = b"k"
-LANES = b"w"
+WAIT_LISTS = b"w"
 LEASES = b"e"
 LEASES_CHANGED = b"ve"
 LISTS = b"l"
-NOTICES = b"n"
+KEY_MARKERS = b"n"
 OWNED = b"o"
 QUEUE = b"q"
 RANKS = b"vo"
@@ -54,9 +54,9 @@ SCHEDULES = b"c"
 SECRET_FLOWS = b"vs"
 STOPPING = b"t"
 SUSPENDED = b"vp"
-TIMED_NOTICES = b"z"
+TIMED_KEY_MARKERS = b"z"
 TIMERS = b"s"
-TURNS = ""  # the name of their lane
+TURNS = ""  # the name of their wait list
 
 TICK_S = 2e-6  # times that differ by this have different keys, although `time` rounds them
 
@@ -225,18 +225,18 @@ def version(value: str | None, *, is_any: bool) -> bytes:
     return text("*" if is_any else "" if value is None else f"={value}")
 
 
-def lane(flow: str, of_version: bytes, name: str) -> bytes:
-    """Return the prefix of a lane."""
-    return LANES + text(flow) + of_version + text(name)
+def wait_list(flow: str, of_version: bytes, name: str) -> bytes:
+    """Return the prefix of a wait list."""
+    return WAIT_LISTS + text(flow) + of_version + text(name)
 
 
-def lane_of(key: bytes) -> bytes:
-    """Return the prefix of the lane that a row is in."""
-    return with_next_text(key, with_next_text(key, with_next_text(key, LANES)))
+def wait_list_of(key: bytes) -> bytes:
+    """Return the prefix of the wait list that a row is in."""
+    return with_next_text(key, with_next_text(key, with_next_text(key, WAIT_LISTS)))
 
 
 def has_turns(prefix: bytes) -> bool:
-    """Return whether a lane has the turns of keys."""
+    """Return whether a wait list has the turns of keys."""
     return prefix.endswith(b"\x00" + text(TURNS))
 
 
@@ -262,14 +262,14 @@ def unique_job(flow: str, key: str, caller: str | None = None) -> bytes:
     return b"d" + text(flow) + text(key) + (b"" if caller is None else text(caller))
 
 
-def notices(flow: str, key: str | None) -> bytes:
-    """Return the prefix of the notices of one queue, or of all of a flow."""
-    return NOTICES + text(flow) + (b"" if key is None else text(key))
+def key_markers(flow: str, key: str | None) -> bytes:
+    """Return the prefix of the markers of one queue, or of all of a flow."""
+    return KEY_MARKERS + text(flow) + (b"" if key is None else text(key))
 
 
-def timed_notice(at: float, flow: str, key: str) -> bytes:
-    """Return the key of a notice for a time. It is a little later, as the key rounds the time."""
-    return TIMED_NOTICES + time(at + TICK_S) + text(flow) + text(key)
+def timed_key_marker(at: float, flow: str, key: str) -> bytes:
+    """Return the key of a marker for a time. It is a little later, as the key rounds the time."""
+    return TIMED_KEY_MARKERS + time(at + TICK_S) + text(flow) + text(key)
 
 
 def owned(engine: str) -> bytes:

@@ -134,10 +134,10 @@ class Head(Layout):
     replaced_seqs: list[int] | None = None
     last_owner: str | None = None  # of a terminated job; it may still have the job in memory
     held_by: str | None = None  # the name of the limit that it waits for in the store
-    crashes: int = 0  # of its owners, since its code last got past the place of a crash
+    crashes: int = 0  # of its owners, since its code last got past the point of a crash
     code_crashes: int = 0  # those in a row while its code ran; written before the code runs
     key: str | None = None
-    held_at: float | None = None
+    held_at: float | None = None  # when it last entered the wait list of a limit
     held_rank: int | None = None  # see `StartOrder.rank`
     due_at: float | None = None  # its position in the queue of its key
     has_place: bool = False  # in that queue

@@ -1,7 +1,7 @@
 """The life cycle of a job, which suspension, `if_queued`, rates, order and stopping all ask.
 
-A job has *started* once a step has begun, or it has recorded a wait, a child or output. A claim is
-no start, and neither is the wait for a limit. Until its start a job has had no effect, so it can
+A job has *started* once one of its steps has, or it has recorded a wait, a child or output. A claim
+is no start, and neither is the wait for a limit. Until its start a job has had no effect, so it can
 be held back, replaced or stopped without its code.
 
 A "claimed" job is stored as a started one with a further field. An engine of 0.3.0 ignores or drops

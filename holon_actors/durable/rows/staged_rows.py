@@ -5,7 +5,7 @@
     v t                       exists once a store has got such a call
     v t NUMBER                recognizes a repeated write of calls that were stored after a commit
 
-No other writer has such a key, so an open transaction holds up nobody. After the commit, one write
+No other writer has such a key, so an open transaction blocks no other. After the commit, one write
 applies a call and deletes its rows.
 """
 

@@ -1,7 +1,7 @@
-"""Whom a commit has to wake, and how often a writer may say so. Notifications have format 1: the
+"""Whom a commit has to wake, and how often a writer may notify. Notifications have format 1: the
 low four signals are the topics, and the high four the same topics as *busy*.
 
-A writer that has used up its rate announces that it is busy, and then says nothing for `BUSY_S`.
+A writer that has used up its rate announces that it is busy, and then sends nothing for `BUSY_S`.
 Its listeners poll quickly for that time. So no writer needs a timer, or has to outlive its commit.
 """
 
@@ -27,10 +27,10 @@ _BURST_S = 10 * _GAP_S
 
 _FOR_ENGINES = (
     keys.QUEUE,
-    keys.LANES,
-    keys.NOTICES,
+    keys.WAIT_LISTS,
+    keys.KEY_MARKERS,
     keys.TIMERS,
-    keys.TIMED_NOTICES,
+    keys.TIMED_KEY_MARKERS,
     staged_rows.CALLS,
     schedule_rows.DUE,
 )
@@ -66,7 +66,7 @@ def busy(topics: int) -> int:
 
 
 class Pace:
-    """Tells whether something happens too often to act on each time."""
+    """Detects whether something happens too often to act on each time."""
 
     def __init__(self) -> None:
         self._until = -math.inf  # when the events so far would be over at an even pace

@@ -18,7 +18,7 @@ R = TypeVar("R", bound=ScheduleRow)
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class FiringPlan:
     """What becomes of the times up to `until`. Later ones are left for another plan."""
 
     until: int
@@ -35,25 +35,25 @@ def plan(
     since: int,
     max_jobs: int = BATCH,
     working_since: int | None = None,
-) -> Plan:
+) -> FiringPlan:
     """Return the plan for the times after `decided`, with at most `max_jobs` jobs. An engine has
     had the schedule `since` then. A time is not late for having waited behind other schedules, on
     which the engine has been `working_since` then.
     """
     if catchup == "all":
         jobs = _first(times, decided, now, max_jobs)
-        return Plan(max(jobs, default=decided), jobs)
+        return FiringPlan(max(jobs, default=decided), jobs)
     due, latest = times.between(decided, now, _COUNTED)
     if not due:
-        return Plan(decided)
+        return FiringPlan(decided)
     seen_at = now if working_since is None else working_since
     if catchup == "skip" and (not max_jobs or latest <= since or _is_late(times, latest, seen_at)):
-        return Plan(latest, (), due)
+        return FiringPlan(latest, (), due)
     on_time = max(decided, since, now - _ON_TIME) if max_jobs > 1 else latest
     before = min(on_time, latest - 1)
     missed, last_missed = times.between(decided, before, _COUNTED)
     jobs = _first(times, before, now, max_jobs)
-    return Plan(max(jobs, default=last_missed), jobs, missed)
+    return FiringPlan(max(jobs, default=last_missed), jobs, missed)
 
 
 def replacing(
@@ -68,14 +68,14 @@ def replacing(
     return replace(new, check_at=None if following is None else max(following, now))
 
 
-def advanced(row: R, planned: Plan) -> R:
+def advanced(row: R, planned: FiringPlan) -> R:
     """Return the row of a declared or stored schedule with the progress of a plan."""
     last = max(planned.jobs, default=row.last)
     return replace(row, decided=planned.until, last=last, missed=row.missed + planned.missed)
 
 
 def after_plan(
-    schedule: schedule_rows.StoredSchedule, planned: Plan, now: int, waits_since: int | None
+    schedule: schedule_rows.StoredSchedule, planned: FiringPlan, now: int, waits_since: int | None
 ) -> schedule_rows.StoredSchedule:
     """Return a stored schedule after a plan, with the time of its next check. If its last job holds
     it up, `waits_since` is the creation of that job: the older it is, the rarer are the checks.

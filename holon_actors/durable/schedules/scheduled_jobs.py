@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from holon_actors.durable.client import NewJob, SubmitOptions
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import Head, Times, job_id_of, keys, moment_of
-from holon_actors.durable.schedules.planning import Plan
+from holon_actors.durable.schedules.planning import FiringPlan
 from holon_actors.flows import Flow
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.shape import entry_of
@@ -57,10 +57,10 @@ class Firing(NamedTuple):
     """A plan of a schedule, with all that differs between declared and stored schedules."""
 
     name: str
-    plan: Plan
+    plan: FiringPlan
     options: SubmitOptions
     job_at: Callable[[int, bytes, Row | None], NewJob]  # from its time, nonce and row of input
-    write_of: Callable[[Plan, int, list[tuple[bytes, bytes]]], Write]  # plan, row version, jobs
+    write_of: Callable[[FiringPlan, int, list[tuple[bytes, bytes]]], Write]
     input_key: bytes | None = None
 
     def head_key(self, time: int) -> bytes:
@@ -84,7 +84,7 @@ def _write_of(firing: Firing, found: Mapping[bytes, Row], connection: StoreConne
     planned, options = firing.plan, firing.options
     row_version = connection.new_row_version()
     given = found.get(firing.input_key or b"")
-    rows: dict[bytes, bytes] = {}  # jobs with a key share a notice
+    rows: dict[bytes, bytes] = {}  # jobs with a key share a marker
     size = 0
     for at, time in enumerate(planned.jobs):
         if size > BATCH_BYTES:

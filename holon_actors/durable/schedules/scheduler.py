@@ -40,7 +40,7 @@ from holon_actors.durable.rows import (
     time_of,
     unpack,
 )
-from holon_actors.durable.schedules.planning import BATCH, Plan, advanced, after_plan, plan
+from holon_actors.durable.schedules.planning import BATCH, FiringPlan, advanced, after_plan, plan
 from holon_actors.durable.schedules.schedule import Schedule
 from holon_actors.durable.schedules.schedule_client import NamedFlow, job_at
 from holon_actors.durable.schedules.scheduled_jobs import (
@@ -95,7 +95,7 @@ class _Due:
     schedule: schedule_rows.StoredSchedule
     flow: Flow[Any, Any]
     waits_since: int | None = None  # the creation of its last job, if that holds it up
-    plan: Plan = field(init=False)
+    plan: FiringPlan = field(init=False)
 
 
 class StoredScheduler:
@@ -284,7 +284,7 @@ class StoredScheduler:
         for each in batch:
             schedule = each.schedule
             if schedule.name in declared:
-                each.plan = Plan(max(now, schedule.decided))
+                each.plan = FiringPlan(max(now, schedule.decided))
                 continue
             max_jobs = 1 if each.waits_since is None else 0
             if schedule.overlap:
@@ -310,7 +310,9 @@ class StoredScheduler:
         return [each.schedule.name for each, ok in zip(batch, applied, strict=True) if not ok]
 
     def _firing_of(self, due: _Due, now: int) -> Firing:
-        def write_of(planned: Plan, row_version: int, puts: list[tuple[bytes, bytes]]) -> Write:
+        def write_of(
+            planned: FiringPlan, row_version: int, puts: list[tuple[bytes, bytes]]
+        ) -> Write:
             changed = after_plan(schedule, planned, now, due.waits_since)
             return schedule_rows.change(due.row, changed, row_version, puts)
 
@@ -602,10 +604,10 @@ class _Declared:
         (row,) = await self._connection.get([keys.head(job_id)])
         return row is not None and holds_up_schedule(Head.of(row.value))
 
-    async def _write(self, row: ScheduleRow, expected: int, planned: Plan) -> bool:
+    async def _write(self, row: ScheduleRow, expected: int, planned: FiringPlan) -> bool:
         """Store a plan. Returns whether it was applied."""
 
-        def write_of(done: Plan, row_version: int, puts: list[tuple[bytes, bytes]]) -> Write:
+        def write_of(done: FiringPlan, row_version: int, puts: list[tuple[bytes, bytes]]) -> Write:
             value = advanced(row, done).packed()
             return Write(schedule_key(self.name), expected, row_version, value, puts)
 

@@ -140,7 +140,7 @@ class Attempt:
         self.number = 0  # among the attempts with its name
         self.injected: Exception | None = None  # it is raised in place of a result
         self.waits = 0  # for other jobs
-        self.began = (0.0, 0.0)  # by the test's clock, and by `time.monotonic`
+        self.started_at = (0.0, 0.0)  # by the test's clock, and by `time.monotonic`
         self.is_async = self.step.flow.is_async if fake is None else FunctionBody(fake).is_async
         self._committed = committed
         self._fake = fake
@@ -178,14 +178,14 @@ class Attempt:
         self.is_checked = False
         if self.phase == "before":
             self.phase = "running"
-            self.began = now, time.monotonic()
+            self.started_at = now, time.monotonic()
             self._may_run.set()
         else:
             self.phase = "ending"
             self._may_end.set()
 
     def lose(self) -> None:
-        """End it without a further stop. Its function does not run if it has not begun."""
+        """End it without a further stop. Its function does not run if it has not started."""
         self.is_lost = True
         if self.phase == "before":
             self.injected = _Lost()
@@ -270,7 +270,7 @@ class Attempt:
         if type(value) is Submission:
             value = None if value.data is NO_INPUT else value.data
         else:
-            with suppress(Exception):  # the step itself reports an input that does not fit
+            with suppress(Exception):  # the step itself reports an invalid input
                 value = _input_of(self.step, _arguments(self.step, value), self.head.flow)
         with suppress(Exception):
             return deepcopy(value)

@@ -46,7 +46,7 @@ _NEVER = ("paused-jobs", "metrics")
 _ON_REQUEST = ("lease",)
 # Time is not skipped for these: nothing waits for them.
 _UNAWAITED = ("retention", "ownership", "passivation", "entity-ids", *_ON_REQUEST)
-_JOB_TIMERS = (keys.TIMERS, keys.TIMED_NOTICES)
+_JOB_TIMERS = (keys.TIMERS, keys.TIMED_KEY_MARKERS)
 # More iterations of the event loop than a job or an entity takes between two uses of the store.
 _QUIET_ITERATIONS = 16
 
@@ -389,7 +389,7 @@ class RunningDriver:
             await self._runner.without_slot(wait)
         finally:
             attempt.waits -= 1
-            attempt.began = self._clock.now(), time.monotonic()
+            attempt.started_at = self._clock.now(), time.monotonic()
 
     async def _let_test_continue_until(self, is_over: Callable[[], bool]) -> None:
         wait = _Wait(self._loop.create_future(), is_over=is_over)
@@ -442,7 +442,7 @@ class RunningDriver:
     async def _wait_for_code(self) -> None:
         """Wait for steps and turns. They take no time, unless a step outlasts the next timer."""
         due = self._work.next_timer()
-        running = [each.began for each in self._steps.in_flight if each.phase == "running"]
+        running = [each.started_at for each in self._steps.in_flight if each.phase == "running"]
         left_s = min((real + due - at - time.monotonic() for at, real in running), default=math.inf)
         if left_s <= 0:
             self._clock.pass_timer(due)

@@ -6,7 +6,7 @@ from holon_actors.util.wire_names import wire_named
 
 @wire_named("holon.JobStuck")
 class JobStuck(HolonError, AssertionError):
-    """A test waits for a job that does not finish. The message says what the job waits for."""
+    """A test waits for a job that does not finish. The message names what the job waits for."""
 
 
 @wire_named("holon.InjectedError")

@@ -52,7 +52,7 @@ class Points:
     def reach(
         self, faults: Sequence[Fault], where: str, name: str, number: int, *, is_cleanup: bool
     ) -> tuple[Fault, str] | None:
-        """Note the points of a place. Returns the fault that is planned there, and its point."""
+        """Note the points of a location. Returns the fault that is planned there, and its point."""
         for fault in faults if self.is_on else ():
             point = f"{fault} {where} {name}#{number}"
             self.reached.append(Reached(point, fault, name, is_cleanup, bool(self.injected)))

@@ -69,15 +69,15 @@ class ObservedStore:
         """See `Store.commit`."""
         if self.rejects(writes):
             return [False] * len(writes)
-        begun: list[tuple[Head, JobRecord]] = []
+        started: list[tuple[Head, JobRecord]] = []
         with self._lock:
             self.operations += 1
             applied = self._table.commit(writes)
             for write in (each for each, holds in zip(writes, applied, strict=True) if holds):
                 self.commits += 1
-                begun += self._observe(write)
+                started += self._observe(write)
         self.on_commit()
-        for head, record in begun:
+        for head, record in started:
             if self.on_wait is not None:
                 await self.on_wait(head, record)
         return applied
@@ -86,8 +86,8 @@ class ObservedStore:
         """Do nothing: a test may read the rows after its engine has closed."""
 
     def _observe(self, write: Write) -> list[tuple[Head, JobRecord]]:
-        """Note what a write has changed. Returns the waits that it has begun."""
-        begun = []
+        """Note what a write has changed. Returns the waits that it has started."""
+        started = []
         rows = {write.key: write.value, **dict(write.puts)}
         for key, value in rows.items():
             if not key.startswith(_JOBS) or key != keys.with_next_text(key, _JOBS) + b"h":
@@ -103,10 +103,10 @@ class ObservedStore:
                 self._note_submit(head, rows.get(keys.job_input(head.id)))
             prefix = keys.records(head.id)
             records = [JobRecord.of(row) for at, row in write.puts if at.startswith(prefix)]
-            begun += [(head, each) for each in records if self._note_record(head, each)]
+            started += [(head, each) for each in records if self._note_record(head, each)]
             self._note_status(self.heads.get(head.id), head)
             self.heads[head.id] = head
-        return begun
+        return started
 
     def _note_submit(self, head: Head, stored: bytes | None) -> None:
         self._clock.move_to(head.created_at)  # jobs with a key get their order without the clock
@@ -131,20 +131,20 @@ class ObservedStore:
             self._timeline.add(head.id, "job", "job is resumed")
 
     def _note_record(self, head: Head, record: JobRecord) -> bool:
-        """Returns whether a wait has begun."""
-        place = head.nonce, record.seq
-        if record.kind not in _WAITS or (record.status == "waiting") == (place in self._waiting):
+        """Returns whether a wait has started."""
+        position = head.nonce, record.seq
+        if record.kind not in _WAITS or (record.status == "waiting") == (position in self._waiting):
             return False
         name = record.event_name or record.name
         what = f"event {shown(name)}" if record.kind == "event" else record.kind
         if record.status != "waiting":
-            self._waiting.remove(place)
+            self._waiting.remove(position)
             if record.kind == "event":
                 ends = {"done": "is received", "failed": "has not come in time"}
                 end = ends.get(record.status, "is no longer awaited")
                 self._timeline.add(head.id, "wait", f"{what} {end}")
             return False
-        self._waiting.add(place)
+        self._waiting.add(position)
         text = f"waits for {what}" if record.kind == "event" else what
         if record.due is not None and record.due < _LAST_TIME:
             length = whole_milliseconds(max(record.due, self._clock.now())) - self._timeline.now()
