@@ -35,6 +35,8 @@ STORE_WAIT_S = 30.0  # for one step of the store
 LAST_WAIT_S = 1.0  # the same, once a drain has taken too long
 _SEPARATOR = "\x1f"
 _ORDER_FORMAT = b"1"
+# Forms of an input: with sorted members, and also without the fields that the caller has left out.
+_SORTED, _AS_SENT = "order/1", "sent/1"
 
 _logger = logging.getLogger("holon_actors")
 
@@ -94,18 +96,19 @@ class StoredAnswers:
         if call.timeout is not None and call.timeout <= 0:  # no store could respond in time
             return Answer(Code.TIMED_OUT, error=ExecutionTimeout(served.name, 0.0, "queued"))
         try:
-            fingerprint, sorted_print = self._fingerprints(call, served)
+            fingerprint, others = self._fingerprints(call, served)
         except Exception as error:  # noqa: BLE001  # whatever an encoding raises
             reason = f"it cannot be used with an idempotency key: {error}"
             return Answer(Code.INVALID_INPUT, error=FlowInputError(served.name, None, reason))
+        digests = {fingerprint, *others.values()}
         given, key = key, key_of_caller(key, call.caller)
         try:
             if call.earlier_key is not None:
                 earlier = await self._fingerprint_under(call.earlier_key)
-                key = call.earlier_key if earlier in (fingerprint, sorted_print) else key
+                key = call.earlier_key if earlier in digests else key
             record = await self._take(key, fingerprint, served, call.timeout)
             if record is not None and record.fingerprint != fingerprint:
-                if not await self._is_reordered(key, record.fingerprint, sorted_print):
+                if not await self._is_same_input(key, record.fingerprint, digests):
                     return Answer(Code.KEY_REUSED, error=KeyReused(given))
                 if record.state == "lost":  # the first call's fingerprint may take it over
                     fingerprint = record.fingerprint
@@ -120,31 +123,34 @@ class StoredAnswers:
         answer = Answer(Code.CANCELLED)  # if it stays so, the outcome of the call remains unknown
         try:
             async with self._held(key):
-                if sorted_print != fingerprint:
-                    await self._note_order(key, fingerprint, sorted_print)
+                for form, digest in others.items():
+                    await self._note_form(_second_key(form, key, fingerprint), digest)
                 answer = await run()
         except (Exception, asyncio.CancelledError):
             await self._stored(key, call, answer)
             raise
         return await self._stored(key, call, answer)
 
-    # The fingerprint of a record depends on the order of an object's members, and servers of
-    # earlier versions compare it. So the one for sorted members is in a second record.
+    # The fingerprint of a record depends on the order of an object's members, and on fields that
+    # the caller has left out. Servers of earlier versions compare it. So the digests of the other
+    # forms of an input are in records of their own.
 
-    async def _note_order(self, key: str, fingerprint: str, sorted_print: str) -> None:
-        second = _second_key(key, fingerprint)
+    async def _note_form(self, second: str, digest: str) -> None:
         try:
             async with self._in_time():
-                if await self._store.begin(second, sorted_print, HOLD_S, again=True) is None:
+                if await self._store.begin(second, digest, HOLD_S, again=True) is None:
                     await self._store.finish(second, _ORDER_FORMAT, self._keep_s)
         except Exception as error:  # noqa: BLE001  # the call goes on, and the store may be back
             _logger.warning("an idempotency key holds only for the same order of fields: %r", error)
 
-    async def _is_reordered(self, key: str, stored: str, sorted_print: str) -> bool:
-        """Return whether the first call had the same input, with members in another order."""
-        if stored == sorted_print:
+    async def _is_same_input(self, key: str, stored: str, digests: set[str]) -> bool:
+        """Return whether the first call had the same input in another form."""
+        if stored in digests:
             return True
-        return await self._fingerprint_under(_second_key(key, stored)) == sorted_print
+        for form in (_SORTED, _AS_SENT):
+            if await self._fingerprint_under(_second_key(form, key, stored)) in digests:
+                return True
+        return False
 
     async def _fingerprint_under(self, key: str) -> str | None:
         async with self._in_time():
@@ -236,10 +242,8 @@ class StoredAnswers:
         except Exception as error:  # noqa: BLE001  # the flow has run: its caller gets the result
             _logger.warning("the response for an idempotency key could not be stored: %r", error)
 
-    def _fingerprints(self, call: Call, served: ServedFlow) -> tuple[str, str]:
-        """Return the digest of a call, and the one that it has with only the members that were
-        sent, sorted.
-        """
+    def _fingerprints(self, call: Call, served: ServedFlow) -> tuple[str, dict[str, str]]:
+        """Return the digest of a call, and those of its other forms that differ from it."""
 
         def digest(value: Any) -> str:
             data = self._encoding.dumps([served.name, served.version, value])
@@ -251,9 +255,14 @@ class StoredAnswers:
         elif type(value) is Args:
             value = plain_input(served.flow, value)
             value = call.input if type(value) is CallArguments else value
-        fingerprint, sent = digest(value), value if call.sent_input is None else call.sent_input
-        in_order = _sorted(sent)
-        return fingerprint, fingerprint if in_order is value else digest(in_order)
+        fingerprint = digest(value)
+        others: dict[str, str] = {}
+        for form, given in ((_SORTED, value), (_AS_SENT, call.sent_input)):
+            if given is not None and (in_order := _sorted(given)) is not value:
+                other = digest(in_order)
+                if other not in (fingerprint, *others.values()):
+                    others[form] = other
+        return fingerprint, others
 
     def _answer_of(self, key: str, record: Record, served: ServedFlow) -> Answer:
         if record.state == "running":
@@ -295,8 +304,8 @@ def key_of_caller(key: str, caller: str | None) -> str:
     return f"caller/1{_SEPARATOR}{owner.hexdigest()}{_SEPARATOR}{key}"
 
 
-def _second_key(key: str, fingerprint: str) -> str:
-    return f"order/1{_SEPARATOR}{fingerprint}{_SEPARATOR}{key}"
+def _second_key(form: str, key: str, fingerprint: str) -> str:
+    return f"{form}{_SEPARATOR}{fingerprint}{_SEPARATOR}{key}"
 
 
 def _sorted(value: Any) -> Any:

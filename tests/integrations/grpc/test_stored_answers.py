@@ -13,6 +13,7 @@ from pydantic import BaseModel
 
 from holon_actors import flow
 from holon_actors.integrations.grpc import GrpcCallError, GrpcClient, GrpcServer
+from holon_actors.integrations.http import HttpClient, HttpServer
 from holon_actors.serving import Code, MemoryStore
 from tests.integrations.grpc.test_types import VALUES, echo
 
@@ -112,4 +113,21 @@ async def test_a_key_holds_after_a_deploy_adds_fields_that_the_caller_leaves_out
             with pytest.raises(GrpcCallError) as raised:
                 await client.call("buy", order | other, idempotency_key="k")
             assert raised.value.code is Code.KEY_REUSED
+    assert runs == ["tea"]
+
+
+async def test_a_key_holds_for_a_retry_that_names_an_omitted_field_in_another_order() -> None:
+    runs: list[str] = []
+
+    @flow
+    async def buy(item: str, count: int, coupon: str | None = None) -> int:
+        runs.append(item)
+        return count
+
+    options = {"port": 0, "flows": [buy], "idempotency_store": MemoryStore(time.monotonic)}
+    async with GrpcServer(**options) as server, GrpcClient(server.address) as client:
+        assert await client.call("buy", {"item": "tea", "count": 2}, idempotency_key="k") == 2
+    async with HttpServer(**options) as server, HttpClient(server.address) as client:
+        order = {"coupon": None, "item": "tea", "count": 2}
+        assert await client.call("buy", order, idempotency_key="k") == 2
     assert runs == ["tea"]
