@@ -6,7 +6,7 @@ from holon_actors.durable.host.job_run import JobRun
 from holon_actors.durable.host.operations import Children, Operations
 from holon_actors.durable.host.step_run import StepRun
 from holon_actors.durable.replay import tasks
-from holon_actors.durable.replay.calls import Call
+from holon_actors.durable.replay.calls import JobCall
 from holon_actors.durable.replay.job_code import Failures
 from holon_actors.durable.replay.program import Program
 from holon_actors.durable.rows import job_rows
@@ -22,7 +22,7 @@ def finds(message, *only, plans=("cancel",)):
 
 
 def test_an_undo_that_does_not_wait_for_cancelled_work_is_found(monkeypatch):
-    monkeypatch.setattr(Call, "is_blocked", False)
+    monkeypatch.setattr(JobCall, "is_blocked", False)
     finds("overtakes|after its compensation has started", "try_except", "step")
 
 

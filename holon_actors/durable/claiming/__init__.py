@@ -2,10 +2,10 @@
 
 from holon_actors.durable.claiming.claimer import Capacity, Claimer, OwnedJob
 from holon_actors.durable.claiming.leases import Leases, is_gone
-from holon_actors.durable.claiming.limits import LIMIT_WAIT_S, Limits, Reservations
+from holon_actors.durable.claiming.limits import LIMIT_WAIT_S, JobLimits, Reservations
 from holon_actors.durable.claiming.next_jobs import NextJobs, Poller
 from holon_actors.durable.claiming.plan import IDLE_POLL_S
-from holon_actors.durable.claiming.queues import FlowRanges, HeldJobs
+from holon_actors.durable.claiming.queues import FlowRanges, WaitListJobs
 from holon_actors.durable.claiming.slots import (
     CRASHES_TO_ISOLATE,
     POISON_BLAMES,
@@ -29,10 +29,9 @@ __all__ = [
     "Claimer",
     "CrashedCode",
     "FlowRanges",
-    "HeldJobs",
+    "JobLimits",
     "JobSpans",
     "Leases",
-    "Limits",
     "NextJobs",
     "OwnedJob",
     "Poller",
@@ -42,5 +41,6 @@ __all__ = [
     "Takeover",
     "Timers",
     "UnknownChildren",
+    "WaitListJobs",
     "is_gone",
 ]

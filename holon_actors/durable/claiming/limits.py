@@ -34,7 +34,7 @@ class _Usage:
     grants: deque[float] = field(default_factory=partial(deque, maxlen=_RECENT_MAX))  # their times
 
 
-class Limits:
+class JobLimits:
     """The slots of all limits. `of_engine` is that of the engine's `max_concurrency`.
 
     A slot can be reserved for a job that is claimed to use it. The job's next step takes it.
@@ -168,7 +168,7 @@ class Reservations:
     """
 
     def __init__(
-        self, limits: Limits, tasks: BackgroundTasks, on_grant: Callable[[], None]
+        self, limits: JobLimits, tasks: BackgroundTasks, on_grant: Callable[[], None]
     ) -> None:
         self._limits = limits
         self._tasks = tasks

@@ -11,7 +11,7 @@ from typing import NamedTuple, Protocol
 
 from holon_actors.durable.claiming.claimer import Claimer
 from holon_actors.durable.claiming.leases import Leases
-from holon_actors.durable.claiming.limits import Limits, Reservation, Reservations
+from holon_actors.durable.claiming.limits import JobLimits, Reservation, Reservations
 from holon_actors.durable.claiming.plan import (
     IDLE_POLL_S,
     ClaimRate,
@@ -23,11 +23,11 @@ from holon_actors.durable.claiming.plan import (
 from holon_actors.durable.claiming.queues import (
     Chosen,
     FlowRanges,
-    HeldJobs,
     KeyedJobs,
     LimitedJobs,
     ReadyJob,
     ReadyJobs,
+    WaitListJobs,
     WaitLists,
 )
 from holon_actors.durable.claiming.sharing import DEMAND_S
@@ -89,20 +89,20 @@ class NextJobs:
     def __init__(
         self,
         claimer: Claimer,
-        limits: Limits,
+        limits: JobLimits,
         reservations: Reservations,
-        held_jobs: HeldJobs,
+        wait_list_jobs: WaitListJobs,
     ) -> None:
         self._claimer = claimer
         self._limits = limits
         self._reservations = reservations
-        self._held_jobs = held_jobs
+        self._wait_list_jobs = wait_list_jobs
         self._queues = FlowRanges(keys.QUEUE)
         self.limited = LimitedJobs(claimer, limits)
         self.has_blocked_flow = False  # the last poll has left its jobs, see `Capacity.is_blocked`
         self._wait_lists = WaitLists()
         self._keyed_jobs = KeyedJobs(claimer)
-        self._ready_jobs = ReadyJobs(claimer, limits, held_jobs.order)
+        self._ready_jobs = ReadyJobs(claimer, limits, wait_list_jobs.order)
         self._rate = ClaimRate()
         self._spread = 1.0  # see `next_spread`
         self._served_at = 0.0  # the jobs without a key
@@ -180,7 +180,7 @@ class NextJobs:
         if not capacity.takes_jobs:
             self._reservations.set_wanted({})
             return [], bool(offers.ready or offers.turns)
-        chosen, wanted = self._held_jobs.choose(offers.waiting, granted)
+        chosen, wanted = self._wait_list_jobs.choose(offers.waiting, granted)
         sources = [*offers.ready, *offers.turns]
         free = capacity.free_slots - len(chosen)
         plan = plan_claims(

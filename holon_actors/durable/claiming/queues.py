@@ -11,7 +11,7 @@ from itertools import chain, islice, pairwise
 from typing import NamedTuple
 
 from holon_actors.durable.claiming.claimer import Claimer
-from holon_actors.durable.claiming.limits import Limits, Reservation
+from holon_actors.durable.claiming.limits import JobLimits, Reservation
 from holon_actors.durable.claiming.plan import QUICK_TURN, SMALL_FLEET, next_quick_turn
 from holon_actors.durable.claiming.shared_limits import demands_in, demands_key
 from holon_actors.durable.claiming.sharing import priority_left_to_others
@@ -38,7 +38,7 @@ _EARLIER = 16  # jobs in one read
 _LOADING_WAITS_S = (0.001,) * 20 + (0.01,) * 20  # for the jobs that were claimed before another
 _SAME_GRANT_S = 0.001  # for earlier jobs that have got their slots at the same time
 _QUICK_RATE_S = 0.02  # between starts; those that a job gives back at such a rate are lost
-_QUICK_GRANTS = 5  # of a limit, see `Limits.recent_grants`
+_QUICK_GRANTS = 5  # of a limit, see `JobLimits.recent_grants`
 
 _Entry = tuple[float, str]  # the position of a job in a wait list, and its id
 
@@ -282,7 +282,7 @@ class Chosen(NamedTuple):
 class ReadyJobs:
     """Claims the jobs that rows of the queue or of a wait list name, and removes outdated rows."""
 
-    def __init__(self, claimer: Claimer, limits: Limits, order: StartOrder) -> None:
+    def __init__(self, claimer: Claimer, limits: JobLimits, order: StartOrder) -> None:
         self._claimer = claimer
         self._limits = limits
         self._order = order
@@ -378,12 +378,12 @@ class _WaitingJob(NamedTuple):
     is_starting: bool = False
 
 
-class HeldJobs:
+class WaitListJobs:
     """Takes back the jobs that wait in the store for a limit of their steps. Those without a key
     are in the order of their age, and those with keys in an order in which their queues take turns.
     """
 
-    def __init__(self, claimer: Claimer, limits: Limits) -> None:
+    def __init__(self, claimer: Claimer, limits: JobLimits) -> None:
         self._claimer = claimer
         self._limits = limits
         self.order = StartOrder(claimer)
@@ -457,7 +457,7 @@ class LimitedJobs:
 
     timers: Sequence[bytes] = ()
 
-    def __init__(self, claimer: Claimer, limits: Limits) -> None:
+    def __init__(self, claimer: Claimer, limits: JobLimits) -> None:
         self._claimer = claimer
         self._limits = limits
         self._needed: dict[bytes, None] = {}

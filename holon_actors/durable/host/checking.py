@@ -16,8 +16,8 @@ from holon_actors.durable.codec import dump_error, values
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.host.journal import LargeResults
 from holon_actors.durable.replay import (
-    Call,
     Finished,
+    JobCall,
     Pause,
     Program,
     ReadResult,
@@ -76,7 +76,7 @@ class _DryRun:
         self._program = program
         self._engine = engine
         self._head = head
-        self._harmless: deque[Call] = deque()  # pure steps and new sleeps
+        self._harmless: deque[JobCall] = deque()  # pure steps and new sleeps
 
     async def run(self) -> Pause | None:
         program = self._program
@@ -137,7 +137,7 @@ class _DryRun:
             self._program.deliver(call)
         return None
 
-    async def _data_of(self, call: Call) -> bytes:
+    async def _data_of(self, call: JobCall) -> bytes:
         if call.context is None:
             return b"" if call.value is None else values.dump(call.value)
         context = call.context.copy()
@@ -148,7 +148,7 @@ class _DryRun:
         return values.dump(await execution)
 
 
-def _is_harmless(call: Call) -> bool:
+def _is_harmless(call: JobCall) -> bool:
     if call.kind in ("sleep", "backoff"):
         return call.record is None and call.name != "timer"  # which may be a time limit
     return not call.has_effects and call.kind != "timeout"

@@ -9,7 +9,7 @@ from contextlib import suppress
 from contextvars import Context
 
 from holon_actors.durable.codec import OutputCodec
-from holon_actors.durable.replay import Call, Replay, is_running_job_code
+from holon_actors.durable.replay import JobCall, Replay, is_running_job_code
 from holon_actors.durable.rows import OutputBuffer, OutputState, Source
 from holon_actors.flows.job_output import Retries, current_retries, current_sink
 from holon_actors.flows.running import earlier_attempts
@@ -206,9 +206,9 @@ class StepOutput:
 
     codec = OutputCodec
 
-    def __init__(self, job: JobOutput, call: Call, attempt: int) -> None:
+    def __init__(self, job: JobOutput, call: JobCall, attempt: int) -> None:
         self._job = job
-        self.call: Call | None = call  # None once the attempt has finished
+        self.call: JobCall | None = call  # None once the attempt has finished
         self._attempt = attempt
         self._shown: _ShownValues | None = None
 

@@ -34,7 +34,7 @@ from holon_actors.durable.host.step_run import (
     StepRun,
 )
 from holon_actors.durable.host.waits import WaitResult, Waits
-from holon_actors.durable.replay import Call, Finished, Pause, Permit, Program, ReadResult, Start
+from holon_actors.durable.replay import Finished, JobCall, Pause, Permit, Program, ReadResult, Start
 from holon_actors.durable.rows import JobInput, JobRecord, JobRows, Outcome, OutputState
 from holon_actors.flows import Flow
 
@@ -242,7 +242,7 @@ class JobRun:
         output: OutputState | None,
         *,
         is_unread: bool = False,
-        first: Call | None = None,
+        first: JobCall | None = None,
     ) -> None:
         """Start the job's code. Its inbox may have rows if it `is_unread`."""
         if self.is_closing:
@@ -349,7 +349,7 @@ class JobRun:
         """
         if held_by is not None:
             self._held_by = held_by
-            self._services.held_jobs.order.rank(self.head, held_by)
+            self._services.wait_list_jobs.order.rank(self.head, held_by)
         self._move("release")
         for step in self.operations.steps.values():
             step.hold_back()
@@ -545,7 +545,7 @@ class JobRun:
         waits = self.operations.waits
         return result.key is not None and waits.has_child(waits.nonce_in(result.key))
 
-    def _deliver(self, program: Program, call: Call) -> None:
+    def _deliver(self, program: Program, call: JobCall) -> None:
         if not call.future.done():
             assert call.record is not None
             self.journal.receive(call.record)

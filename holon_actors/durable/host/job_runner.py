@@ -15,7 +15,6 @@ from holon_actors.durable.claiming import (
     Claimer,
     CrashedCode,
     FlowRanges,
-    HeldJobs,
     JobSpans,
     Leases,
     NextJobs,
@@ -26,6 +25,7 @@ from holon_actors.durable.claiming import (
     Takeover,
     Timers,
     UnknownChildren,
+    WaitListJobs,
 )
 from holon_actors.durable.client import Deletion, NewJob, StagedCalls, Unreadable
 from holon_actors.durable.connection import (
@@ -275,7 +275,7 @@ class JobRunner:
             capacity=self.capacity,
             steps=steps,
             crashed_code=self.crashed_code,
-            held_jobs=HeldJobs(claimer, steps.limits),
+            wait_list_jobs=WaitListJobs(claimer, steps.limits),
             receipts=Receipts(connection, self.id, lease_s),
             report=self.report,
             spans=self._spans,
@@ -310,7 +310,7 @@ class JobRunner:
         timers = Timers(claimer, self.retention_s, self._spans, self.report.job_stopped)
         limits = self.steps.limits
         reservations = Reservations(limits, self.tasks, self.poll_soon)
-        next_jobs = NextJobs(claimer, limits, reservations, self._services.held_jobs)
+        next_jobs = NextJobs(claimer, limits, reservations, self._services.wait_list_jobs)
         children = UnknownChildren(claimer)
         self.poller = Poller(connection, leases, takeover, timers, next_jobs, StoppingJobs(claimer))
         self.changed_jobs = ChangedJobs(claimer, self.report, self.engine, self.context)

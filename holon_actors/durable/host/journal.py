@@ -15,7 +15,7 @@ from holon_actors.durable.codec import dump_error, error_text, load_error, value
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.host.job_output import JobOutput
 from holon_actors.durable.host.services import JobServices
-from holon_actors.durable.replay import Call, Finished, Pause, Replay, pause_for
+from holon_actors.durable.replay import Finished, JobCall, Pause, Replay, pause_for
 from holon_actors.durable.rows import (
     CLOCKS_DIFFER_S,
     Event,
@@ -233,7 +233,7 @@ class Journal:
 
     # --- records ---
 
-    def start_attempt(self, call: Call, status: str, *, at_most_once: bool = False) -> JobRecord:
+    def start_attempt(self, call: JobCall, status: str, *, at_most_once: bool = False) -> JobRecord:
         """Record an attempt of a call."""
         if call.kind not in life_cycle.BOOKKEEPING:
             self._start()
@@ -356,7 +356,7 @@ class Journal:
         self.head.has_crashed = False
 
 
-def record_of(call: Call, seq: int, now: float, *, at_most_once: bool) -> JobRecord:
+def record_of(call: JobCall, seq: int, now: float, *, at_most_once: bool) -> JobRecord:
     """Return the record of a call that has had no attempt."""
     return JobRecord(
         seq=seq,

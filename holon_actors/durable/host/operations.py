@@ -34,7 +34,7 @@ from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.step_run import RunningJob, StartedStep, StepRun, Timeouts
 from holon_actors.durable.host.waits import WaitResult, Waits
 from holon_actors.durable.replay import (
-    Call,
+    JobCall,
     Pause,
     Program,
     Start,
@@ -89,7 +89,7 @@ class Children:
         self._creating: dict[JobRecord, None] = {}
         self._unchecked: dict[JobRecord, None] = {}  # their jobs may be missing, or have finished
         self._is_checking = False
-        self._withdrawn: dict[JobRecord, Call] = {}  # whose jobs have not finished
+        self._withdrawn: dict[JobRecord, JobCall] = {}  # whose jobs have not finished
 
     @property
     def is_busy(self) -> bool:
@@ -114,7 +114,7 @@ class Children:
                 self._waits.stopping[self._nonce_of(record)] = record
                 self._check_soon(self._run, record)
 
-    def attach(self, call: Call) -> bool:
+    def attach(self, call: JobCall) -> bool:
         """Let a call wait for the child in its record. Returns False if it has to be launched."""
         record = call.record
         self._services.registry.add_fallback(call.subject)
@@ -123,7 +123,7 @@ class Children:
         self._waits.add(call, self._nonce_of(record))
         return record.status == "waiting"
 
-    def launch(self, call: Call) -> None:
+    def launch(self, call: JobCall) -> None:
         """Store the child job of a call, unless it exists. The call fails if its flow has the name
         of another one.
         """
@@ -157,7 +157,7 @@ class Children:
         self._creating[record] = None
         self._services.tasks.spawn(self._create(run, record, job, is_new=is_new))
 
-    def _new_id(self, call: Call) -> str:
+    def _new_id(self, call: JobCall) -> str:
         """Return an id that no earlier attempt has had, whether of a retry or of a `resume`."""
         record = call.record
         if record is None:
@@ -211,7 +211,7 @@ class Children:
 
     # --- stopping ---
 
-    def withdraw(self, call: Call) -> bool:
+    def withdraw(self, call: JobCall) -> bool:
         """Cancel the child of a call. Returns True while that has not finished."""
         record = call.record
         if record is None or record.order is not None:
@@ -427,10 +427,10 @@ class Operations:
     ) -> None:
         self.waits = Waits(run.head)
         self.children = Children(run, services, self.waits, create)
-        self.pending: dict[Call, None] = {}  # calls that have not been launched
-        self.steps: dict[Call, StepRun] = {}
-        self.results: deque[Call] = deque()  # recorded, and not yet received by the code
-        self._abandoned: dict[Call, None] = {}  # those of `steps` that nothing waits for
+        self.pending: dict[JobCall, None] = {}  # calls that have not been launched
+        self.steps: dict[JobCall, StepRun] = {}
+        self.results: deque[JobCall] = deque()  # recorded, and not yet received by the code
+        self._abandoned: dict[JobCall, None] = {}  # those of `steps` that nothing waits for
         self._run = run
         self._journal = run.journal
         self._services = services
@@ -453,7 +453,7 @@ class Operations:
 
     # --- starting ---
 
-    def accept(self, call: Call) -> None:
+    def accept(self, call: JobCall) -> None:
         """Take a call that the replay allows to start."""
         record = call.record
         self._timeouts.note_accepted(call)
@@ -483,7 +483,7 @@ class Operations:
                     self._journal.rows.save_result(record, values.dump(call.subject.length))
             self.waits.add(call)
 
-    def _due(self, call: Call) -> float | None:
+    def _due(self, call: JobCall) -> float | None:
         connection = self._services.connection
         subject = call.subject
         match call.kind:
@@ -505,7 +505,7 @@ class Operations:
             else connection.now()
         )
 
-    def _checkpoint(self, call: Call) -> None:
+    def _checkpoint(self, call: JobCall) -> None:
         """Record the start of a loop, or replace the records of an iteration by its result, or
         those of a failed attempt by the number of failures.
         """
@@ -561,7 +561,7 @@ class Operations:
             self._timeouts.start_all()
         return bool(calls)
 
-    def _launch_step(self, call: Call) -> None:
+    def _launch_step(self, call: JobCall) -> None:
         record = call.record
         if record is not None and record.may_have_run and call.subject.at_most_once:
             record.at_most_once = True
@@ -599,7 +599,7 @@ class Operations:
         self._abandoned.pop(step.call, None)
         self._take_step(step.call)
 
-    def _take_step(self, call: Call) -> None:
+    def _take_step(self, call: JobCall) -> None:
         """Decide what becomes of a step that is not running."""
         record = call.record
         if not call.is_withdrawn and record is not None and record.has_result:
@@ -625,7 +625,7 @@ class Operations:
         program.replay.exempted = []
         program.unused = []
 
-    def _keep_event(self, call: Call, gives_back: bool) -> None:
+    def _keep_event(self, call: JobCall, gives_back: bool) -> None:
         """Put the event of a wait into the inbox again, unless an earlier run has."""
         record, head = call.record, self._journal.head
         if record is None or record.event_row is None:
@@ -639,7 +639,7 @@ class Operations:
         if gives_back:
             self.waits.give_back(key, event)
 
-    def withdraw(self, call: Call) -> None:
+    def withdraw(self, call: JobCall) -> None:
         """Stop what a call has started, as the code no longer waits for it."""
         self.pending.pop(call, None)
         self.waits.remove(call)
@@ -652,7 +652,7 @@ class Operations:
         elif call.record is not None:
             self._journal.cancel(call.record)
 
-    def _withdraw_step(self, call: Call) -> None:
+    def _withdraw_step(self, call: JobCall) -> None:
         record = call.record
         must_finish = (call.subject.is_message or call.is_shielded) and not call.is_abandoned
         if record is not None:
@@ -687,7 +687,7 @@ class Operations:
             elif not record.has_result and record not in withdrawn:
                 self._journal.rows.cancel_unfinished([record], self._services.connection.now())
 
-    def record(self, result: WaitResult) -> Call | None:
+    def record(self, result: WaitResult) -> JobCall | None:
         """Record what has happened, and return the call that has its result by that."""
         call = result.call
         what = result.what
@@ -720,7 +720,7 @@ class Operations:
             journal.succeed(record, self._timer_result(call))
         return call
 
-    def _reject_if_invalid(self, call: Call, result: WaitResult) -> bool:
+    def _reject_if_invalid(self, call: JobCall, result: WaitResult) -> bool:
         """Move an event to the invalid ones if it is not valid for the call. Returns True if so."""
         event = result.what
         head = self._run.head
@@ -737,7 +737,7 @@ class Operations:
         self._services.report.invalid_event(head, event)
         return True
 
-    def _timer_result(self, call: Call) -> bytes:
+    def _timer_result(self, call: JobCall) -> bytes:
         """Return the length of a sleep, or the value of a backoff. For a timeout, return the name
         of a step within it whose outcome is unknown.
         """
@@ -753,7 +753,7 @@ class Operations:
         return b""
 
 
-def _must_wait(call: Call) -> bool:
+def _must_wait(call: JobCall) -> bool:
     """Return whether cancelled work has to finish first, such as the child that a call replaces."""
     record = call.record
     return call.is_blocked or (call.kind == "child" and record is not None and record.is_stopping)

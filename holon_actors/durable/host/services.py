@@ -18,18 +18,18 @@ from holon_actors.actors.system import is_simulated
 from holon_actors.durable.claiming import (
     Capacity,
     CrashedCode,
-    HeldJobs,
+    JobLimits,
     JobSpans,
     Leases,
-    Limits,
     OwnedJob,
+    WaitListJobs,
 )
 from holon_actors.durable.client import NewJob
 from holon_actors.durable.codec import error_text, load_error
 from holon_actors.durable.connection import BackgroundTasks, SharedReads, StoreConnection
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.host.receipts import Receipts
-from holon_actors.durable.replay import Call, Pause, Registry, Step, defines_another
+from holon_actors.durable.replay import JobCall, Pause, Registry, Step, defines_another
 from holon_actors.durable.rows import Event, Head, JobInput, Outcome
 from holon_actors.errors import Rejected, see_manual
 from holon_actors.flows import Flow
@@ -56,7 +56,7 @@ _log = logging.getLogger("holon_actors.durable")
 class StandIn(Protocol):
     """Runs the steps of a test. They skip `rate_limit` and `throttle`, which use real time."""
 
-    def submit(self, engine: Engine, head: Head, call: Call) -> Execution[Any]:
+    def submit(self, engine: Engine, head: Head, call: JobCall) -> Execution[Any]:
         """Start an attempt of a step."""
 
 
@@ -74,7 +74,7 @@ class StepSlots:
     ) -> None:
         self.engine = engine
         self.stand_in: StandIn | None = None
-        self.limits = Limits(connection, engine_id, tasks.spawn, max_concurrency)
+        self.limits = JobLimits(connection, engine_id, tasks.spawn, max_concurrency)
 
     def is_in_process(self, step: Step) -> bool:
         """Return whether a step runs in a worker process."""
@@ -283,7 +283,7 @@ class JobServices:
     capacity: Capacity
     steps: StepSlots
     crashed_code: CrashedCode
-    held_jobs: HeldJobs
+    wait_list_jobs: WaitListJobs
     receipts: Receipts
     report: Report
     spans: JobSpans

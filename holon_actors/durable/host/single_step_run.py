@@ -19,7 +19,7 @@ from holon_actors.durable.host.job_run import JobRun
 from holon_actors.durable.host.journal import count_job, record_of
 from holon_actors.durable.host.services import JobServices, Runner
 from holon_actors.durable.host.step_run import StartedStep
-from holon_actors.durable.replay import Call
+from holon_actors.durable.replay import JobCall
 from holon_actors.durable.rows import JobInput, JobRows, Outcome
 from holon_actors.flows import Flow
 from holon_actors.flows.job_output import current_sink
@@ -44,7 +44,7 @@ class SingleStepRun:
         rows: JobRows,
         flow: Flow[Any, Any],
         given: JobInput,
-        call: Call,
+        call: JobCall,
         free_slot: Release,
     ) -> None:
         self.head = rows.head

@@ -22,7 +22,7 @@ from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.receipts import Committed, RolledBack
 from holon_actors.durable.host.services import JobServices
 from holon_actors.durable.host.waits import Waits
-from holon_actors.durable.replay import Call, Limit, Pause, Permit, Step, pause_for
+from holon_actors.durable.replay import JobCall, Limit, Pause, Permit, Step, pause_for
 from holon_actors.durable.rows import Head, JobRecord, life_cycle
 from holon_actors.flows import active_probe
 from holon_actors.flows._body import AsyncCall, Wiring
@@ -68,9 +68,9 @@ class Timeouts:
         self._connection = connection
         self._journal = journal
         self._waits = waits
-        self._waiting: dict[object, Call] = {}  # by their watches
+        self._waiting: dict[object, JobCall] = {}  # by their watches
 
-    def add(self, timeout: Call) -> None:
+    def add(self, timeout: JobCall) -> None:
         """Start a timer, unless all that is within it has still to start."""
         watch = timeout.subject[1]
         inside = [call for call in watch.calls if not call.future.done()]
@@ -79,12 +79,12 @@ class Timeouts:
         else:
             self._start(timeout)
 
-    def note_accepted(self, call: Call) -> None:
+    def note_accepted(self, call: JobCall) -> None:
         """Start the timers around a call that waits for no limit."""
         if call.kind != "step" and call.kind not in _NO_WORK:
             self.start_around(call)
 
-    def start_around(self, call: Call, passed: int | None = None) -> None:
+    def start_around(self, call: JobCall, passed: int | None = None) -> None:
         """Start the timers around a call. With `passed`, only those that are within no more than
         that many of its permits.
         """
@@ -99,7 +99,7 @@ class Timeouts:
             self._start(timeout)
         self.clear()
 
-    def remove(self, call: Call) -> None:
+    def remove(self, call: JobCall) -> None:
         """Forget a call, if it is a timeout that has not started."""
         if call.kind == "timeout":
             self._waiting.pop(call.subject[1], None)
@@ -108,13 +108,13 @@ class Timeouts:
         """Forget all timeouts."""
         self._waiting.clear()
 
-    def _start(self, timeout: Call) -> None:
+    def _start(self, timeout: JobCall) -> None:
         record = self._journal.start_attempt(timeout, "waiting")
         record.due = self._connection.due_in(timeout.subject[0])
         self._waits.add(timeout)
 
 
-def _runs(call: Call) -> bool:
+def _runs(call: JobCall) -> bool:
     return call.record is not None and call.record.status in ("running", "waiting")
 
 
@@ -151,7 +151,7 @@ async def _unchanged(value: Any) -> Any:
 class StartedStep(NamedTuple):
     """The first attempt of a step, which has been called without a `StepRun`."""
 
-    call: Call
+    call: JobCall
     record: JobRecord
     execution: Execution[Any]
     output: StepOutput
@@ -204,7 +204,7 @@ class StepRun:
         self,
         run: RunningJob,
         services: JobServices,
-        call: Call,
+        call: JobCall,
         timeouts: Timeouts,
         started: StartedStep | None = None,
     ) -> None:
@@ -348,7 +348,7 @@ class StepRun:
         self._run.journal.rows.has_waited = True
         if self._is_interrupted:
             raise _Interrupted
-        await self._services.held_jobs.order.arrive(self._run.head)
+        await self._services.wait_list_jobs.order.arrive(self._run.head)
         now = self._services.connection.local_time()
         if delay_s := self._services.steps.limits.crashed.delay_s(self._crashes, now):
             await asyncio.sleep(delay_s)
@@ -367,7 +367,9 @@ class StepRun:
         acquire = partial(self._services.steps.limits.hold, permit, run.head, run.head.priority)
         if not life_cycle.is_starting(run.head):
             await acquire()
-        elif not await self._services.held_jobs.order.pass_limit(run.head, permit.limit, acquire):
+        elif not await self._services.wait_list_jobs.order.pass_limit(
+            run.head, permit.limit, acquire
+        ):
             run.release(permit.limit.name)
             self._services.steps.limits.give_back(permit)
             raise _Interrupted

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from heapq import heapify, heappop, heappush
 from typing import NamedTuple
 
-from holon_actors.durable.replay import Call
+from holon_actors.durable.replay import JobCall
 from holon_actors.durable.rows import Event, Head, JobRecord, Outcome, keys
 from holon_actors.storage.store import Range, Snapshot
 
@@ -25,7 +25,7 @@ class WaitResult(NamedTuple):
     """A timer, an event or the outcome of a child, for the call that waits for it."""
 
     at: float
-    call: Call | None  # None for the outcome of a child that the code no longer waits for
+    call: JobCall | None  # None for the outcome of a child that the code no longer waits for
     key: bytes | None = None  # the row in the inbox; None for a timer
     what: Event | Outcome | None = None
 
@@ -34,17 +34,17 @@ class Waits:
     """The waiting calls of a job, and what was last read of its inbox."""
 
     def __init__(self, head: Head) -> None:
-        self.calls: dict[Call, bytes | None] = {}  # with the nonce of a child
+        self.calls: dict[JobCall, bytes | None] = {}  # with the nonce of a child
         self.stopping: dict[bytes, JobRecord] = {}  # the cancelled children, by their nonce
         self.is_cancelled = False
         self.is_terminated = False
         self.takes_events = False  # the job has waited for one
         self.read_at = 0.0  # the store's time at the last read
         self._job = head.id, head.nonce
-        self._timers: list[tuple[float, int, Call]] = []
+        self._timers: list[tuple[float, int, JobCall]] = []
         self._timer_count = 0
-        self._by_name: dict[str, dict[Call, None]] = {}
-        self._by_nonce: dict[bytes, Call] = {}
+        self._by_name: dict[str, dict[JobCall, None]] = {}
+        self._by_nonce: dict[bytes, JobCall] = {}
         self._events: dict[str, deque[tuple[bytes, Event]]] = {}  # by the names that were read
         self._given_back: dict[bytes, Event] = {}  # a read in flight does not have them
         self._firsts: list[tuple[float, str]] = []  # a heap of those events, with outdated entries
@@ -54,7 +54,7 @@ class Waits:
         self._outcomes: deque[tuple[bytes, Outcome]] = deque()
         self._has_more: set[str | None] = set()  # names with further rows; None for messages
 
-    def add(self, call: Call, child_nonce: bytes | None = None) -> None:
+    def add(self, call: JobCall, child_nonce: bytes | None = None) -> None:
         """Let a call wait. It has a record."""
         assert call.record is not None
         self.calls[call] = child_nonce
@@ -69,7 +69,7 @@ class Waits:
             self._timer_count += 1
             heappush(self._timers, (call.record.due, self._timer_count, call))
 
-    def remove(self, call: Call) -> None:
+    def remove(self, call: JobCall) -> None:
         """Remove a call, if it waits."""
         if call not in self.calls:
             return

@@ -6,7 +6,7 @@ from holon_actors.durable.replay.same_flows import defines_another, is_same_flow
 from holon_actors.util.lazy_names import on_first_use
 
 if TYPE_CHECKING:
-    from holon_actors.durable.replay.calls import LATE_ATTEMPT, Call, Limit, Permit, Step
+    from holon_actors.durable.replay.calls import LATE_ATTEMPT, JobCall, Limit, Permit, Step
     from holon_actors.durable.replay.compiling import (
         compiled,
         global_limits_of,
@@ -31,8 +31,8 @@ else:
 
 __all__ = [
     "LATE_ATTEMPT",
-    "Call",
     "Finished",
+    "JobCall",
     "Limit",
     "Pause",
     "Permit",

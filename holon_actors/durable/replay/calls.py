@@ -114,7 +114,7 @@ class Attempts:
 class Watch:
     """The calls within a `timeout`, or within a branch of a `race`."""
 
-    calls: dict[Call, None] = field(default_factory=dict)
+    calls: dict[JobCall, None] = field(default_factory=dict)
     has_lost: bool = False
 
     def forget_discarded(self, records: Container[int]) -> None:
@@ -128,7 +128,7 @@ class Watch:
 class Barrier:
     """Calls that were cancelled together, and whose work has not finished yet."""
 
-    calls: dict[Call, None] = field(default_factory=dict)
+    calls: dict[JobCall, None] = field(default_factory=dict)
 
 
 class Position(NamedTuple):
@@ -165,7 +165,7 @@ async def run_at(position: Position, call: AsyncCall, value: Any) -> Any:
 
 
 @dataclass(slots=True, eq=False)
-class Call:
+class JobCall:
     """Something that the code of a job waits for. The fields match those of `JobRecord`."""
 
     kind: Kind
@@ -227,7 +227,7 @@ class Call:
         """True while it has to wait for cancelled work."""
         return bool(self.barriers) and any(barrier.calls for barrier in self.barriers)
 
-    def is_protected_from(self, timeout: Call) -> bool:
+    def is_protected_from(self, timeout: JobCall) -> bool:
         """Return whether it is cleanup of a handler within a timeout, which then has to wait."""
         return self.level > timeout.level and (self.kind == "step" or self.position.is_shielded)
 

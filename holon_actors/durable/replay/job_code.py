@@ -14,7 +14,7 @@ from inspect import CORO_CREATED, getcoroutinestate
 from types import CodeType, CoroutineType, FrameType
 from typing import Any, NamedTuple
 
-from holon_actors.durable.replay.calls import Barrier, Call
+from holon_actors.durable.replay.calls import Barrier, JobCall
 from holon_actors.durable.replay.cancellations import Cancellations
 from holon_actors.durable.replay.job_loop import JobLoop, is_internal, note_entry
 from holon_actors.durable.replay.tasks import JobTask, tasks_behind
@@ -261,7 +261,7 @@ class JobCode:
         self.loop = JobLoop(self)  # type: ignore[abstract]  # it rejects the other methods
         self._barriers = Barriers()
         self._active: dict[JobTask, None] = {}  # in this turn
-        self._calls: list[Call] = []  # of this turn
+        self._calls: list[JobCall] = []  # of this turn
         self._left_over: list[JobTask] = []  # they have outlived the function and their creators
         self.main: JobTask | None = None
         self.main = self.loop.create_task(function, context=context)
@@ -320,7 +320,7 @@ class JobCode:
 
     # --- calls ---
 
-    def call_made(self, task: JobTask, call: Call) -> None:
+    def call_made(self, task: JobTask, call: JobCall) -> None:
         """Note a call of the running task."""
         call.task = task
         call.level = task.level()
@@ -335,7 +335,7 @@ class JobCode:
         if call.level and call.kind in _PROTECTED:
             self.cancellations.add_cleanup(task, call, call.level)
 
-    def call_finished(self, task: JobTask, call: Call) -> None:
+    def call_finished(self, task: JobTask, call: JobCall) -> None:
         """Note that the running task no longer waits for a call."""
         call.task = None
         if task.call is call:
@@ -451,7 +451,7 @@ class Barriers:
         self._spared = Barrier()
         self.is_in_use = False
 
-    def add(self, call: Call) -> None:
+    def add(self, call: JobCall) -> None:
         """Have what follows this turn wait until the call has left its barrier."""
         barrier = self._cancelled if call.is_withdrawn else self._spared
         if call not in barrier.calls:
@@ -459,7 +459,7 @@ class Barriers:
             barrier.calls[call] = None
         self.is_in_use = True
 
-    def end_turn(self, active: Collection[JobTask], calls: Collection[Call]) -> None:
+    def end_turn(self, active: Collection[JobTask], calls: Collection[JobCall]) -> None:
         """Give the calls of a turn their barriers. The `active` tasks have run in it."""
         barriers = {self._cancelled: None, self._spared: None}
         self._cancelled = Barrier()
@@ -486,18 +486,18 @@ class LostEvents:
 
     def __init__(self, code: JobCode) -> None:
         # For the owner to take. True if a later wait may receive the event; else it is only listed.
-        self.calls: dict[Call, bool] = {}
+        self.calls: dict[JobCall, bool] = {}
         self._code = code
-        self._last: dict[JobTask, Call] = {}
+        self._last: dict[JobTask, JobCall] = {}
 
-    def add(self, calls: Iterable[Call], *, gives_back: bool = False) -> None:
+    def add(self, calls: Iterable[JobCall], *, gives_back: bool = False) -> None:
         """Note the calls of cancelled code, unless the whole job stops."""
         if not (self._code.is_stopped or self._code.loop.is_unwinding):
             for call in calls:
                 if call.kind == "event" and call.value is not None:
                     self.calls.setdefault(call, gives_back)
 
-    def note_wait(self, call: Call) -> None:
+    def note_wait(self, call: JobCall) -> None:
         """Note a new wait. Its task has handled the event of the previous one."""
         task = call.task
         if task is not None and task is not self._code.main:
@@ -511,7 +511,7 @@ class LostEvents:
         if task.parent is not None and task in gathered_by(task.parent.awaited):
             task.parent.awaited.add_done_callback(partial(self._add_if_cancelled, call))
 
-    def _add_if_cancelled(self, call: Call, future: Any) -> None:
+    def _add_if_cancelled(self, call: JobCall, future: Any) -> None:
         if future.cancelled() or isinstance(error_of(future), asyncio.CancelledError):
             self.add([call])
 

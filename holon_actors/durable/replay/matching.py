@@ -20,7 +20,7 @@ from heapq import heappop, heappush
 from typing import Any, NamedTuple
 
 from holon_actors.durable.codec import values
-from holon_actors.durable.replay.calls import LATE_ATTEMPT, Call, current_position
+from holon_actors.durable.replay.calls import LATE_ATTEMPT, JobCall, current_position
 from holon_actors.durable.rows import JobRecord
 from holon_actors.util.asyncio_private import callback_of, run_handle
 
@@ -45,7 +45,7 @@ class Timer(asyncio.TimerHandle):
     length, so that it finds its record although a library has added or removed other timers.
     """
 
-    call: Call | None = None
+    call: JobCall | None = None
 
     def prepare(self, loop: asyncio.AbstractEventLoop, seconds: float) -> None:
         """Make its call, which is requested when the job next waits."""
@@ -60,7 +60,7 @@ class Timer(asyncio.TimerHandle):
         digest = blake2b(ascii(after).encode(), digest_size=16).digest()
         body = _Replaced(round(seconds, 6), None, round(seconds, 4))
         position = position._replace(scope=f"{position.scope}/{body.length}s")
-        self.call = Call("sleep", name, digest, False, position, loop.create_future(), body)
+        self.call = JobCall("sleep", name, digest, False, position, loop.create_future(), body)
         self.call.future.add_done_callback(self._expire)
         for tasks in position.task_sets:
             tasks.add(self.call)
@@ -84,7 +84,7 @@ class Timer(asyncio.TimerHandle):
             run_handle(self)
 
 
-def past_removed_sleeps(call: Call, numbered: Callable[[int], JobRecord | None]) -> int:
+def past_removed_sleeps(call: JobCall, numbered: Callable[[int], JobRecord | None]) -> int:
     """Return the number of the record that a sleep continues. It is a later one if that has its
     length, and only finished sleeps lie before it. `numbered` finds the records of its scope.
     """
@@ -110,12 +110,12 @@ class _Replaced(NamedTuple):
 
 class _Taken(NamedTuple):
     record: JobRecord
-    by: Call
+    by: JobCall
     added: Any  # the body of the first sleep that has taken another's record
     is_latest: bool = True  # no other sleep has followed
     is_early: bool = False  # a step has followed that had finished before the record started
 
-    def belongs_to(self, call: Call) -> bool:
+    def belongs_to(self, call: JobCall) -> bool:
         """Return whether the record was that of a later sleep."""
         has_its_length = self.is_latest and _length_of(self.record) == call.subject.length
         return self.by.future.done() and (self.is_early or has_its_length)
@@ -135,7 +135,7 @@ class AddedSleeps:
     def __init__(self) -> None:
         self._taken: dict[tuple[int, object], _Taken] = {}
 
-    def note(self, call: Call, record: JobRecord | None) -> None:
+    def note(self, call: JobCall, record: JobRecord | None) -> None:
         """Register a call, with the record that it continues."""
         if not self._taken and call.kind != "sleep":
             return
@@ -161,7 +161,7 @@ class AddedSleeps:
 class Start(NamedTuple):
     """These calls have no result that the code has received before, and may start."""
 
-    calls: list[Call]
+    calls: list[JobCall]
 
 
 class Pause(NamedTuple):
@@ -174,7 +174,7 @@ class Pause(NamedTuple):
 
 
 # A call whose recorded result is next, the record of a cancellation, or None: wait for a result.
-Decision = Call | JobRecord | Start | Pause | None
+Decision = JobCall | JobRecord | Start | Pause | None
 
 
 class Replay:
@@ -209,20 +209,20 @@ class Replay:
         self._owed = {each.seq: each for each in every if each.has_effects and not each.is_exempt}
         self._passed: set[int] = set()
         self._added_sleeps = AddedSleeps()
-        self._new_sleeps: dict[bytes, Call] = {}  # recorded steps may follow them
+        self._new_sleeps: dict[bytes, JobCall] = {}  # recorded steps may follow them
         self._newest_requested = 0
         self._counts: dict[int, dict[_Identity, int]] = {}  # by loop
-        self._deliverable: dict[int, Call] = {}  # by the order of their results
+        self._deliverable: dict[int, JobCall] = {}  # by the order of their results
         self._deliverable_order: list[int] = []  # heaps of its keys
         self._inserted_order: list[int] = []
         # New calls, which may still get a record of another scope.
-        self._unmatched: list[Call] = []
+        self._unmatched: list[JobCall] = []
         # Calls that have not started: new ones with side effects, pure steps, and the rest.
-        self._new: dict[Call, None] = {}
-        self._pure: dict[Call, None] = {}
-        self._others: dict[Call, None] = {}
-        self._running_pure: dict[Call, None] = {}
-        self._running: dict[Call, None] = {}
+        self._new: dict[JobCall, None] = {}
+        self._pure: dict[JobCall, None] = {}
+        self._others: dict[JobCall, None] = {}
+        self._running_pure: dict[JobCall, None] = {}
+        self._running: dict[JobCall, None] = {}
 
     @property
     def is_complete(self) -> bool:
@@ -244,7 +244,7 @@ class Replay:
         """True if a call has started, and has not finished."""
         return bool(self._running)
 
-    def attempt_of(self, call: Call) -> int:
+    def attempt_of(self, call: JobCall) -> int:
         """Return the number of a step's attempt, whose start is in its record."""
         record = call.record
         assert record is not None
@@ -254,7 +254,7 @@ class Replay:
 
     # --- what the code does ---
 
-    def number(self, call: Call) -> None:
+    def number(self, call: JobCall) -> None:
         """Number a call among those with the same name and input."""
         counts = self._counts.setdefault(call.loop, {})
         identity = _identity(call)
@@ -263,7 +263,7 @@ class Replay:
             call.number = past_removed_sleeps(call, partial(self._numbered, call))
         counts[identity] = call.number + 1
 
-    def request(self, call: Call) -> None:
+    def request(self, call: JobCall) -> None:
         """Register a numbered call."""
         may_match = bool(self._unrequested) and call.record is None
         if may_match and (record := self._numbered(call, call.number)) is not None:
@@ -275,7 +275,7 @@ class Replay:
         moved = self._with_same_content(call) if is_moved else ()
         self._added_sleeps.note(call, moved[0] if moved else call.record)
 
-    def request_timers(self, calls: list[Call]) -> None:
+    def request_timers(self, calls: list[JobCall]) -> None:
         """Register the calls of a turn's `Timer`s. Those with a new length take what is left."""
         for call in calls:
             self.number(call)
@@ -290,31 +290,31 @@ class Replay:
                 if record is None and self._owed:
                     self._new_sleeps.setdefault(call.digest, call)
 
-    def _with_other_length(self, call: Call) -> JobRecord | None:
+    def _with_other_length(self, call: JobCall) -> JobRecord | None:
         for record in self._with_same_content(call):
             if record.loop == call.loop and record.seq in self._unrequested:
                 is_later = self._order and record.seq > (self._order[0].order or 0)
                 return None if is_later and call.name == "timer" else record
         return None
 
-    def _with_same_content(self, call: Call) -> deque[JobRecord]:
+    def _with_same_content(self, call: JobCall) -> deque[JobRecord]:
         records = self._by_content.get((call.kind, call.name, call.digest), deque())
         while records and records[0].seq not in self._unrequested:
             records.popleft()
         return records
 
-    def _numbered(self, call: Call, number: int) -> JobRecord | None:
+    def _numbered(self, call: JobCall, number: int) -> JobRecord | None:
         record = self._by_position.get((call.loop, _identity(call), number))
         return record if record is not None and record.seq in self._unrequested else None
 
-    def forget(self, call: Call) -> None:
+    def forget(self, call: JobCall) -> None:
         """Forget a call that has its result, or that the code no longer waits for."""
         for calls in (self._new, self._pure, self._others, self._running, self._running_pure):
             calls.pop(call, None)
         if call.record is not None and self._deliverable.get(call.record.order or 0) is call:
             del self._deliverable[call.record.order or 0]
 
-    def _match(self, call: Call, record: JobRecord) -> None:
+    def _match(self, call: JobCall, record: JobRecord) -> None:
         call.record = record
         call.key.text = record.key
         del self._unrequested[record.seq]
@@ -328,7 +328,7 @@ class Replay:
         if record.is_inserted or record.seq in self._passed:
             heappush(self._inserted_order, record.order)
 
-    def _hold(self, call: Call, *, is_new: bool) -> None:
+    def _hold(self, call: JobCall, *, is_new: bool) -> None:
         if call.has_effects:
             (self._new if is_new else self._others)[call] = None
         else:
@@ -412,7 +412,7 @@ class Replay:
         detail = f"step {owed[0].name!r} has run, but the code now finishes without calling it"
         return Pause("flow-changed", owed[0].name, detail)
 
-    def _next_in_order(self) -> Call | JobRecord | None:
+    def _next_in_order(self) -> JobCall | JobRecord | None:
         order = self._order
         while order:
             record = order[0]
@@ -476,7 +476,7 @@ class Replay:
                 self.forget(call)
                 self._match(call, record)
 
-    def _with_other_parts(self, call: Call) -> JobRecord | None:
+    def _with_other_parts(self, call: JobCall) -> JobRecord | None:
         """Return the record of a combinator that has gained or lost steps, and so its name."""
         if call.kind not in _NAMED_BY_PARTS or not self._unrequested:
             return None
@@ -486,13 +486,13 @@ class Replay:
                 return record
         return None
 
-    def _first_deliverable(self, heap: list[int]) -> Call | None:
+    def _first_deliverable(self, heap: list[int]) -> JobCall | None:
         while heap:
             if (call := self._deliverable.pop(heappop(heap), None)) is not None:
                 return call
         return None
 
-    def _start(self, *held: dict[Call, None]) -> Start | None:
+    def _start(self, *held: dict[JobCall, None]) -> Start | None:
         calls = [call for each in held for call in each]
         if not calls:
             return None
@@ -517,7 +517,7 @@ class Replay:
         )
 
 
-def _identity(each: Call | JobRecord) -> _Identity:
+def _identity(each: JobCall | JobRecord) -> _Identity:
     return each.kind, each.scope, each.name, each.digest
 
 

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple, NoReturn, Union, get_args, get_origin
 from holon_transports.errors import CodecError
 
 from holon_actors.durable.codec import Histories, input_digest, load_error, values
-from holon_actors.durable.replay.calls import Call, Key, Permit, Position, Step, current_position
+from holon_actors.durable.replay.calls import JobCall, Key, Permit, Position, Step, current_position
 from holon_actors.durable.replay.compiling import compiled, only_step_of, reject_key_limits
 from holon_actors.durable.replay.job_code import Causes, Failures, JobCode, LostEvents, Unawaited
 from holon_actors.durable.replay.job_loop import Unwind
@@ -90,20 +90,20 @@ class Program(Recorder):
         given: JobInput,
         records: Iterable[JobRecord],
         context: Context,
-        first: Call | None = None,
+        first: JobCall | None = None,
     ) -> None:
         self._first = first
         self._flow = flow
         self.head = head
         self.replay = Replay(records, is_forced=head.is_forced)
-        self.withdrawn: list[Call] = []  # the code no longer waits for them
+        self.withdrawn: list[JobCall] = []  # the code no longer waits for them
         self.unused: list[Permit] = []  # of compositions that have finished
         self.stop_record: JobRecord | None = None  # once the code has been cancelled
         self.has_input = False  # it is valid for the flow
         self.last_timer: JobRecord | None = None  # of the loop, that has expired and is no sleep
         self._pause: Pause | None = None
         self._histories = Histories()
-        self._unread: Call | None = None  # whose result is next, and is not in memory
+        self._unread: JobCall | None = None  # whose result is next, and is not in memory
         self.input: Any = ...  # once it has been read
         self.failures = Failures(self.replay.records, head.nonce)
         self.code = JobCode(self._run(flow, head, given), context.copy(), self.failures)
@@ -148,7 +148,7 @@ class Program(Recorder):
             if not self._loop.tasks:
                 return self.replay.decide_finish() or self._finished()
             decision = self.replay.decide()
-            if isinstance(decision, Call):
+            if isinstance(decision, JobCall):
                 self.deliver(decision)
             elif isinstance(decision, JobRecord):
                 self.stop(decision)
@@ -174,7 +174,7 @@ class Program(Recorder):
             self.replay.request_timers([each.call for each in timers if each.call])
         return is_waiting
 
-    def deliver(self, call: Call) -> None:
+    def deliver(self, call: JobCall) -> None:
         """Give a call the result in its record, or leave that to `advance` if it is not read."""
         record = call.record
         assert record is not None
@@ -201,7 +201,7 @@ class Program(Recorder):
             self._pause = pause_for(unreadable, what, call.name)
             self._loop.is_unwinding = True
 
-    def _deliver_unread(self, call: Call) -> ReadResult | None:
+    def _deliver_unread(self, call: JobCall) -> ReadResult | None:
         assert call.record is not None
         if not call.record.data:
             return ReadResult(call.record)
@@ -328,14 +328,14 @@ class Program(Recorder):
         *,
         has_effects: bool = False,
         record: JobRecord | None = None,
-    ) -> Call:
+    ) -> JobCall:
         """Make a call. With `record`, its result will replace that of an earlier call."""
         if self._loop.is_unwinding:
             raise Unwind
         task = current_job_task()
         position = current_position.get()
         future: asyncio.Future[Any] = asyncio.Future(loop=self._loop)
-        call = Call(
+        call = JobCall(
             kind, name, digest, has_effects, position, future, subject, value, record=record
         )
         call.watches = tuple(watch for watch in position.watches if not watch.has_lost)
@@ -352,14 +352,14 @@ class Program(Recorder):
         self.code.call_made(task, call)
         return call
 
-    async def result_of(self, call: Call) -> Any:
+    async def result_of(self, call: JobCall) -> Any:
         """Wait for the result of a call."""
         try:
             return await call.future
         finally:
             self.withdraw(call)
 
-    def withdraw(self, call: Call) -> None:
+    def withdraw(self, call: JobCall) -> None:
         """Stop waiting for a call, unless it has its result."""
         call.future.cancel()
         if call.position.is_retried and call.record is not None:
@@ -405,7 +405,7 @@ def _trace_of(span: list[Any], given: JobInput) -> TraceContext:
     return trace
 
 
-def key_of(call: Call) -> Key:
+def key_of(call: JobCall) -> Key:
     """Return the idempotency key of a numbered call."""
     position = call.position
     identity = (call.kind, position.scope, call.name, call.digest)
@@ -441,7 +441,7 @@ class SingleStep(NamedTuple):
 
     def first_call(
         self, flow: Flow[Any, Any], head: Head, given: JobInput, context: Context
-    ) -> Call | None:
+    ) -> JobCall | None:
         """Return the call that the job's program would make, in `context`. Returns None if the
         input has a fault, which the program then reports.
         """
@@ -454,7 +454,9 @@ class SingleStep(NamedTuple):
             return None
         position = Position(_ABSENT, head.nonce.hex())
         has_effects = not step.flow.meta.pure
-        call = Call("step", step.name, digest, has_effects, position, _ABSENT, step, value, context)
+        call = JobCall(
+            "step", step.name, digest, has_effects, position, _ABSENT, step, value, context
+        )
         call.key = key_of(call)
         context.run(current_step.set, StepInfo(head.id, call.key.text, head.key))
         return call

@@ -14,7 +14,7 @@ from holon_actors.durable.codec import input_digest
 from holon_actors.durable.replay.calls import (
     LATE_ATTEMPT,
     Attempts,
-    Call,
+    JobCall,
     Position,
     current_position,
     run_at,
@@ -50,7 +50,9 @@ BackoffPlan = Callable[
 class LateAttempts:
     """The attempts of one call of a `retry` that follow `backoff`. The first is at `position`."""
 
-    def __init__(self, position: Position, backoff: Call, flow: Flow[Any, Any], value: Any) -> None:
+    def __init__(
+        self, position: Position, backoff: JobCall, flow: Flow[Any, Any], value: Any
+    ) -> None:
         assert position.attempts is not None
         assert backoff.record is not None
         self._first = self._current = position
@@ -230,7 +232,7 @@ class _Retry:
         self._attempts.start_next()
         return 1 + self._failed - failed
 
-    async def _wait(self, plan: BackoffPlan, failed: int | None) -> tuple[Call, Any]:
+    async def _wait(self, plan: BackoffPlan, failed: int | None) -> tuple[JobCall, Any]:
         program = self.position.program
         backoff = program.request("backoff", self._name, subject=plan, value=failed)
         return backoff, await program.result_of(backoff)

@@ -20,7 +20,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.util.asyncio_private import gathered_by, suspended_frames
 
 if TYPE_CHECKING:
-    from holon_actors.durable.replay.calls import Barrier, Call
+    from holon_actors.durable.replay.calls import Barrier, JobCall
 
 
 _OWN_CODE = dirname(holon_actors.__file__) + sep  # noqa: PTH120
@@ -199,7 +199,7 @@ class JobTask(asyncio.Task[Any]):
     context: Context
     base_level = 0  # at its creation
     group: asyncio.TaskGroup | None = None
-    call: Call | None = None  # that it waits for
+    call: JobCall | None = None  # that it waits for
     last_step: object = None  # its own or its creator's, which identifies its next timers
     awaited: Any = None  # the future that it waits for, or has last waited for
     barriers: tuple[Barrier, ...] = ()  # that its next calls wait for

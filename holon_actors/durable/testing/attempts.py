@@ -19,7 +19,7 @@ from copy import deepcopy
 from functools import partial
 from typing import Any, Literal, TypeVar
 
-from holon_actors.durable.replay import Call, Step, Submission
+from holon_actors.durable.replay import JobCall, Step, Submission
 from holon_actors.durable.rows import Head
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.inputs import AS_IT_IS, NO_INPUT, CallArguments, Parameters, bind_input
@@ -123,7 +123,7 @@ class Attempt:
     def __init__(
         self,
         head: Head,
-        call: Call,
+        call: JobCall,
         *,
         fake: Callable[..., Any] | None,
         thread: WaitingThread | None,

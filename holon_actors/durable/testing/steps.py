@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from holon_actors.durable.replay import Call as JobCall
+from holon_actors.durable.replay import JobCall
 from holon_actors.durable.rows import Head
 from holon_actors.durable.testing.attempts import Attempt, WaitingThread
 from holon_actors.durable.testing.clock import VirtualClock
@@ -98,7 +98,7 @@ class Steps:
         self._timeline.add(job_id, "step", f"{name}({'' if value is None else shown(value)})")
 
     def lose_all(self) -> bool:
-        """Let no attempt begin its function. Returns whether one has `idempotent=False`."""
+        """Let no attempt start its function. Returns whether one has `idempotent=False`."""
         attempts = [each for each in self._attempts if not each.is_lost]
         for each in attempts:
             each.lose()
