@@ -299,7 +299,7 @@ def test_a_task_with_an_empty_context_has_steps_and_timers(start):
         assert [step.input for step in engine.steps] == [1]
 
 
-@limits
+@pytest.mark.parametrize("limit", [asyncio.timeout, flows.timeout])
 @simulated
 async def test_a_retry_does_not_repeat_such_a_step_as_a_child(world, limit):
     charges = []
@@ -311,7 +311,8 @@ async def test_a_retry_does_not_repeat_such_a_step_as_a_child(world, limit):
 
     @durable
     async def limited():
-        await within(limit, flows.child(charge))
+        child = flows.child(charge)
+        await (limit(child, 1)() if limit is flows.timeout else within(limit, child))
 
     await world.start(flow(flows.retry(limited, 2), name="pay"), charge)
     with pytest.raises(OutcomeUnknown, match="charge"):

@@ -746,10 +746,9 @@ class Operations:
         if call.kind == "sleep" and call.record is not None:
             return call.record.inline
         for inner in call.subject[1].calls if call.kind == "timeout" else ():
-            record = inner.record
             is_interrupted = not inner.future.done() and not inner.is_protected_from(call)
-            if record is not None and is_interrupted and _has_started_once(record):
-                return values.dump(record.name)
+            if is_interrupted and _has_started_once(inner):
+                return values.dump(inner.name)
         return b""
 
 
@@ -759,5 +758,9 @@ def _must_wait(call: JobCall) -> bool:
     return call.is_blocked or (call.kind == "child" and record is not None and record.is_stopping)
 
 
-def _has_started_once(record: JobRecord) -> bool:
+def _has_started_once(call: Call) -> bool:
+    if (record := call.record) is None:
+        return False
+    if call.kind == "child" and call.is_unknown_if_interrupted:
+        return True
     return record.at_most_once and (record.may_have_run or record.has_result)
