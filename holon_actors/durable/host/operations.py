@@ -758,7 +758,7 @@ def _must_wait(call: JobCall) -> bool:
     return call.is_blocked or (call.kind == "child" and record is not None and record.is_stopping)
 
 
-def _has_started_once(call: Call) -> bool:
+def _has_started_once(call: JobCall) -> bool:
     if (record := call.record) is None:
         return False
     if call.kind == "child" and call.is_unknown_if_interrupted:
