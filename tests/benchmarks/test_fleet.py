@@ -6,6 +6,7 @@ import pytest
 
 from benchmarks import fleet
 
+pytestmark = pytest.mark.timeout(300)
 measure = cache(fleet.measure)
 
 

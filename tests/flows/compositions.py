@@ -7,6 +7,7 @@ value, or the error of its fault if nothing around that recovers. Each piece of 
 from __future__ import annotations
 
 import asyncio
+import gc
 import random
 from collections import Counter
 from collections.abc import Callable
@@ -327,6 +328,17 @@ async def outcome_of(made, value, run: Run, on_engine: bool) -> Any:
     return outcome
 
 
+@contextmanager
+def without_collections():
+    """An automatic collection would close generators and report tasks at a random moment."""
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.enable()
+
+
+@without_collections()
 def check(seed: int) -> None:
     """Run the composition of a seed, and compare it with the model."""
     rng = random.Random(seed)
@@ -344,9 +356,10 @@ def check(seed: int) -> None:
     outcome = run_virtual(outcome_of(made, value, run, on_engine=rng.random() < 0.3))
 
     where = f"seed {seed}, {fault} in {made!r}"
-    assert not run.logged, f"{run.logged}: {where}"
     assert not run.late, f"{run.late} started after the stop: {where}"
     assert not +run.open, f"{[*+run.open]} did not finish: {where}"
+    gc.collect(0)  # reports the tasks of this run whose errors were not retrieved
+    assert not run.logged, f"{run.logged}: {where}"
     if isinstance(outcome, flows.FlowInputError) and "only once" in str(outcome):
         assert not is_sync, f"only a cancelled reader loses a short input: {where}"
     elif isinstance(outcome, BaseException):

@@ -17,6 +17,7 @@ from holon_actors.integrations.consuming.session import Session
 from holon_actors.integrations.consuming.settings import ConsumerSettings
 from holon_actors.integrations.consuming.source import Message, Settled
 from holon_actors.serving import FlowServer
+from tests.actors.kit import virtual
 from tests.support.waiting import until
 
 
@@ -514,6 +515,7 @@ async def test_batches_that_fall_apart_keep_the_limit_and_the_order_of_each_key(
         assert (len(runs), retried) == (606, {*range(96, 600, 97)})
 
 
+@virtual
 async def test_a_cancelled_flow_that_may_run_once_is_dead_and_those_that_waited_run() -> None:
     ran: list[int] = []
 
@@ -533,6 +535,7 @@ async def test_a_cancelled_flow_that_may_run_once_is_dead_and_those_that_waited_
 
 
 @pytest.mark.parametrize("has_keys", [False, True])
+@virtual
 async def test_a_stop_counts_no_attempt_for_messages_that_a_full_engine_has_not_begun(
     has_keys: bool,
 ) -> None:

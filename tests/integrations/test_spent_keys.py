@@ -18,6 +18,7 @@ from holon_actors.integrations.consuming.settings import ConsumerSettings
 from holon_actors.integrations.consuming.source import Message, exact_key
 from holon_actors.integrations.kafka.letters import texts_of
 from holon_actors.serving import Call, Catalog, Code, FlowServer, MemoryStore
+from tests.actors.kit import virtual
 from tests.durable.kit import simulated
 from tests.support.waiting import until
 
@@ -51,6 +52,7 @@ def record(served: Any, key: bytes, value: bytes = b"1", *, is_old: bool = False
 
 
 @pytest.mark.parametrize("end", ["timeout", "cancellation"])
+@virtual
 async def test_a_call_that_ends_in_the_queue_releases_its_key(end: str) -> None:
     ran, go_on = [], asyncio.Event()
 

@@ -88,6 +88,6 @@ async def test_memory_that_an_earlier_flow_has_left_does_not_count() -> None:
     def keep(size: int) -> None:
         vars(time)["kept"] = b"x" * size
 
-    async with engine(resource_limits=ResourceLimits(memory="100MB")) as one:
-        await one.execute(keep, 25 * 10**6)
-        assert await one.execute(sample_flows.use_shortly, 85 * 10**6) == 85 * 10**6
+    async with engine(resource_limits=ResourceLimits(memory="200MB")) as one:
+        await one.execute(keep, 60 * 10**6)
+        assert await one.execute(sample_flows.use_shortly, 160 * 10**6) == 160 * 10**6

@@ -1,6 +1,7 @@
 """Each way to state a check can fail, and a run that has not done what was asked says so."""
 
 import asyncio
+from datetime import UTC, datetime
 
 import numpy as np
 import pytest
@@ -260,6 +261,7 @@ def test_a_schedule_does_not_use_up_the_skips_of_a_sleeping_job(monkeypatch):
     monkeypatch.setattr(driver, "_SKIPS_MAX", 10)
     parent = flow(flows.child(naps), name="parent")
     arguments = {"flows": [parent, tick], "schedules": [Schedule(tick, every="1m")]}
+    arguments["start"] = datetime(2030, 1, 2, 3, 4, 5, tzinfo=UTC)
     with TestEngine(**arguments) as engine:
         assert engine.execute(parent) == "awake"
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import sqlite3
+import sys
 import time
 from collections.abc import Callable
 from contextlib import closing, suppress
@@ -139,7 +140,8 @@ def test_a_library_may_try_a_socket_when_it_is_imported(
     monkeypatch.syspath_prepend(tmp_path)
 
     async def scenario(sim: Simulation) -> Any:
-        return __import__("tries_a_socket").HAS
+        __import__("tries_a_socket")
+        return sys.modules.pop("tries_a_socket").HAS
 
     assert Simulation().run(scenario) is False
 

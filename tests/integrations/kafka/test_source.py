@@ -19,6 +19,7 @@ from holon_actors import flow
 from holon_actors.integrations.kafka import KafkaRunner, clients
 from holon_actors.integrations.kafka import source as sources
 from holon_actors.integrations.kafka.transactions import PartitionTransactions
+from tests.actors.kit import virtual
 from tests.support.waiting import until
 
 PART = TopicPartition("in", 0)
@@ -364,6 +365,7 @@ async def test_a_runner_whose_end_is_cancelled_stops_all_of_its_clients(
     assert stopped == names
 
 
+@virtual
 async def test_a_crash_would_blame_only_the_running_record_of_a_flow_that_may_run_once(
     kafka: Kafka, runner: Runner, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -11,6 +11,7 @@ import pytest
 from holon_actors import blocking, flow, flows
 from holon_actors.flows.clock import time_limits
 from holon_actors.viz import Debugger, Playback, RecordingError
+from tests.support.waiting import until
 
 
 @flow
@@ -134,8 +135,7 @@ async def test_a_pause_in_an_isolated_async_stage_stops_the_time_limits_around_i
     async with Debugger(flows.timeout(flow(counts) | int | stage | counts, 60)) as debugger:
         debugger.set_breakpoint(node)
         await debugger.run(1)
-        while limits[0].when() is not None:  # noqa: ASYNC110  # the stage tells this loop
-            await asyncio.sleep(0)
+        await until(lambda: limits[0].when() is None)  # the stage notifies this loop
         await debugger.resume()
         assert debugger.result is True
 
