@@ -399,6 +399,7 @@ def test_a_raft_member_that_keeps_failing_stops(monkeypatch: Any) -> None:
     run_world(scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("start", [engine, durable_engine, mesh, cluster, raft])
 def test_all_can_be_stopped_while_their_actors_restart(start: Any) -> None:
     async def scenario(sim: Simulation) -> None:

@@ -17,6 +17,7 @@ def assert_is_flat(workload, engines):
     assert many.failed < 0.5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("workload", ["slow", "trickle", "timers", "schedules"])
 def test_a_job_costs_little_more_with_four_engines(workload):
     assert_is_flat(workload, 4)

@@ -79,6 +79,7 @@ def test_a_task_runs_again_if_its_result_died_with_the_worker() -> None:
     run_cluster(scenario, FLOWS, workers=1)
 
 
+@pytest.mark.slow
 def test_only_the_lost_slices_run_again() -> None:
     async def scenario(sim: Simulation, coordinator: Coordinator) -> None:
         job = await coordinator.submit(stretch, list(range(400)), partition="data")

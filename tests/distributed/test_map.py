@@ -60,6 +60,7 @@ def test_results_come_in_the_order_of_the_items_or_as_they_are_done() -> None:
     run_cluster(scenario, FLOWS)
 
 
+@pytest.mark.slow
 def test_an_endless_input_is_read_a_bounded_way_ahead() -> None:
     read = []
 

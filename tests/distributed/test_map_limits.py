@@ -57,6 +57,7 @@ def test_an_ordered_map_yields_all_results_before_its_first_failed_task():
     run_cluster(scenario, [load], slots=4)
 
 
+@pytest.mark.slow
 def test_an_ordered_map_yields_all_results_before_a_task_that_kills_its_workers():
     sims = []
 

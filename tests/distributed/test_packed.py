@@ -14,6 +14,7 @@ from holon_actors.distributed.packed import detached, pack, pack_parts, size_of,
 from tests.actors.remote.kit import Add, Total
 
 
+@pytest.mark.slow
 def test_results_of_a_slice_may_have_millions_of_elements() -> None:
     values = list(range(1_500_000))
     assert unpack(pack(values)) == values

@@ -57,6 +57,7 @@ def test_a_job_of_another_flow_runs_soon_beside_an_endless_map(seconds):
     run_cluster(scenario, [nap, report], workers=1, slots=1)
 
 
+@pytest.mark.slow
 def test_short_tasks_keep_half_of_the_slots_beside_long_ones():
     async def scenario(sim, coordinator):
         long = await coordinator.submit(nap, [10.0] * 40, each=True)
@@ -68,6 +69,7 @@ def test_short_tasks_keep_half_of_the_slots_beside_long_ones():
     run_cluster(scenario, [nap, report], workers=2, slots=2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ordered", [True, False])
 @pytest.mark.parametrize(
     ("items", "share"),
@@ -134,6 +136,7 @@ def test_jobs_that_may_not_repeat_are_not_sent_ahead():
     run_cluster(scenario, [once], workers=1, slots=1)
 
 
+@pytest.mark.slow
 def test_a_slot_that_a_cancelled_task_still_uses_gets_no_new_tasks():
     @flow
     async def stubborn(seconds: float) -> None:
@@ -155,6 +158,7 @@ def test_a_slot_that_a_cancelled_task_still_uses_gets_no_new_tasks():
     run_cluster(scenario, [nap, stubborn], workers=2, slots=1)
 
 
+@pytest.mark.slow
 def test_a_task_that_waits_for_the_limit_of_its_flow_moves_to_an_idle_worker():
     single = flow(nap, name="single", max_concurrency=1)
 
@@ -168,6 +172,7 @@ def test_a_task_that_waits_for_the_limit_of_its_flow_moves_to_an_idle_worker():
     run_cluster(scenario, [single], workers=2, slots=4)
 
 
+@pytest.mark.slow
 def test_tasks_with_one_key_stay_with_their_worker_until_it_is_gone():
     async def scenario(sim, coordinator):
         sim.crash("w3")

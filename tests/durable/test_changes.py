@@ -89,6 +89,7 @@ async def test_an_incompatible_change_pauses_before_any_effect_and_a_rollback_co
     assert world.runs == {"reserve": 1, "charge": 1, "ship": 2}
 
 
+@pytest.mark.slow
 @simulated
 async def test_force_accepts_a_change_and_the_missing_step_runs(world):
     _, job, _ = await change(world, INCOMPATIBLE["inserted"])

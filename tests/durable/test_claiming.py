@@ -18,6 +18,7 @@ SOURCES = st.lists(
 )
 
 
+@pytest.mark.slow
 @given(SOURCES, st.integers(0, 60))
 def test_free_slots_go_by_priority_and_then_evenly(sources, free):
     claims = plan_claims(sources, {}, free=free, slots=60).claims
@@ -81,6 +82,7 @@ async def test_engines_share_the_jobs_that_wait_for_a_limit_of_each(world):
     assert sorted(value for _, value in world.ran[:6]) == list(range(6))
 
 
+@pytest.mark.slow
 @simulated
 async def test_jobs_that_wait_for_a_limit_block_no_other_job_of_their_flow(world):
     fax, mail = world.step("fax", seconds=60, max_concurrency=1), world.step("mail")

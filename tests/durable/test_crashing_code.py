@@ -59,6 +59,7 @@ def crashing_job(world, engines, place):
     return job
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", ["at once", "after a step", "after a sleep", "after a child"])
 @simulated
 async def test_code_that_crashes_five_times_is_poison_until_it_is_resumed(world, place):
@@ -77,6 +78,7 @@ async def test_code_that_crashes_five_times_is_poison_until_it_is_resumed(world,
     assert await engines.run_until(await world.client.resume(submitted.id), job) == 1
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_poison_job_is_cancelled_without_another_crash(world):
     engines = Engines(world)

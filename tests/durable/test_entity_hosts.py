@@ -108,6 +108,7 @@ async def test_a_host_that_joins_gets_its_share_at_fifty_entities_a_second(world
     assert not active(world, first) & active(world, second)
 
 
+@pytest.mark.slow
 @simulated
 async def test_no_ask_fails_during_a_rolling_restart(world):
     nodes, is_over = [await world.start(entities=[Account]) for _ in range(3)], False

@@ -3,6 +3,8 @@
 import asyncio
 from dataclasses import dataclass
 
+import pytest
+
 from holon_actors import flow
 from holon_actors.durable import Entity
 from holon_actors.durable.admin import dead_letters, entity_queries
@@ -138,6 +140,7 @@ async def test_a_dead_letter_is_replayed_once_or_deleted(world):
     assert await dead_letters.count_dead_letters(connection) == 0
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_replayed_job_starts_once_its_id_is_free(world):
     echo = flow(lambda value: value, name="echo")

@@ -40,6 +40,7 @@ class Importer(Account):
         return super().receive(message, sender)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_active", [True, False])
 @simulated
 async def test_slow_stored_messages_hold_up_neither_an_ask_nor_a_shutdown(world, is_active):

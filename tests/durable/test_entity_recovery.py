@@ -45,6 +45,7 @@ async def send_many(ref, count):
     await asyncio.gather(*(ref.send(Deposit(1)) for _ in range(count)))
 
 
+@pytest.mark.slow
 @simulated
 async def test_an_ask_overtakes_the_backlog_of_others_also_while_their_sender_waits(world):
     ref = (await host_of(world, Slow)).ref(Slow, "ada")

@@ -200,6 +200,7 @@ async def test_a_handler_may_send_what_the_hints_of_an_entity_on_another_host_na
     assert await world.client.ref(Account, "ada").ask(send) == "sent"
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_state_that_new_code_makes_too_large_can_do_all_but_grow(world):
     old = entity(state(text=(str, "")))

@@ -71,6 +71,7 @@ async def started(world, *registered, **options):
     return world.engines[await world.start(echo, *registered, max_concurrency=1, **options)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("option", OPTIONS)
 @simulated
 async def test_each_option_of_a_submit(world, option):

@@ -21,6 +21,7 @@ def at(seconds):
     return datetime.fromtimestamp(seconds, UTC)
 
 
+@pytest.mark.slow
 @simulated
 async def test_every_combination_of_filters_finds_the_jobs_that_match_all(world):
     client = world.client

@@ -14,6 +14,7 @@ async def start_many(world, engines, *registered, **options):
     return [await world.start(*registered, **options) for _ in range(engines)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_stored", [False, True])
 @pytest.mark.parametrize("dead", [1, 3])
 @simulated

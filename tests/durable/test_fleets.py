@@ -70,6 +70,7 @@ async def test_a_job_waits_for_no_full_engine(world):
     assert await longest_start(world, "step") < 0.05
 
 
+@pytest.mark.slow
 @simulated
 async def test_jobs_wait_less_than_a_rotation_for_dead_engines(world):
     for node in (await start_fleet(world, world.step("step")))[1:]:
@@ -98,6 +99,7 @@ async def test_all_engines_know_a_new_one_within_a_poll(world):
     assert all(world.engines[node]._runner.leases.peers.has("new") for node in nodes)
 
 
+@pytest.mark.slow
 @simulated
 async def test_an_event_reaches_the_owner_of_its_job_at_once(world):
     @flow(durable=True)

@@ -132,6 +132,7 @@ def test_a_module_that_is_loaded_again_has_the_same_flows(tmp_path):
         assert not is_same_flow(again[name], other[name])
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_job_may_build_its_children_for_each_call(world):
     @durable

@@ -125,6 +125,7 @@ def test_a_name_repeats_a_loop_and_a_position_its_last_iteration_with_new_keys()
     assert list(calls.values()) == [0, 1, 2, 2, 3, 0, 1, 2, 3]
 
 
+@pytest.mark.slow
 def test_a_long_retry_does_not_repeat_a_submit_that_the_fork_has_kept():
     @flow
     async def flaky():

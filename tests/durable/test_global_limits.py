@@ -86,6 +86,7 @@ def test_a_bucket_recovers_from_a_lower_rate_and_from_a_clock_that_was_set_back(
 # --- priority and fairness ---
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", LIMITS)
 @simulated
 async def test_steps_of_a_high_priority_go_before_those_of_another_engine(world, limit):
@@ -171,6 +172,7 @@ async def test_an_engine_frees_a_slot_that_only_the_store_says_it_holds(world):
         assert await world.client.execute("second", [2]) == [2]
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_composition_starts_no_step_with_a_slot_that_another_engine_has_taken(world):
     steps = world.step("first", seconds=2 * LEASE_S) | world.step("second")

@@ -44,6 +44,7 @@ def test_waits_of_weeks_end_on_time_and_finished_jobs_expire(is_private):
     run(scenario)
 
 
+@pytest.mark.slow
 def test_a_schedule_fires_on_time_for_days_and_waits_for_a_long_job():
     async def scenario(sim):
         world, times = World(sim), []

@@ -121,6 +121,7 @@ async def test_cancel_all_needs_no_engine_for_jobs_that_wait_for_a_limit(world, 
     assert inputs(starts) == ["first"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", [*LIMITS[:2], {"global_rate": "3/s"}], ids=str)
 @pytest.mark.parametrize(("shape", "key"), [("step", None), ("function", "a")])
 @pytest.mark.parametrize("gap_s", [0.001, 0.15])

@@ -98,6 +98,7 @@ async def test_a_retry_continues_whose_attempts_have_all_kept_their_records(worl
     assert len(await records_of(world, submitted)) <= 23
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shared", ["variable", "input"])
 @simulated
 async def test_attempts_that_can_change_the_variables_of_the_job_are_all_replayed(world, shared):

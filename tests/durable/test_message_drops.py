@@ -132,6 +132,7 @@ async def test_the_running_turn_of_a_dropped_message_is_not_committed(world):
     assert await log_of(ada, 1) == ["next"]
 
 
+@pytest.mark.slow
 @simulated
 async def test_each_message_is_either_handled_or_dropped_once_while_a_host_runs(world):
     await world.start(entities=[Account])

@@ -273,6 +273,7 @@ async def test_a_lost_descendant_that_may_not_repeat_needs_force(world, loss, de
     assert world.runs["charge"] == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_reused", [False, True])
 @simulated
 async def test_a_child_that_expires_between_resume_and_replay_does_not_run_again(world, is_reused):

@@ -96,6 +96,7 @@ async def test_a_long_retry_of_retry_afters_keeps_few_records_and_each_wait(worl
     assert len(await read_records(StoreConnection(world.sim.store()), job.id)) <= 9
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("between", [lambda part: part, flows.child])
 @simulated
 async def test_only_the_innermost_retry_waits_for_a_retry_after(world, between):
@@ -178,6 +179,7 @@ async def test_attempts_are_counted_through_retries_crashes_and_resumes(world):
     assert script.attempts == [1, 2, 3, 4, 5]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("delay", [1, 60])
 @simulated
 async def test_each_step_of_a_long_retry_counts_its_own_starts(world, delay):
@@ -237,6 +239,7 @@ async def test_attempts_are_counted_with_each_isolation(isolation):
 # --- resume ---
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("retries", [0, 1, 3, 4, 7])
 @pytest.mark.parametrize("delay", [1, 60])
 @simulated
@@ -316,6 +319,7 @@ def polling(world):
     return poll
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("inner", "outer"), [(2, 0), (6, 0), (1, 1)])
 @simulated
 async def test_resume_renews_a_retry_whose_durable_function_raises_the_error(world, inner, outer):

@@ -92,6 +92,7 @@ async def test_a_durable_function_calls_the_flow_as_its_function(world):
     assert await (await world.client.submit(job, [1, 2])) == [3, 3, 3]
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_registered_copy_runs_the_schedules_and_the_children_of_the_flow(world):
     step = world.step("tick", retries=1, timeout=30, on_error=repr)

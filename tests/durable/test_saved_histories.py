@@ -186,6 +186,7 @@ def test_an_input_that_is_no_longer_valid_is_found(file):
         check_replay(file, [durable(after)])
 
 
+@pytest.mark.slow
 def test_long_retries_loops_submits_and_output_replay(file):
     attempts = []
 

@@ -108,6 +108,7 @@ async def test_jobs_that_sleep_for_long_leave_the_memory(world):
         assert sum(type(each) is JobRun for each in gc.get_objects()) <= before
 
 
+@pytest.mark.slow
 async def test_jobs_that_wake_together_are_claimed_only_for_free_slots(tmp_path):
     store, count = Counted(store_at(tmp_path / "store.db")), size(100_000, quick=300)
     ran, in_memory, finished = [], [], asyncio.Event()
@@ -198,6 +199,7 @@ async def test_values_of_almost_16_mb_survive_a_restart(store_url):
         assert await engine.job(submitted.id) == data
 
 
+@pytest.mark.slow
 @simulated
 async def test_engines_share_a_backlog_evenly_and_by_priority(world):
     ran = []
@@ -217,6 +219,7 @@ async def test_engines_share_a_backlog_evenly_and_by_priority(world):
     assert all(number % 2 for _, number in ran[:25])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", ["global_concurrency", "rate_limit"])
 @simulated
 async def test_jobs_behind_a_limit_neither_fill_an_engine_nor_delay_other_flows(world, limit):

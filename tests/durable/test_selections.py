@@ -30,6 +30,7 @@ async def test_an_operation_needs_a_filter_and_none_is_no_filter(world, method):
     assert await statuses(world) == ["queued"]
 
 
+@pytest.mark.slow
 @simulated
 async def test_no_queued_job_gets_the_place_of_one_that_is_cancelled_with_it(world):
     step = world.step("step", seconds=100, key_concurrency=1)
@@ -45,6 +46,7 @@ async def test_no_queued_job_gets_the_place_of_one_that_is_cancelled_with_it(wor
     assert world.runs["step"] == 2
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_parent_is_cancelled_and_does_not_see_its_child_fail(world):
     work, undo = world.step("work"), world.step("undo", seconds=10)
@@ -69,6 +71,7 @@ async def test_a_parent_is_cancelled_and_does_not_see_its_child_fail(world):
     assert await statuses(world) == ["cancelled", "cancelled", "done"]
 
 
+@pytest.mark.slow
 @simulated
 async def test_jobs_resume_oldest_first_and_once_even_if_they_fail_again(world, monkeypatch):
     monkeypatch.setattr(selections, "_RESUMED_BATCH", 10)
@@ -118,6 +121,7 @@ def _tree(world):
     return flow(flows.repeat(flows.child(middle), 3) | flows.wait_for_event("end"), name="top")
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_deleted_job_leaves_no_row_and_frees_its_id(world):
     top, job_id = _tree(world), "x" * 512
@@ -170,6 +174,7 @@ async def test_the_children_that_an_older_engine_has_started_are_deleted_too(wor
     assert await rows_of_jobs(world) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("next_by", ["engine", "delete", "submit"])
 @simulated
 async def test_an_interrupted_deletion_is_completed(world, next_by):

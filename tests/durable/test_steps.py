@@ -158,6 +158,7 @@ async def test_steps_that_wait_for_a_rate_limit_have_not_started(world):
     assert [await each for each in jobs] == [0, 1, 2, 3]
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_global_limit_holds_across_engines_and_outlives_a_crash(world):
     running, most = set(), []
@@ -331,6 +332,7 @@ async def test_a_step_that_raises_a_base_exception_fails_once(world, waits):
     assert world.runs == {"work": 1}
 
 
+@pytest.mark.slow
 @simulated
 async def test_crashes_with_another_cause_do_not_use_up_the_attempts_of_a_step(world):
     work = world.step("work", seconds=5)

@@ -213,6 +213,7 @@ def test_groups_keep_their_members():
     assert mixed.subgroup(KeyError) is not None
 
 
+@pytest.mark.slow
 def test_huge_cyclic_and_broken_exceptions_are_stored_within_bounds():
     huge = ValueError("x" * 5_000_000)
     huge.body, huge.itself, huge.__cause__ = b"x" * 5_000_000, huge, huge

@@ -139,6 +139,7 @@ async def test_a_waiting_schedule_is_checked_rarely_and_continues_when_its_job_e
     assert clock.ran[1] - clock.ran[0] == 200
 
 
+@pytest.mark.slow
 @simulated
 async def test_jobs_get_the_input_and_the_options_of_their_schedule(world):
     def nothing() -> str:
@@ -292,6 +293,7 @@ def test_a_stored_schedule_follows_daylight_saving():
     assert [*times_from(autumn)] == ["s@2026-10-25T00:30:00Z", "s@2026-10-26T01:30:00Z"]
 
 
+@pytest.mark.slow
 @simulated
 async def test_schedules_cost_nothing_until_they_are_due_for_a_flow_of_the_engine(world):
     class Counting:
@@ -446,6 +448,7 @@ def test_a_blocking_client_stores_a_schedule_that_an_engine_fires(store_url):
     client.shutdown()
 
 
+@pytest.mark.slow
 async def test_a_schedule_that_is_deleted_and_put_again_waits_for_its_last_job():
     @flow(durable=True)
     async def export() -> None:

@@ -54,6 +54,7 @@ class CountingStore:
         return snapshot
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_reader_starts_behind_any_id(world):
     await world.start(count)
@@ -100,6 +101,7 @@ async def test_an_unknown_job_is_an_error(world):
         await values_of(world.client.job("unknown"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_reused", [False, True])
 @simulated
 async def test_a_reader_of_a_deleted_job_gets_an_error_and_nothing_of_the_next_job(
@@ -119,6 +121,7 @@ async def test_a_reader_of_a_deleted_job_gets_an_error_and_nothing_of_the_next_j
         await anext(reader)
 
 
+@pytest.mark.slow
 @simulated
 async def test_an_expired_job_leaves_no_output(world):
     await world.start(tick, retention=10)
@@ -189,6 +192,7 @@ async def test_a_wait_for_an_update_can_be_cancelled_without_a_loss(world):
     assert [each.value for each in found] == [*range(1, 31)]
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_page_has_the_first_or_the_last_values(world):
     await world.start(count)
@@ -224,6 +228,7 @@ async def test_1000_idle_readers_cause_no_more_queries_than_ten(world, jobs):
     assert 0 < await reads_of(range(1_000)) <= await reads_of(range(10)) <= 10
 
 
+@pytest.mark.slow
 @simulated
 async def test_live_readers_of_one_job_share_their_reads(world):
     await world.start(tick)

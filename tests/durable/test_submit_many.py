@@ -27,6 +27,7 @@ async def test_each_commit_has_hundreds_of_jobs_or_a_few_megabytes():
     assert await client.submit_many(double, []) == []
 
 
+@pytest.mark.slow
 @simulated
 async def test_jobs_run_in_the_order_of_their_inputs_between_other_submits(world):
     step = world.step("step", key_concurrency=1)

@@ -146,6 +146,7 @@ class LosesResponse:
         return await self._store.commit(writes)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_applied", [False, True])
 @pytest.mark.parametrize("options", KINDS)
 @simulated

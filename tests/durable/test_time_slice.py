@@ -37,6 +37,7 @@ class SlowWork:
             await asyncio.sleep(0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("entities", [1, 20])
 @pytest.mark.parametrize("verb", ["ask", "send"])
 async def test_slow_turns_take_separate_iterations_and_keep_their_order(verb, entities):

@@ -231,6 +231,7 @@ class Stock(Entity[Seen]):
             raise ValueError("no such thing")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sampled", [True, False])
 @simulated
 async def test_a_trace_follows_asks_sends_jobs_and_updates_of_entities(world, sampled):

@@ -82,6 +82,7 @@ def version(*fields, name="Versioned", module="shop.models"):
     return cls
 
 
+@pytest.mark.slow
 def test_random_values_come_back_equal_and_have_a_json_form():
     for seed in range(runs(5000, quick=150)):
         value = random_value(random.Random(seed))
@@ -199,6 +200,7 @@ def test_a_value_above_the_limit_is_refused_before_it_is_copied(make):
         dump(make())
 
 
+@pytest.mark.slow
 def test_a_value_below_the_limit_is_stored_however_many_items_it_has():
     assert len(copied([0] * 1_100_000)) == 1_100_000
     assert len(copied(b"x" * (VALUE_BYTES_MAX - 100))) == VALUE_BYTES_MAX - 100

@@ -144,6 +144,7 @@ async def test_the_loser_of_a_race_takes_no_event(world):
     assert await submitted == ("late", "second")
 
 
+@pytest.mark.slow
 @simulated
 async def test_children_run_once_on_the_engines_that_have_their_flow(world):
     square = world.step("square", lambda n: n * n, seconds=2, requires="gpu")

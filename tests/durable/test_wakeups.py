@@ -45,6 +45,7 @@ async def seconds_for(world, work):
     return world.sim.time() - started
 
 
+@pytest.mark.slow
 @simulated
 async def test_jobs_events_results_output_and_messages_wait_for_no_poll(world):
     received = asyncio.Queue()

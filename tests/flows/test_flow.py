@@ -224,6 +224,7 @@ def test_map_of_a_pipe_is_the_pipe_of_maps(
     assert flows.map(f | g)(items) == (flows.map(f) | flows.map(g))(items)
 
 
+@pytest.mark.slow
 def test_a_pipe_of_thousands_of_stages_works() -> None:
     long = flows.pipe(*[inc] * 2_000)
     assert long(0) == 2_000

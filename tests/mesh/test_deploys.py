@@ -107,6 +107,7 @@ async def total(prices: Annotated[list[int], BeforeValidator(in_cents)]) -> int:
     return sum(prices)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("older", [number, pair])
 def test_the_newest_version_gets_an_unchanged_input_that_is_valid_for_its_hint(older: Any) -> None:
     async def main(sim: Simulation) -> None:

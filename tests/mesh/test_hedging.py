@@ -8,6 +8,8 @@ from dataclasses import dataclass, field
 from types import SimpleNamespace
 from typing import Any, cast
 
+import pytest
+
 from holon_actors.mesh.balancing import Balancer
 from holon_actors.mesh.caller import Caller, CallState
 from holon_actors.mesh.messages import Offer
@@ -40,6 +42,7 @@ class Calls:
             raise LookupError("the second, which was cancelled")
 
 
+@pytest.mark.slow
 async def test_the_error_of_the_other_call_is_no_news() -> None:
     loop = asyncio.get_running_loop()
     reported: list[Any] = []

@@ -108,6 +108,7 @@ def test_of_engines_that_retry_only_the_first_does_so_across_nodes() -> None:
     Simulation(1).run(scenario)
 
 
+@pytest.mark.slow
 def test_a_service_that_fails_leaves_others_their_budget() -> None:
     async def scenario(_: Simulation, router: Router) -> None:
         for name, more in (("work", 10), ("scripted/work", 0), ("other", 10)):
@@ -143,6 +144,7 @@ def test_hedges_and_retries_share_one_budget() -> None:
     assert Counter(call.input for call in calls) == {"silent": 2, "full": 1}
 
 
+@pytest.mark.slow
 def test_a_service_that_refuses_every_call_sees_a_fifth_more_of_them_at_most() -> None:
     async def scenario(_: Simulation, router: Router) -> None:
         for _ in range(500):

@@ -89,6 +89,7 @@ def test_a_restart_that_changes_the_address_is_noticed(monkeypatch: pytest.Monke
     assert_noticed("since its restart")
 
 
+@pytest.mark.slow
 def test_asks_without_a_time_limit_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     class Never:
         def add(self, *_: Any) -> None:

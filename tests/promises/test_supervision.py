@@ -82,6 +82,7 @@ async def scenario(sim: Any) -> None:
             assert child.is_alive == model.is_alive, "children live and die with their parent"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("strategy", ["random", "pct"])
 def test_a_restart_budget_is_kept_and_used_up(strategy: Any) -> None:
     explore(scenario, seeds=SEEDS, strategy=strategy)

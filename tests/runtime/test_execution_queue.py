@@ -2,6 +2,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -46,6 +47,7 @@ def test_urgent_jobs_delay_a_low_one_for_a_limited_time(lead: int, stream: int) 
     assert served.index(low) <= 3
 
 
+@pytest.mark.slow
 @settings(max_examples=runs(100, quick=20))
 @given(st.data())
 def test_the_length_is_always_the_number_of_waiting_jobs(data: st.DataObject) -> None:

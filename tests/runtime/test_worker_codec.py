@@ -31,6 +31,7 @@ def travel(value: Any) -> Any:
     return unpack(pickle.loads(pickle.dumps(pack(value))))
 
 
+@pytest.mark.slow
 @settings(max_examples=runs(100, quick=20))
 @given(values)
 def test_values_arrive_as_they_left(value: Any) -> None:

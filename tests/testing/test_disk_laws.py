@@ -7,6 +7,7 @@ import tempfile
 from dataclasses import dataclass, field
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -164,6 +165,7 @@ def test_a_crash_leaves_what_was_synced_and_a_legal_rest(
     run(main, DiskProfile(survival=survival), seed=seed)
 
 
+@pytest.mark.slow
 @given(st.lists(OPERATIONS, max_size=25))
 @settings(deadline=None, max_examples=runs(60, quick=15))
 def test_without_crashes_it_does_what_a_real_disk_does(operations: list[Any]) -> None:

@@ -115,6 +115,7 @@ async def busy_cluster(sim):
     await asyncio.sleep(10)
 
 
+@pytest.mark.slow
 def test_a_swarm_has_all_faults_of_the_store_and_each_run_can_be_replayed():
     seen = set()
     for seed in range(16):

@@ -2,6 +2,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -26,6 +27,7 @@ def test_messages_are_built_from_their_type_hints(value: Any) -> None:
         assert all(isinstance(amount, int) for amount in value.amounts)
 
 
+@pytest.mark.slow
 @settings(max_examples=runs(100, quick=25))
 @given(strategies.addresses())
 def test_addresses_are_read_as_they_are_written(address: Address) -> None:

@@ -31,6 +31,7 @@ def test_a_field_may_have_the_name_of_a_key_of_schemas(name: str) -> None:
     assert has_lazy_fields(model_with(Iterable[int]))
 
 
+@pytest.mark.slow
 def test_one_module_knows_which_keys_of_a_schema_hold_no_schemas() -> None:
     skips_metadata = re.compile(r'(!=|not in) .*"metadata"|"metadata", "serialization"')
     sources = Path(holon_actors.__path__[0]).rglob("*.py")

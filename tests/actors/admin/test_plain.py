@@ -125,6 +125,7 @@ def test_a_few_lists_that_hold_each_other_many_times_have_an_end():
         plain(value)
 
 
+@pytest.mark.slow
 def test_a_large_value_is_converted_whole():
     rows = [{"id": number, "cents": 350} for number in range(60_000)]
     assert plain(rows) == rows

@@ -54,6 +54,7 @@ def hear(systems: Iterable[ActorSystem]) -> list[Any]:
     return heard
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_healed_partition_converges_within_five_seconds(seed: int) -> None:
     async def scenario(sim: Simulation) -> None:
@@ -83,6 +84,7 @@ def test_a_minority_suspects_and_a_majority_decides(seed: int) -> None:
     Simulation(seed).run(scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_node_that_pauses_again_and_again_takes_nobody_down(seed: int) -> None:
     """apache/pekko#578, on whole systems."""
@@ -127,6 +129,7 @@ def test_a_quiet_cluster_does_not_change() -> None:
     Simulation(3).run(scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_ten_nodes_that_join_one_another_at_once_agree_and_one_leaves_and_comes_back(
     seed: int,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -36,6 +37,7 @@ def records(draw: st.DrawFn) -> MemberRecord:
     )
 
 
+@pytest.mark.slow
 @given(records(), records())
 def test_merging_does_not_depend_on_the_order(one: MemberRecord, other: MemberRecord) -> None:
     assert merge(one, other) == merge(other, one)
@@ -49,12 +51,14 @@ def test_merging_does_not_depend_on_the_grouping(
     assert merge(merge(a, b), c) == merge(a, merge(b, c))
 
 
+@pytest.mark.slow
 @given(records(), records())
 def test_news_heard_again_is_no_news(one: MemberRecord, other: MemberRecord) -> None:
     merged = merge(one, other)
     assert merge(merged, one) == merge(merged, other) == merge(merged, merged) == merged
 
 
+@pytest.mark.slow
 @given(records(), records())
 def test_an_incarnation_that_ended_never_lives_again(
     one: MemberRecord, other: MemberRecord

@@ -11,6 +11,7 @@ from tests.support.soak import SOAK, runs
 SEEDS = range(runs(15, quick=1))
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(180 + 60 * SOAK)
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__)
 def test_it_holds_under_all_seeds(scenario: Scenario) -> None:

@@ -98,6 +98,7 @@ async def test_waiting_for_a_seed_logs_nothing_and_keeps_no_links(
             await wait_alive("ab", a, b)
 
 
+@pytest.mark.slow
 @virtual
 async def test_another_system_at_the_seed_causes_one_warning_and_can_be_joined(
     caplog: pytest.LogCaptureFixture,

@@ -22,11 +22,13 @@ ADDRESSES = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(ADDRESSES)
 def test_what_is_printed_parses_to_the_same_address(address: Address) -> None:
     assert Address.parse(str(address)) == address
 
 
+@pytest.mark.slow
 @given(ADDRESSES, ADDRESSES)
 def test_addresses_are_equal_exactly_when_they_print_the_same(a: Address, b: Address) -> None:
     assert (a == b) == (str(a) == str(b))

@@ -96,6 +96,7 @@ async def test_the_time_of_an_ask_counts_from_the_asking() -> None:
         ref.kill()
 
 
+@pytest.mark.slow
 @settings(max_examples=30, deadline=None)
 @given(
     st.lists(

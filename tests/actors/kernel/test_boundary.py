@@ -50,6 +50,7 @@ def test_no_module_outside_of_the_kernel_uses_a_private_field_of_a_cell() -> Non
     assert found == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("record", "writer"),
     [

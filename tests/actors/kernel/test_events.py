@@ -39,6 +39,7 @@ def test_the_docstring_of_dead_letters_explains_each_reason() -> None:
     assert sorted(explained) == sorted(getattr(reasons, name) for name in reasons.__all__)
 
 
+@pytest.mark.slow
 def test_no_dead_letter_has_a_reason_of_its_own() -> None:
     # `add_dead_letter` stores a message of an entity, which has no such reason.
     own = re.compile(r'(?<!add_)dead_letter\([^()]*"[^()]*\)')

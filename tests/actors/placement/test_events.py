@@ -51,6 +51,7 @@ def remote(name: str, **options: Any) -> Child:
 # --- a handler or hook raises ---
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_restart_stays_on_its_host_and_loses_no_other_message(scene: Scene) -> None:
     home = await scene.start("a", "b")

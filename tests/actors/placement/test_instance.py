@@ -238,6 +238,7 @@ async def test_what_cannot_be_encoded_or_decoded_costs_no_other_message(scene: S
     assert scene.failures == []
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_full_link_delays_messages_and_loses_none(scene: Scene) -> None:
     home = await scene.start("a", links=LinkSettings(buffer_messages=3, buffer_bytes=2_000))

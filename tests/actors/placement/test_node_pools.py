@@ -196,6 +196,7 @@ async def test_named_nodes_need_no_cluster_and_may_start_later(scene):
     await eventually(lambda: pool.size == 4, within=60)
 
 
+@pytest.mark.slow
 @every_routing
 @simulated
 async def test_resize_applies_to_each_host_and_loses_nothing(scene, routing):
@@ -268,6 +269,7 @@ async def test_by_key_a_join_moves_keys_to_the_new_host_only_and_no_backlog(scen
     assert 35 < len(moved) < 100
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_broadcast_reaches_the_workers_of_its_time(scene):
     await scene.join("a", "b")
@@ -284,6 +286,7 @@ async def test_a_broadcast_reaches_the_workers_of_its_time(scene):
         await pool.ask("fail")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("strategy", [OneForOne(), OneForOne(decide=lambda _: Directive.STOP)])
 @simulated
 async def test_a_host_that_cannot_start_workers_keeps_no_message(scene, strategy):
@@ -384,6 +387,7 @@ async def test_only_the_asks_in_flight_on_a_lost_host_raise(scene):
     assert outcomes == {"b": 76, NodeUnreachable: 4}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reason", ["node-lost", "stopped"])
 @simulated
 async def test_messages_to_a_workers_own_reference_never_move(scene, reason):
@@ -613,6 +617,7 @@ async def test_a_sent_broadcast_reaches_the_others_if_a_host_is_lost_during_the_
     await eventually(lambda: handled() == list(range(10)))
 
 
+@pytest.mark.slow
 @simulated
 async def test_priorities_hold_while_the_backlog_moves(scene):
     pool = scene.spawn(1.0, count=1, mailbox=Priority(lambda number: -number))

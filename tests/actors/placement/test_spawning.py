@@ -187,6 +187,7 @@ async def test_the_refusal_of_a_full_host_is_a_failure(scene: Scene) -> None:
     assert {type(each.error).__name__ for each in scene.failures} == {"ActorLimitReached"}
 
 
+@pytest.mark.slow
 @simulated
 async def test_a_pool_spreads_its_workers_which_keep_their_mailboxes(scene: Scene) -> None:
     home = await scene.start("a", "b")

@@ -293,6 +293,7 @@ def test_random_bytes_raise_only_packet_errors(frames: list[bytes]) -> None:
             continue
 
 
+@pytest.mark.slow
 @settings(max_examples=runs(100, quick=20))
 @given(
     name=st.text(max_size=50),

@@ -111,6 +111,7 @@ def test_a_busy_node_gets_no_resends_no_datagrams_and_few_pings() -> None:
     run(scenario)
 
 
+@pytest.mark.slow
 def test_datagrams_cannot_fill_the_queue_of_a_node_that_is_not_yet_known_as_busy() -> None:
     async def scenario(pair: Pair) -> None:
         pair.sim.network.set_links(LinkProfile(capacity=100_000))

@@ -242,6 +242,7 @@ async def test_a_datagram_of_another_session_is_ignored(node: ActorSystem) -> No
     ]
 
 
+@pytest.mark.slow
 def test_over_a_bad_network_some_datagrams_are_lost_and_none_is_repeated() -> None:
     """Each datagram has its own text. The link itself stays up, and loses no message sent by
     `tell`.

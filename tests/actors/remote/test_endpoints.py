@@ -75,6 +75,7 @@ def test_an_endpoint_that_no_node_can_have_is_refused_when_it_is_checked(url: st
         assert checked_endpoint(fine) == endpoint_text(fine)
 
 
+@pytest.mark.slow
 @given(st.text(st.characters(exclude_characters="?"), min_size=1, max_size=40))
 def test_any_path_of_a_socket_fits_into_an_address(path: str) -> None:
     url = f"ipc://{path}"

@@ -306,6 +306,7 @@ def test_a_message_that_cannot_be_sent_raises_within_a_row() -> None:
     _simulated(scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(runs(200, quick=2)))
 def test_all_messages_arrive_in_order_whatever_the_mailbox(seed: int) -> None:
     Simulation(seed).run(lambda sim: _crowd(sim, ends=False))

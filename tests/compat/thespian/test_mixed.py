@@ -71,6 +71,7 @@ class Delegating(Actor):
             self.send(self.helper, msg)
 
 
+@pytest.mark.slow
 async def test_an_actor_of_holon_asks_a_thespian_actor() -> None:
     async with HolonSystem("mixed") as system:
         doubler = system.spawn(adapted(Doubler), name="doubler")

@@ -244,6 +244,7 @@ def test_a_request_that_makes_no_sense_ends_with_an_error(request_) -> None:
     run()
 
 
+@pytest.mark.slow
 @with_group
 async def test_commands_that_cannot_be_read_are_refused_by_each_member(sim, group) -> None:
     for member in group.groups.values():

@@ -76,6 +76,7 @@ def test_a_survivor_goes_on_alone_with_all_it_has_and_takes_new_members(commands
         Simulation(seed).run(scenario)
 
 
+@pytest.mark.slow
 def test_old_members_that_turn_up_after_all_do_not_mix_with_the_new_group() -> None:
     async def scenario(sim: Simulation) -> None:
         group = await started(*(member(sim, name) for name in "abc"))

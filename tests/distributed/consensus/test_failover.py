@@ -65,6 +65,7 @@ def test_a_busy_leader_costs_no_more_than_a_lost_one(seed: int) -> None:
     assert Simulation(seed=seed).run(partial(cost, fault=Simulation.busy)) < 2 * ELECTION_S
 
 
+@pytest.mark.slow
 def test_a_member_that_was_busy_catches_up_without_a_backlog_of_messages() -> None:
     async def scenario(sim: Simulation) -> None:
         group = SimGroup(sim, "abc", settings=SETTINGS)

@@ -148,6 +148,7 @@ async def test_a_command_that_cannot_travel_is_refused_where_it_is_made(sim, gro
     assert await group.groups["a"].propose(["append", "k", 1]) == [1]
 
 
+@pytest.mark.slow
 @with_group
 async def test_a_follower_answers_a_read_when_it_has_applied_enough(sim, group) -> None:
     follower = next(name for name in group.members if name != group.leader)
@@ -182,6 +183,7 @@ class Kept(MemberCall):
         self.refusals.append((reason, unknown))
 
 
+@pytest.mark.slow
 def test_a_leader_that_stood_still_has_lost_its_lease() -> None:
     """The leader must not rely on its lease, which has not ended by its own count of ticks."""
 
@@ -363,6 +365,7 @@ async def test_a_leader_that_closes_hands_over_first(sim, group) -> None:
 # --- members ---
 
 
+@pytest.mark.slow
 @with_group
 async def test_a_new_member_learns_and_votes_and_an_old_one_leaves(sim, group) -> None:
     leader = group.groups[group.leader]
@@ -501,6 +504,7 @@ async def test_a_change_that_no_leader_takes_is_known_not_to_have_happened(sim, 
 # --- snapshots and restarts ---
 
 
+@pytest.mark.slow
 @with_group
 async def test_a_member_that_was_away_catches_up_by_a_snapshot(sim, group) -> None:
     away = next(name for name in group.members if name != group.leader)

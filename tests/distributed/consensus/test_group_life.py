@@ -338,6 +338,7 @@ def test_a_result_that_cannot_travel_is_reported_and_the_command_is_applied_ever
     Simulation().run(scenario)
 
 
+@pytest.mark.slow
 async def test_who_was_removed_and_starts_again_says_that_it_takes_no_part(
     tmp_path, caplog
 ) -> None:

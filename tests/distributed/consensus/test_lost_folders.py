@@ -121,6 +121,7 @@ async def replaced_at_once(sim: Simulation) -> None:
         assert group.groups[old].status().refused == 0
 
 
+@pytest.mark.slow
 def test_a_dead_member_can_be_replaced_at_once_under_its_name() -> None:
     explore(replaced_at_once, seeds=runs(10, quick=1), shrink_s=0.0, check_determinism=SOAK > 0)
 

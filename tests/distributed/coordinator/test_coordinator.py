@@ -110,6 +110,7 @@ def test_a_late_answer_of_an_old_epoch_is_not_taken_for_that_of_another_task() -
     run_cluster(scenario, [nap], workers=1)
 
 
+@pytest.mark.slow
 def test_no_element_counts_twice_when_the_copy_of_a_slow_slice_is_cut_anew() -> None:
     data = list(range(20_000))
 

@@ -93,6 +93,7 @@ class Coordinators:
         return leaders.pop() if len(leaders) == 1 else None
 
 
+@pytest.mark.slow
 def test_an_accepted_job_outlives_its_leader_and_a_time_without_majority() -> None:
     async def scenario(sim: Simulation) -> None:
         coordinators = Coordinators(sim)
@@ -113,6 +114,7 @@ def test_an_accepted_job_outlives_its_leader_and_a_time_without_majority() -> No
     Simulation(1).run(scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("by_name", [False, True])  # the client does not know the flow then
 def test_a_task_that_may_run_once_only_does_so_when_its_coordinator_dies(by_name: bool) -> None:
     ran: list[int] = []
@@ -144,6 +146,7 @@ def test_a_task_that_may_run_once_only_does_so_when_its_coordinator_dies(by_name
     Simulation(1).run(scenario)
 
 
+@pytest.mark.slow
 def test_a_coordinator_that_has_lost_its_folder_is_replaced() -> None:
     async def scenario(sim: Simulation) -> None:
         coordinators = Coordinators(sim)

@@ -112,10 +112,12 @@ def test_a_batch_costs_the_same_with_one_worker_and_with_many() -> None:
     assert calls_for_a_task(MANY // 25, 1, 32) < 1.1 * calls_for_a_task(MANY // 25, 1, 1)
 
 
+@pytest.mark.slow
 def test_a_job_costs_the_same_among_few_and_among_many() -> None:
     assert calls_for_a_task(MANY // 25, 1, 4) < 1.1 * calls_for_a_task(100, 1, 4)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("jobs", "tasks", "most"), [(1, MANY, 64), (MANY // 25, 1, 1_800)], ids=["one job", "many jobs"]
 )

@@ -25,6 +25,7 @@ def test_entities_keep_their_guarantees_while_an_old_owner_goes_on_running():
     explore(takeovers, seeds=runs(40, quick=1), **OPTIONS)
 
 
+@pytest.mark.slow
 def test_the_entities_of_a_dead_host_reply_within_its_lease_and_two_seconds():
     explore(failover, seeds=runs(40, quick=3), **OPTIONS)
 

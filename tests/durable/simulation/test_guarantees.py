@@ -44,6 +44,7 @@ def test_a_changed_flow_continues_or_pauses_as_the_check_predicts():
     explore(random_change, seeds=runs(200, quick=10), **OPTIONS)
 
 
+@pytest.mark.slow
 def test_the_jobs_of_a_dead_engine_are_taken_over_within_its_lease_and_two_seconds():
     explore(takeover, seeds=runs(40, quick=4), **OPTIONS)
 

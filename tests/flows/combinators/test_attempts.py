@@ -46,6 +46,7 @@ def failing(attempts, error=ValueError):
     return fail
 
 
+@pytest.mark.slow
 def test_the_flow_has_the_name_the_signature_and_the_docstring_of_its_function():
     plain = flow(total.__wrapped__)
     assert (total.__name__, total.__doc__, total.meta) == ("total", "Add amounts.", plain.meta)

@@ -73,6 +73,7 @@ def test_each_ejection_is_longer_until_healthy_intervals_have_passed() -> None:
     assert 24 <= next_rest_s() <= 36
 
 
+@pytest.mark.slow
 def test_errors_of_a_flow_count_only_if_one_endpoint_has_far_more_of_them() -> None:
     everywhere = Service(10, lambda _: 0.3)
     assert [everywhere.run(2_000) for _ in range(20)] == [set()] * 20

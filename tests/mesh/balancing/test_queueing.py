@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.mesh.balancing.queueing import simulate
 from tests.support.soak import runs
 
@@ -12,6 +14,7 @@ SLOW = {"server-3": 4.0}
 SAME_LOAD = LOAD * 10 / 9.25
 
 
+@pytest.mark.slow
 def test_one_slow_server_of_ten_is_hardly_noticed() -> None:
     healthy_s = simulate("peak-ewma", calls=CALLS, load=SAME_LOAD).percentile_s(99)
     assert simulate("peak-ewma", calls=CALLS, load=LOAD, slow=SLOW).percentile_s(99) < (

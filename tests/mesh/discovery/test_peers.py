@@ -102,6 +102,7 @@ def test_each_member_calls_the_nodes_of_the_others() -> None:
     Simulation(1).run(scenario)
 
 
+@pytest.mark.slow
 def test_a_member_stays_until_the_cluster_has_declared_it_down() -> None:
     async def scenario(sim: Simulation) -> None:
         systems = [sim.node(f"n{number}") for number in range(5)]

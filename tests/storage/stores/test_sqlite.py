@@ -216,6 +216,7 @@ async def test_commits_do_not_go_to_a_file_that_was_deleted(path):
         assert sql(path, "SELECT key FROM holon_rows") == [(b"b",)]
 
 
+@pytest.mark.slow
 async def test_deleted_rows_give_their_space_back(path):
     def size():
         return sum(each.stat().st_size for each in path.parent.iterdir())

@@ -58,6 +58,7 @@ def failure_of(test, *arguments, **options):
     return raised.value
 
 
+@pytest.mark.slow
 def test_a_charge_needs_an_idempotency_key():
     @flow(name="charge")
     def careless(item: str) -> None:
@@ -170,6 +171,7 @@ def test_a_step_must_not_change_its_argument(mutates):
         run_order(order, lambda engine: None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_one_step", [False, True])
 def test_a_check_and_its_act_belong_in_one_step(is_one_step):
     @flow
@@ -219,6 +221,7 @@ class Cart(Entity[Total]):
         return self.state.value
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("verb", ["ask", "send"])
 def test_a_turn_survives_a_crash_and_a_message_needs_an_id_against_duplicates(verb):
     def test(**options):
@@ -272,6 +275,7 @@ def test_a_cancel_before_a_step_stops_only_an_async_one(is_sync):
     run_order(step, lambda engine: bool(shop.reserved) == is_sync, only="cancel before reserve#1")
 
 
+@pytest.mark.slow
 def test_the_exceptions_of_a_scenario_are_ignored_only_if_a_fault_may_change_the_outcome():
     seen = []
 
@@ -314,6 +318,7 @@ def test_keys_output_and_stored_schedules_keep_their_guarantees():
     assert len(crash_test(scenario, invariant, flows=[deliver], faults=faults)) == 7
 
 
+@pytest.mark.slow
 def test_a_failure_without_faults_passes_unchanged_and_only_its_log_is_written(caplog):
     error = KeyError("own")
 

@@ -3,6 +3,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -30,6 +31,7 @@ def shrunk(
     return values(best.tape, stream)
 
 
+@pytest.mark.slow
 @given(st.lists(st.integers(0, 999), min_size=1, max_size=40), st.data())
 def test_only_the_draws_that_matter_stay_nonzero(start: list[int], data: st.DataObject) -> None:
     odd = [place for place, value in enumerate(start) if value]

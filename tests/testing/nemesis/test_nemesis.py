@@ -204,6 +204,7 @@ def test_it_does_not_undo_what_a_test_cuts() -> None:
     assert reached == [False]
 
 
+@pytest.mark.slow
 @given(st.integers(0, 10_000))
 @settings(deadline=None, max_examples=25)
 def test_any_plan_ends_well_and_a_tape_repeats_it(seed: int) -> None:

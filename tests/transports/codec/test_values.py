@@ -143,6 +143,7 @@ def test_a_value_comes_back_equal_and_of_the_same_types(value: Any) -> None:
     assert same(loads(dumps(value)), value)
 
 
+@pytest.mark.slow
 @given(values)
 def test_packing_the_same_value_twice_makes_the_same_bytes(value: Any) -> None:
     assert dumps(value) == dumps(value)

@@ -25,6 +25,7 @@ choices = st.randoms(use_true_random=False)
 allowed = [HealthCheck.too_slow, HealthCheck.data_too_large, HealthCheck.large_base_example]
 
 
+@pytest.mark.slow
 @settings(max_examples=EXAMPLES, deadline=None, suppress_health_check=allowed)
 @given(choices)
 def test_what_raft_promises_holds_whatever_is_chosen(chosen: random.Random) -> None:

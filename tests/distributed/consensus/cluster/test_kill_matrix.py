@@ -52,6 +52,7 @@ def test_the_directed_test_fails_with_the_planted_bug(pool: ProcessPoolExecutor,
     assert pool.submit(directed.main, name).result() == pytest.ExitCode.TESTS_FAILED
 
 
+@pytest.mark.slow
 def test_a_planted_bug_is_gone_afterwards() -> None:
     with planted("votes_twice"):
         assert sweep(range(20))[1]

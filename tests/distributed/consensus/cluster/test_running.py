@@ -6,6 +6,8 @@ import gc
 import pickle
 from unittest import mock
 
+import pytest
+
 from holon_actors.distributed.consensus.core._message_check import MessageCheck
 from holon_actors.distributed.consensus.core.reasons import MALFORMED
 from tests.distributed.consensus.cluster.mutants import planted
@@ -37,6 +39,7 @@ def test_a_shorter_run_of_a_seed_is_its_beginning() -> None:
     assert common[:50] == whole.lines[:50]
 
 
+@pytest.mark.slow
 def test_without_faults_there_are_none() -> None:
     report, failures = sweep(range(20), faults_max=0)
     assert not failures

@@ -321,6 +321,7 @@ def test_what_cannot_be_done_changes_nothing(
 # --- a live quorum ---
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("names", ["a", "ab", "abc", "abcd", "abcde"])
 def test_a_change_is_accepted_exactly_if_a_live_quorum_remains(names: str) -> None:
     """The members die right before the change, in the first tick of the leader's term."""

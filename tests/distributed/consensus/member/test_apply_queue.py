@@ -142,6 +142,7 @@ def test_a_slice_may_stop_within_an_entry(sizes: list[int], by_time: bool) -> No
     assert (len(reply.sent), apply_queue.entries) == (sizes[-1], len(datas))
 
 
+@pytest.mark.slow
 def test_snapshots_and_restarts_amid_large_entries_apply_each_command_once() -> None:
     async def scenario(sim: Simulation) -> None:
         group = SimGroup(sim, settings=replace(SMALL, snapshot_entries=2))

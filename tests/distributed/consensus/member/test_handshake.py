@@ -71,6 +71,7 @@ def test_a_member_that_comes_back_with_an_empty_folder_is_stopped(
         Simulation(seed).run(scenario)
 
 
+@pytest.mark.slow
 def test_one_that_kept_its_folder_while_most_began_anew_stops_and_they_go_on() -> None:
     """The old log and the new one have the same group id and terms, and could be confused."""
 
@@ -179,6 +180,7 @@ async def behind(sim: Simulation, group: dict[str, RaftGroup], lacks: str) -> No
         sim.restart(name)
 
 
+@pytest.mark.slow
 def test_who_has_answered_a_greeting_remembers_it_when_the_power_fails() -> None:
     async def scenario(sim: Simulation) -> None:
         group = await start(sim, "abc")
@@ -321,6 +323,7 @@ def test_two_logs_of_the_same_founders_never_mix() -> None:
         Simulation(seed).run(scenario)
 
 
+@pytest.mark.slow
 def test_one_that_was_cut_off_hears_nobody_of_those_that_have_begun_anew() -> None:
     """The others had accepted this member before they lost their folders."""
 
@@ -404,6 +407,7 @@ def test_who_joins_does_not_help_a_founder_that_has_lost_its_folder_to_begin_ane
         Simulation(seed).run(scenario)
 
 
+@pytest.mark.slow
 def test_a_leader_that_was_replaced_under_its_name_is_followed_by_who_knew_it_elsewhere() -> None:
     async def scenario(sim: Simulation) -> None:
         group = await start(sim, "abc")

@@ -117,6 +117,7 @@ def reasons(watch: Any) -> str:
     return "\n".join(event.reason for event in watch._unread if type(event) is MessageRefused)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("restarted", [False, True])
 def test_a_member_that_began_a_group_alone_keeps_it_when_another_one_adds_it(
     restarted: bool,
@@ -169,6 +170,7 @@ def test_two_groups_with_a_name_in_common_never_mix() -> None:
         Simulation(seed).run(scenario)
 
 
+@pytest.mark.slow
 def test_a_member_that_joins_keeps_the_group_that_spoke_to_it_first() -> None:
     async def scenario(sim: Simulation) -> None:
         one, other = member(sim, "a", "a"), member(sim, "b", "b")

@@ -58,6 +58,7 @@ def waits_at(group: SimGroup) -> int:
     return sum(len(member._ref._actor._reads) for member in group.groups.values())
 
 
+@pytest.mark.slow
 @with_patient
 async def test_a_read_waits_for_its_answer_and_is_not_asked_in_between(sim, group, client) -> None:
     read = asyncio.create_task(client.read("k", timeout=100.0))
@@ -126,6 +127,7 @@ async def test_a_read_whose_caller_has_gone_is_not_kept(sim, group, client) -> N
     assert await other == 7
 
 
+@pytest.mark.slow
 @with_patient
 async def test_a_member_that_stops_ends_what_waits_there(sim, group, client) -> None:
     name = next(name for name in group.members if name != group.leader)
@@ -137,6 +139,7 @@ async def test_a_member_that_stops_ends_what_waits_there(sim, group, client) -> 
         await read
 
 
+@pytest.mark.slow
 def test_no_more_reads_are_kept_than_may_be() -> None:
     async def scenario(sim, group, client) -> None:
         ref = group.groups[group.leader]._ref

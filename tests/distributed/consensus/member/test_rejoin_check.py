@@ -69,6 +69,7 @@ def test_a_member_that_was_removed_joins_again_whatever_one_says_that_missed_it(
     Simulation(3).run(scenario)
 
 
+@pytest.mark.slow
 def test_a_new_member_does_not_believe_one_that_is_not_in_its_members() -> None:
     async def scenario(sim: Simulation) -> None:
         group = await group_with_c_following(sim)

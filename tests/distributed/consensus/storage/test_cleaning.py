@@ -99,6 +99,7 @@ def test_a_log_that_is_live_is_not_copied():
     run(main)
 
 
+@pytest.mark.slow
 def test_what_a_group_does_not_need_any_more_does_not_keep_its_segments():
     async def main(disk):
         store = await LogStore.open(disk, "a", StoreSettings(segment_bytes=20_000, fill_bytes=0))

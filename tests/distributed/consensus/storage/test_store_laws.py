@@ -105,6 +105,7 @@ def test_a_bit_that_flips_in_what_was_durable_is_refused_and_changes_nothing(blo
             raise
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("block", range(runs(4, quick=1)))
 def test_once_a_verb_has_failed_nothing_is_acknowledged_and_nothing_acknowledged_is_lost(block):
     for seed in range(block * 20, block * 20 + (20 if SOAK else 10)):
@@ -146,6 +147,7 @@ def test_once_a_verb_has_failed_nothing_is_acknowledged_and_nothing_acknowledged
             raise
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("block", range(runs(4, quick=1)))
 def test_members_that_write_and_wait_at_the_same_time_lose_nothing_that_was_acknowledged(block):
     for seed in range(block * 20, block * 20 + (20 if SOAK else 10)):

@@ -126,6 +126,7 @@ def test_an_outage_of_the_group_costs_no_waiter_its_lock_and_no_lease_its_keys()
     Simulation(seed=1).run(scenario)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dead", [0, 1])
 def test_a_dead_follower_delays_no_client_that_waits_for_locks_or_has_a_change_rejected(dead):
     async def scenario(sim):

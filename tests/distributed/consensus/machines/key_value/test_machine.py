@@ -387,6 +387,7 @@ def test_a_snapshot_of_large_values_comes_in_small_parts(kv):
     assert dumps(other.snapshot()) == dumps(kv.snapshot())
 
 
+@pytest.mark.slow
 def test_a_snapshot_shows_nothing_of_what_comes_later(kv):
     lease = kv.apply(GrantLease(5))
     for number in range(1_200):

@@ -99,6 +99,7 @@ def test_what_a_crashed_client_held_is_free_after_its_ttl(seed):
     run(scenario, seed)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_watch_misses_nothing_over_a_restart_of_all_members(seed):
     async def scenario(sim, cluster):
