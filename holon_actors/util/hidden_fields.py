@@ -86,6 +86,8 @@ class HiddenFields:
 
     def to_store(self, value: Any) -> Hidden:
         """Return what a value hides, with a mask if a serializer fails or returns too much."""
+        if not self.serialized:
+            return self.of(value)
         with suppress(Exception):  # of the user's serializer
             found = self.of(value)
             if len(json.dumps(found.serialized, ensure_ascii=False)) <= _STORED_MAX:

@@ -9,10 +9,11 @@ import pytest
 from pydantic import BaseModel, Field, PlainSerializer, field_serializer, model_serializer
 from typing_extensions import TypedDict
 
+from holon_actors import flow
 from holon_actors.actors.admin._plain import in_words
 from holon_actors.actors.admin._plain import plain as attached
 from holon_actors.durable import Entity
-from holon_actors.durable.admin import plain_value
+from holon_actors.durable.admin import plain_result, plain_value
 from holon_actors.durable.codec import OutputCodec, values
 from holon_actors.durable.entities.states import EntityType, plain_state
 from holon_actors.durable.rows import Name, pack, unpack
@@ -20,6 +21,7 @@ from holon_actors.mesh.plain_results import without_classes
 from holon_actors.runtime.call_log import input_text
 from holon_actors.typed_values.results import ResultEncoder
 from holon_actors.typed_values.to_json import dump_json
+from tests.durable.kit import simulated
 
 Masked = Annotated[str, PlainSerializer(lambda _: "***")]
 
@@ -204,3 +206,41 @@ def test_a_caller_gets_nothing_that_a_subclass_adds_within_a_model(cls) -> None:
     assert values.load_plain(stored, audience="caller") == {"members": {"all": [{"name": "ada"}]}}
     assert b"k3y" not in ResultEncoder(Any).json(values.load_for_caller(stored))
     assert "k3y" in repr(plain_value(stored))
+
+
+def team_of(size: int) -> Team:
+    return Team(members={"all": [Admin(name="a" * size, key="k3y")]})
+
+
+@pytest.mark.parametrize("is_durable", [False, True])
+@simulated
+async def test_the_result_of_a_job_has_nothing_that_a_subclass_adds(world, is_durable) -> None:
+    async def hire() -> Team:
+        return team_of(1)
+
+    await world.start(flow(hire, name="hire", durable=is_durable))
+    job = await world.client.submit("hire")
+    await job
+    assert await plain_result(world.client, job.id) == {"members": {"all": [{"name": "a"}]}}
+
+
+def test_an_emitted_model_with_subclasses_may_have_64_kb() -> None:
+    stored = OutputCodec.dump(team_of(60_000), "emit")
+    assert "k3y" not in repr(values.load_plain(stored, audience="caller"))
+    with pytest.raises(values.ValueTooLarge, match="64 KB"):
+        OutputCodec.dump(team_of(70_000), "emit")
+
+
+def test_a_result_with_subclasses_may_have_16_mb() -> None:
+    assert len(values.dump_for_callers(team_of(9 << 20), any_class=True)) < 10 << 20
+
+
+def test_a_state_with_subclasses_may_have_1_mb() -> None:
+    @dataclass
+    class Staff:
+        team: Team | None = None
+
+    class Office(Entity[Staff]):
+        def receive(self, message: str, sender: Any) -> None: ...
+
+    assert len(EntityType(Office).dump(Staff(team_of(900_000)), {})) < 1 << 20

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from holon_actors.durable.codec.values import ValueTooLarge, dump
+from holon_actors.durable.codec.values import ValueTooLarge, dump, dump_for_callers
 
 OUTPUT_VALUES_MAX = 1_000_000  # of a job
 OUTPUT_BYTES_MAX = 256 << 20
@@ -22,8 +22,9 @@ class OutputCodec:
         Raises `CodecError` and `ValueTooLarge`.
         """
         with suppress(ValueTooLarge):
-            data = dump(value, any_class=True)
-            if len(data) <= _VALUE_BYTES_MAX:
+            data = dump_for_callers(value, any_class=True)
+            own = data if len(data) <= _VALUE_BYTES_MAX else dump(value, any_class=True)
+            if len(own) <= _VALUE_BYTES_MAX:  # the copies for callers do not count
                 return data
         raise ValueTooLarge(f"the value for flows.{function} is larger than 64 KB: {_ADVICE}")
 

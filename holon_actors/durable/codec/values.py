@@ -220,6 +220,16 @@ def dump(value: object, *, any_class: bool = False) -> bytes:
     return _dump(value, 0, any_class)
 
 
+def dump_for_callers(value: object, *, any_class: bool = False) -> bytes:
+    """Like `dump`, for the result or output of a job. If there is room, it also stores what a
+    caller gets of the subclasses within models, for a reader that lacks the classes.
+    """
+    try:
+        return _dump(value, 0, any_class, for_callers=True)
+    except ValueTooLarge:
+        return _dump(value, 0, any_class)
+
+
 def dump_input(value: object, *, validated: bool) -> bytes:
     """Return the bytes of a job's input. It is `validated` if `coerce_input` has returned it.
     Raises as `dump` does.
@@ -237,9 +247,10 @@ def is_validated(data: bytes) -> bool:
     return len(data) >= _HEADER_SIZE and bool(data[1] & _VALIDATED)
 
 
-def _dump(value: object, flags: int, any_class: bool) -> bytes:
+def _dump(value: object, flags: int, any_class: bool, *, for_callers: bool = False) -> bytes:
+    size_max = VALUE_BYTES_MAX - _HEADER_SIZE
     try:
-        data = encode(value, _TYPED, VALUE_BYTES_MAX - _HEADER_SIZE, any_class=any_class)
+        data = encode(value, _TYPED, size_max, any_class=any_class, for_callers=for_callers)
     except CodecError:
         text = _as_exact_json(value)
         if text is None:

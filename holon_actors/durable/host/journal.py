@@ -430,7 +430,7 @@ def finish_job(
             _name_causes(head, stops + causes + finished.causes.replaced)
             return outcome
     try:
-        data = values.dump(finished.result) if error is None else dump_error(error)
+        data = values.dump_for_callers(finished.result) if error is None else dump_error(error)
     except CodecError as unstorable:
         pause_job(journal, pause_for(unstorable, "its result", None), now)
         return None

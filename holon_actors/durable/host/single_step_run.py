@@ -124,7 +124,7 @@ class SingleStepRun:
             execution.cancelled() or execution.exception() is not None or self._output.has_values
         ):
             with suppress(ValueError):  # the `JobRun` pauses the job
-                data = values.dump(execution.result())
+                data = values.dump_for_callers(execution.result())
                 if values.has_classes(data):
                     values.load(data)
                 self._finish(data)

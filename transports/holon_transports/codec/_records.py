@@ -78,7 +78,6 @@ class Record:
         if self._not_shown is not None:
             hidden = self._not_shown.to_store(value)
             notes[_NOT_SHOWN] = list(hidden) if any(hidden) else None
-            notes[_NARROWED] = self._not_shown.narrowed(value)
         if types not in self._fitting:
             values = dict(zip(self.fields, items, strict=True))
             if misfits := self.misfits(values):
@@ -86,6 +85,13 @@ class Record:
             else:
                 self._note_fitting(values, types)
         items.append({key: note for key, note in notes.items() if note} or None if notes else None)
+        return items
+
+    def read_for_callers(self, value: Any) -> list[Any]:
+        """Like `read`, with a copy of each field that holds subclasses, as a caller gets it."""
+        items = self.read(value)
+        if self._not_shown is not None and (narrowed := self._not_shown.narrowed(value)):
+            items[-1] = {**(items[-1] or {}), _NARROWED: narrowed}
         return items
 
     def _note_fitting(self, values: dict[str, Any], types: tuple[type, ...]) -> None:

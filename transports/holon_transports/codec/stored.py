@@ -129,18 +129,23 @@ class Extensions:
 
 
 def encode(
-    value: object, extensions: Extensions, size_max: int, *, any_class: bool = False
+    value: object,
+    extensions: Extensions,
+    size_max: int,
+    *,
+    any_class: bool = False,
+    for_callers: bool = False,
 ) -> bytes | None:
     """Return the bytes of a value, or None if they are more than `size_max`. With `any_class`, its
-    classes need not be allowed. Raises `CodecError`.
+    classes need not be allowed. `for_callers` selects `read_for_callers`. Raises `CodecError`.
     """
     if type(value) is str and len(value) > size_max:
         return None
     if value is None or (type(value) is int and value.bit_length() < 64 and size_max > 16):
         packed: bytes = msgpack.Packer(buf_size=16).pack((0, value))
         return packed
-    key = type(value), extensions, any_class, REGISTRY.generation
-    encoder = _idle_encoders.pop(key, None) or _Encoder(extensions, any_class)
+    key = type(value), extensions, any_class, for_callers, REGISTRY.generation
+    encoder = _idle_encoders.pop(key, None) or _Encoder(extensions, any_class, for_callers)
     encoder.bytes_left = encoder.size_max = size_max
     try:
         data = encoder.definition + encoder.pack((), value)
@@ -274,12 +279,13 @@ def subclasses(classes: Iterable[type]) -> Iterator[type]:
 class _Encoder(Encoder):
     """Counts a lower bound of the size on its way, so that it gives up early on a huge value."""
 
-    def __init__(self, extensions: Extensions, any_class: bool) -> None:
+    def __init__(self, extensions: Extensions, any_class: bool, for_callers: bool) -> None:
         super().__init__(_LIMITS, buffer_min=sys.maxsize)
         self.bytes_left = self.size_max = 0
         self.definition = b""  # of the class of the previous value, which `pack` will not repeat
         self._extensions = extensions
         self._any_class = any_class
+        self._for_callers = for_callers
 
     def prepare_for_next(self, cls: type, data: bytes) -> bool:
         """Return whether another value of a class would get the same bytes as from a new encoder.
@@ -360,7 +366,7 @@ class _Encoder(Encoder):
         if shape is not None or not is_serializable(cls):
             return shape, None
         is_allowed = self._any_class or _is_allowed(cls, REGISTRY.generation)
-        return _shape_of(cls, stored_name(cls)) if is_allowed else None, None
+        return _shape_of(cls, stored_name(cls), self._for_callers) if is_allowed else None, None
 
 
 def _with_standard_zone(when: dt.datetime) -> dt.datetime:
@@ -390,10 +396,11 @@ def _is_allowed(cls: type, generation: int) -> bool:
 
 
 @lru_cache(1024)
-def _shape_of(cls: type, name: str) -> Shape:
+def _shape_of(cls: type, name: str, for_callers: bool) -> Shape:
     record = record_of(cls)
     fields = tuple(Field(field, optional=False) for field in (*record.fields, NOTES))
-    return Shape(cls, name, record.kind, fields, record.read, dict)
+    read = record.read_for_callers if for_callers else record.read
+    return Shape(cls, name, record.kind, fields, read, dict)
 
 
 @lru_cache(1024)
