@@ -28,6 +28,8 @@ from holon_actors.flows.results import Ok
 
 ITEMS_MAX = 10_000
 BYTES_MAX = 32 * 2**20
+_PLAIN_MAX = 32  # containers that are known to have no iterator
+_SEARCHED_MIN = 2_000  # values; fewer are searched each time
 _SCALARS = frozenset({int, str, bool, float, bytes, type(None)})
 _IN_MEMORY = frozenset({type(iter([])), type(iter(())), type(iter(range(0)))})
 _READS = ("read", "fetch", "recv", "send", "asend", "iter_")  # methods that bypass the kept items
@@ -232,6 +234,7 @@ class Readers:
         self._starts: list[tuple[_Source, int]] = []
         self._seen = known or {}
         self.skipped: list[Any] = []  # the parts that were not searched to their end
+        self.searched = 0  # values in them that `hidden` has looked at
         self.has_iterator = False
         try:
             made = self._maker(value, 0)
@@ -262,7 +265,10 @@ class Readers:
         """Return the iterators and files in the skipped parts."""
         found, parts = [], self.skipped
         seen: set[int] = set()
-        while classes := set(filter(_kind_of, set(map(type, parts)))):  # by level, for speed
+        while parts:  # by level, for speed
+            self.searched += len(parts)
+            if not (classes := set(filter(_kind_of, set(map(type, parts))))):
+                break
             parts = [*compress(parts, map(classes.__contains__, map(type, parts)))]
             new = dict(zip(map(id, parts), parts, strict=True))
             for key in seen.intersection(new):
@@ -420,17 +426,57 @@ def _filled(
     return made
 
 
+class _PlainContainers:
+    """Large containers without an iterator that come again and again, such as a table that all
+    items of a `map` share. Only what is appended to them is searched.
+
+    A list or dict has no weak references. So one is kept from its second search on, and only until
+    nothing else refers to it at a later search, or until the next full garbage collection.
+    """
+
+    def __init__(self) -> None:
+        self._seen_once: deque[int] = deque(maxlen=_PLAIN_MAX)
+        self._known: dict[int, tuple[Any, int]] = {}  # with their lengths, by id
+
+    def new_in(self, part: Any) -> Any:
+        """Return what has to be searched of a part."""
+        if (known := self._known.get(id(part))) is None:
+            return part
+        if isinstance(part, dict):
+            return [*islice(reversed(part.values()), max(len(part) - known[1], 0))]
+        return part[known[1] :]
+
+    def note(self, parts: list[Any], searched: int) -> None:
+        """Note parts that are plain, after a search through a number of values."""
+        for key, known in self._known.copy().items():
+            if sys.getrefcount(known[0]) <= 2:  # of `known`, and of the call
+                self._known.pop(key, None)
+        for part in parts[:_PLAIN_MAX]:
+            key = id(part)
+            if key in self._known:
+                self._known[key] = part, len(part)
+            elif searched < _SEARCHED_MIN or not isinstance(part, list | tuple | dict):
+                continue
+            elif key not in self._seen_once:
+                self._seen_once.append(key)
+            elif len(self._known) < _PLAIN_MAX:
+                if self._on_collection not in gc.callbacks:
+                    gc.callbacks.append(self._on_collection)
+                self._known[key] = part, len(part)
+
+    def _on_collection(self, _phase: str, info: dict[str, int]) -> None:
+        if info["generation"] == 2:
+            self._known.clear()
+
+
+_plain = _PlainContainers()
+
+
 def readers_of(
-    value: Any,
-    label: str,
-    *,
-    together: bool = False,
-    is_complete: bool = False,
-    plain: list[Any] | None = None,
+    value: Any, label: str, *, together: bool = False, is_complete: bool = False
 ) -> Readers | None:
     """Return the readers of a value, or None if it can be given to all as it is. Without `together`
-    or `is_complete` they are attempts, which have to use `can_repeat` or `last`. A loop keeps
-    in `plain` the large parts that were searched in its previous round, to skip them.
+    or `is_complete` they are attempts, which have to use `can_repeat` or `last`.
     """
     cls: Any = type(value)
     if cls in _SCALARS or _kind_of(cls) is None:
@@ -441,21 +487,18 @@ def readers_of(
             return None
     readers = Readers(value, label, together)
     if readers.skipped and (together or is_complete):
-        parts, known = readers.skipped, {*map(id, plain or ())}
-        readers.skipped = [part for part in parts if id(part) not in known]
+        parts, readers.skipped = readers.skipped, [*map(_plain.new_in, readers.skipped)]
         if readers.hidden():
-            readers, parts = Readers(value, label, together, {}), []
+            readers = Readers(value, label, together, {})
+        else:
+            _plain.note(parts, readers.searched)
         readers.skipped = []
-        if plain is not None:
-            plain[:] = parts
     return None if readers.is_plain and not readers.skipped else readers
 
 
-def in_turn(
-    value: Any, label: str, plain: list[Any] | None = None, *, is_complete: bool = True
-) -> tuple[Any, Callable[[], Any]]:
+def in_turn(value: Any, label: str, *, is_complete: bool = True) -> tuple[Any, Callable[[], Any]]:
     """Return the input of a first reader, and what makes that of the second one after it."""
-    readers = readers_of(value, label, is_complete=is_complete, plain=plain)
+    readers = readers_of(value, label, is_complete=is_complete)
     if readers is None:
         return value, lambda: value
     return readers.next(), readers.last

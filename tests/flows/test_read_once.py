@@ -2,10 +2,12 @@
 
 import asyncio
 import csv
+import gc
 import io
 import pickle
 import threading
 import tracemalloc
+import weakref
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
@@ -155,14 +157,50 @@ def test_large_plain_data_is_retried_and_shared_as_it_is():
     assert flows.parallel([id, id])(rows) == [id(rows)] * 2
 
 
-def test_much_data_is_not_searched_by_an_attempt_that_succeeds_or_in_each_round(monkeypatch):
-    searched, hidden = [], Readers.hidden
-    monkeypatch.setattr(Readers, "hidden", lambda r: searched.extend(r.skipped) or hidden(r))
-    rows = list(range(2_000))
-    assert flows.retry(len)(rows) == flows.fallback(len, len)(rows) == 2_000
+@pytest.fixture
+def searched(monkeypatch):
+    """The lengths of the parts that are searched to their end."""
+    lengths, hidden = [], Readers.hidden
+    monkeypatch.setattr(
+        Readers, "hidden", lambda r: lengths.extend(map(len, r.skipped)) or hidden(r)
+    )
+    gc.collect()
+    gc.disable()
+    yield lengths
+    gc.enable()
+
+
+def test_much_data_is_not_searched_by_an_attempt_that_succeeds(searched):
+    rows = list(range(3_000))
+    assert flows.retry(len)(rows) == flows.fallback(len, len)(rows) == 3_000
     assert not searched
-    flows.loop(lambda state: [state[0] + 1, rows], lambda state: state[0] < 9)([0, rows])
-    assert searched == [rows]
+
+
+@pytest.mark.parametrize("table", [list(range(3_000)), dict.fromkeys(range(3_000))])
+def test_a_table_that_items_or_rounds_share_is_not_searched_for_each(searched, table):
+    flows.map(flows.tap(len))([[n, table] for n in range(50)])
+    flows.loop(lambda state: [state[0] + 1, table], lambda state: state[0] < 50)([0, table])
+    assert 3_000 <= sum(searched) <= 2 * 3_000
+
+
+@pytest.mark.parametrize("is_dict", [False, True])
+def test_an_iterator_that_is_appended_to_a_known_table_reaches_each_reader(searched, is_dict):
+    table = dict.fromkeys(range(3_000)) if is_dict else list(range(3_000))
+    for _ in range(3):
+        flows.tap(len)(table)
+    table.update({-1: lines()}) if is_dict else table.append(lines())
+    assert flows.parallel([read_hidden, read_hidden])(table) == [LINES, LINES]
+
+
+@pytest.mark.parametrize("release", [gc.collect, lambda: flows.tap(len)([0] * 3_000)])
+def test_a_known_table_is_not_kept_alive(searched, release):
+    table = [Box(n) for n in range(3_000)]
+    first = weakref.ref(table[0])
+    for _ in range(3):
+        flows.tap(len)(table)
+    del table
+    release()
+    assert first() is None
 
 
 async def test_a_batch_and_a_rate_limit_give_each_attempt_the_whole_input():

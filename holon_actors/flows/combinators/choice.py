@@ -190,10 +190,9 @@ class LoopBody(Body):
         label = wiring.label
 
         def run(value: Any) -> Any:
-            plain: list[Any] = []
-            value, again = in_turn(single(value, label), label, plain)
+            value, again = in_turn(single(value, label), label)
             while holds(value):
-                value, again = in_turn(call(again()), label, plain)
+                value, again = in_turn(call(again()), label)
             return again()
 
         return run
@@ -203,10 +202,9 @@ class LoopBody(Body):
         label = wiring.label
 
         async def run(value: Any) -> Any:
-            plain: list[Any] = []
-            value, again = in_turn(single(value, label), label, plain)
+            value, again = in_turn(single(value, label), label)
             while await holds(value):
-                value, again = in_turn(await call(again()), label, plain)
+                value, again = in_turn(await call(again()), label)
             return again()
 
         return run
