@@ -363,7 +363,7 @@ async def test_an_asgi_client_that_leaves_stops_its_reader_and_not_the_job(engin
             reader = Reader(server, "/jobs/a/stream")
             await reader.read_until(b"before")
             await reader.leave()
-        await until(lambda: not engine._jobs.streams._polls._waiting)
+        await until(lambda: not engine._jobs.streams._polls._waiters.futures)
         await finish(engine, "a")
         await job
 
