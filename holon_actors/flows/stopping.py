@@ -51,18 +51,19 @@ class Stop:
 
 
 class DirectCall:
-    """Awaits a coroutine. Once its task is cancelled no part starts, even if the running function
+    """Awaits `call(value)`. Once its task is cancelled no part starts, even if the running function
     swallows the cancellation. Call `finish` at its end.
     """
 
     # As a slot, `__next__` resumes the coroutine without a call of Python code.
     __slots__ = ("__next__", "_before", "_groups", "_stop", "watched")
 
-    def __init__(self, watched: Any) -> None:
-        self.watched, self.__next__ = watched, watched.__await__().__next__
+    def __init__(self, call: Callable[[Any], Any], value: Any) -> None:
         self._before = cancellations()
         self._groups: frozenset[TaskGroup] = frozenset()  # that have waited at a cancellation
         self._stop: Stop | None = None
+        self.watched = call(value)  # last, so that no RecursionError leaves it unawaited
+        self.__next__ = self.watched.__await__().__next__
 
     def __await__(self) -> Any:
         return self

@@ -248,10 +248,9 @@ def _rooted_async(call: AsyncCall, flow: Flow[Any, Any]) -> AsyncCall:
             if stops.get() and _is_cleanup():
                 with without_due_stops():
                     return await call(value)
-            work = call(value)
             if not has_parts or isinstance(running_function.get(), FunctionCalls):
-                return await work  # an engine has its own stops
-            direct = DirectCall(work)
+                return await call(value)  # an engine has its own stops
+            direct = DirectCall(call, value)
             try:
                 return await direct
             finally:

@@ -1,7 +1,9 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import io
+import sys
 from concurrent.futures import Future, ThreadPoolExecutor
 from threading import Barrier, Event
 from typing import Any
@@ -254,6 +256,22 @@ async def test_an_async_flow_that_asks_for_its_own_result_does_not_deadlock() ->
     endless: Any = flows.memoize(forever)
     with pytest.raises(RecursionError):
         await endless(1)
+
+
+@pytest.mark.parametrize("depth", range(8))
+async def test_endless_recursion_leaves_no_coroutine_unawaited_at_any_depth(depth) -> None:
+    async def forever(n: int) -> int:
+        return int(await endless(n))
+
+    endless: Any = flows.memoize(forever)
+    limit = sys.getrecursionlimit()
+    sys.setrecursionlimit(limit + depth)
+    try:
+        with pytest.raises(RecursionError):
+            await endless(1)
+    finally:
+        sys.setrecursionlimit(limit)
+    gc.collect()  # a warning fails the test
 
 
 def test_each_memoized_flow_has_its_own_memory() -> None:
