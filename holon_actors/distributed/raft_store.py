@@ -74,13 +74,13 @@ class RaftStore:
         else:
             await self._release(key)
 
-    async def finish(self, key: str, result: bytes, keep: float) -> None:
+    async def finish(self, key: str, answer: bytes, keep: float) -> None:
         """See `IdempotencyStore`. Does nothing if another server has taken the key."""
         record, _ = self._names(key)
         hold = self._holds.get(key)
         if hold is not None:
             lease = await self._store.propose(GrantLease(keep))
-            done = Put(record, [hold.fingerprint, "done", result], lease)
+            done = Put(record, [hold.fingerprint, "done", answer], lease)
             await self._store.transaction([CompareRevision(record, hold.revision)], [done])
         await self._release(key)
 
