@@ -4,6 +4,7 @@ import asyncio
 import json
 import os
 import signal
+import sys
 from pathlib import Path
 
 import psutil
@@ -91,6 +92,35 @@ async def test_processes_are_replaced_reloaded_and_drained_without_losing_a_job(
     write("drained may end", "")
     assert (await job, await asyncio.to_thread(served.process.wait, 60)) == (2, 0)
     assert not psutil.pid_exists(pid)
+
+
+SECOND_NEVER_LOADS = """
+import signal
+if os.path.exists("first"):
+    pathlib.Path("second").touch()
+    signal.pause()
+pathlib.Path("first").touch()
+"""
+
+
+@pytest.mark.system
+async def test_sigterm_is_a_graceful_shutdown_once_the_first_process_runs_jobs(
+    client, write, monkeypatch, tmp_path_factory
+):
+    monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path_factory.mktemp("run")))
+    write("app.py", SOURCE.format(release=1) + SECOND_NEVER_LOADS)
+    words = ["worker", "app.py", "--store", "jobs.db", "--processes", "2"]
+    worker = await asyncio.create_subprocess_exec(sys.executable, "-m", "holon_actors.cli", *words)
+    try:
+        job, _ = await holding(client, "hold", "early")
+        await until(Path("second").exists, 60)
+        worker.terminate()
+        write("early may end", "")
+        assert (await job, await worker.wait()) == (1, 0)
+    finally:
+        if worker.returncode is None:
+            worker.kill()
+            await worker.wait()
 
 
 @pytest.mark.system

@@ -318,7 +318,10 @@ class ProcessGroup(Startable):
             signal.signal(signal.SIGHUP, signal.SIG_IGN)  # until there is something to reload
             await self._start_slot(0)  # alone, so that an error is printed once
             await asyncio.gather(*map(self._start_slot, range(1, len(self._slots))))
-        except BaseException:
+        except BaseException as error:
+            if isinstance(error, asyncio.CancelledError) and self.pids and self._settings.store:
+                self._is_leaving = True  # jobs are running, so the signal gets a graceful shutdown
+                return
             await self.stop()
             raise
         loop = asyncio.get_running_loop()
@@ -347,7 +350,9 @@ class ProcessGroup(Startable):
         self._place(member, slot)
 
     async def serve_forever(self) -> NoReturn:
-        """Wait until the caller is cancelled."""
+        """Wait until the caller is cancelled, unless that has happened during the start."""
+        if self._is_leaving:
+            raise asyncio.CancelledError
         await asyncio.get_running_loop().create_future()
         raise AssertionError("this future is never completed")
 
