@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -96,6 +97,7 @@ async def test_holon_jobs_with_a_store_loads_only_a_client(tmp_path: Path) -> No
     check_loads(code, CLIENT | {"rich"}, 350)
 
 
+@pytest.mark.skipif(find_spec("django") is None, reason="Django is not installed")
 def test_the_jobs_of_django_load_the_client_at_their_first_use(tmp_path: Path) -> None:
     code = DJANGO.format(str(tmp_path / "db.sqlite3"))
     check_loads(code, {"django"}, 30)
