@@ -1,22 +1,21 @@
 """What an entity stores, and what it is handed later, is what its handlers saw."""
 
-import logging
 from dataclasses import dataclass, field, make_dataclass
-from typing import Annotated, Any
+from typing import Annotated, Any, NamedTuple
 
 import pytest
 from pydantic import AfterValidator, BaseModel
 
 from holon_actors import ConfigError, message
-from holon_actors.durable import CodecError, Entity, EntityRef
+from holon_actors.durable import CodecError, Entity, EntityRef, StateUnreadable
 from holon_actors.durable.codec import values, wire_digest
-from holon_actors.durable.entities import effects, inbox
+from holon_actors.durable.entities import effects, inbox, states
 from holon_actors.durable.entities.sends import digest_of
 from holon_actors.durable.entities.states import EntityType
-from holon_actors.durable.rows import UsedId, pack
+from holon_actors.durable.rows import UsedId, pack, unpack
 from holon_actors.serving.errors import KeyReused
 from tests.durable.kit import simulated
-from tests.durable.test_state_format import holding, kind, read, stored
+from tests.durable.test_state_format import NAME, holding, kind, read, stored
 
 Marked = Annotated[str, AfterValidator(lambda text: f"{text}!")]
 
@@ -153,39 +152,130 @@ def test_a_message_that_is_read_without_a_removed_field_warns_once(caplog):
     assert "tip" in warning
 
 
-class Line(BaseModel):
+class Line(BaseModel, extra="allow"):
     counts: list[int] = []
+
+
+class Pair(NamedTuple):
+    number: int
+    line: Line
+
+
+@dataclass(frozen=True, slots=True)
+class Sealed:
+    line: Line
+
+
+@dataclass
+class Indexed:
+    lines: list[Line]
+
+    def __post_init__(self):
+        self._first = self.lines[0]
+
+
+@dataclass(eq=False)
+class Guest:
+    name: str = ""
 
 
 @dataclass
 class Orders:
-    every: dict[str, Any] = field(default_factory=dict)
     latest: Any = None
-
-    def __post_init__(self):
-        self._cache = self.every
-
-
-class Desk(Entity[Orders]):
-    def receive(self, message, sender):
-        made = {"model": Line(), "list": [1], "frozen": Credit(1), "tuple": (1, 2)}[message[0]]
-        self.state.every[str(len(self.state.every))] = [(made,)]
-        self.state.latest = made if message[1] else None
+    every: dict[Any, Any] = field(default_factory=dict)
+    hinted: Line | Pair | Sealed | Indexed | Guest | None = None
 
 
-@pytest.mark.parametrize("made", ["model", "list", "frozen", "tuple"])
+def orders(upgrade=None, *, latest, **every):
+    return kind(Orders, upgrade), stored(kind(Orders), latest=latest, every=every)
+
+
+@pytest.mark.parametrize(
+    ("around", "inside"),
+    [
+        (lambda line: [(1, line)], lambda found: found[0][1]),
+        (lambda line: {(1, "a"): line}, lambda found: found[1, "a"]),
+        (lambda line: Pair(1, line), lambda found: found.line),
+        (Sealed, lambda found: found.line),
+        (lambda line: Line(other=line), lambda found: found.other),
+        (lambda line: Indexed([line]), lambda found: found._first),
+        (lambda line: Indexed([line]), lambda found: found.lines[0]),
+    ],
+)
+def test_an_object_that_a_state_refers_to_twice_is_loaded_as_one(around, inside):
+    line = Line(counts=[1])
+    of, data = orders(latest=line, own=around(line), equal=Line(counts=[1]), part=line.counts)
+    state = of.load(NAME, data, 1, exact=True).state
+    assert state.latest is inside(state.every["own"])
+    assert state.latest.counts is state.every["part"]
+    assert state.latest is not state.every["equal"]
+    assert of.dump(state, {}) == data
+
+
 @simulated
-async def test_a_state_that_refers_twice_to_a_mutable_object_warns_once(world, monkeypatch, made):
-    warned = []
-    log = logging.getLogger("holon_actors.durable")
-    monkeypatch.setattr(log, "warning", lambda text, *args: warned.append(text % args))
-    await world.start(entities=[Desk])
+async def test_a_shared_object_outlives_its_host_and_a_failed_turn(world):
+    class Desk(Entity[Orders]):
+        def receive(self, message, sender):
+            if message == "open":
+                self.state.latest, self.state.every = [], {"a": []}
+            elif message == "choose":  # changes no value
+                self.state.latest = self.state.every["a"]
+            else:
+                self.state.latest.append(1 // message)
+            return self.state.every
+
+    node = await world.start(entities=[Desk])
     desk = world.client.ref(Desk, "a")
-    await desk.ask((made, False))
-    assert not warned
-    await desk.ask((made, True))
-    await desk.ask((made, True))
-    assert "".join(warned).count("twice") == (made in ("model", "list"))
+    await desk.ask("open")
+    await desk.ask("choose")
+    await world.stop(node)
+    await world.start(entities=[Desk])
+    assert await desk.ask(1) == {"a": [1]}
+    with pytest.raises(ZeroDivisionError):
+        await desk.ask(0)
+    assert await desk.ask(1) == {"a": [1, 1]}
+
+
+def test_earlier_releases_and_operators_see_only_the_fields_of_a_state_with_a_shared_object():
+    line = [1]
+    shared, copied = (orders(latest=line, a=each)[1] for each in (line, [1]))
+    assert unpack(shared)[3:] == unpack(copied)
+    assert unpack(shared)[0] == unpack(copied)[0]
+    assert states.plain_state(shared) == states.plain_state(copied)
+
+
+def test_an_upgrade_that_renames_or_removes_a_field_keeps_shared_objects():
+    line = Line()
+    of, data = orders(
+        lambda old: {"hinted": old["latest"], "every": old["every"]}, latest=line, a=line
+    )
+    state = of.load(NAME, data, 1, exact=True).state
+    assert state.hinted is state.every["a"]
+    of, data = orders(lambda old: {"every": old["every"]}, latest=line, a=line, b=line)
+    state = of.load(NAME, data, 1, exact=True).state
+    assert state.every["a"] is state.every["b"]
+
+
+@pytest.mark.parametrize("cause", ["upgrade", "set", "derived"])
+def test_copies_that_cannot_be_joined_warn_once_and_fail_the_check(cause, caplog):
+    line, guest = Line(), Guest()
+    of, data = {
+        "upgrade": orders(lambda old: old | {"latest": [{}, {}]}, latest=[line], a=line),
+        "set": orders(latest=guest, a={guest}),
+        "derived": orders(latest=Indexed([line]), a=Indexed([line])),
+    }[cause]
+    assert read(of, data).every.keys() == read(of, data).every.keys() == {"a"}
+    assert "".join(caplog.messages).count("twice") == 1
+    with pytest.raises(StateUnreadable, match="twice"):
+        of.load(NAME, data, 1, exact=True)
+
+
+def test_a_state_without_room_for_its_paths_is_stored_with_a_warning(caplog, monkeypatch):
+    line = [1]
+    copied = orders(latest=line, a=[1])[1]
+    monkeypatch.setattr(states, "STATE_BYTES_MAX", len(copied))
+    assert orders(latest=line, a=line)[1] == copied
+    assert "too large" in caplog.text
 
 
 def test_a_message_or_an_event_does_not_lose_a_renamed_field():

@@ -12,6 +12,7 @@ from holon_actors.durable.rows import Name, Stored, entity_layouts, keys
 from holon_actors.storage.store import ABSENT, Write
 from tests.durable.bank import Account, Balance, Deposit, action
 from tests.durable.kit import simulated
+from tests.durable.test_entity_values import stored_fee
 
 
 @message(name="checks.Known")
@@ -62,6 +63,25 @@ async def test_many_messages_with_one_fault_are_one_problem(world):
     (problem,) = report.problems
     assert (report.messages, problem.reason, problem.count) == (501, "unreadable-message", 500)
     assert (problem.key, problem.id, problem.message_type) == ("ada", found.messages[1].id, "Other")
+
+
+@simulated
+async def test_a_message_that_would_lose_a_removed_field_is_a_problem(world):
+    await store(world, "ada", [stored_fee(cents=1), stored_fee(cents=1, tip=2)])
+
+    (problem,) = (await check(world)).problems
+
+    assert (problem.reason, problem.count) == ("unreadable-message", 1)
+    assert "tip" in problem.detail
+
+
+def test_the_result_of_a_job_is_a_problem_only_if_it_would_lose_a_field():
+    def error_of(data):
+        update = Stored(data, 0.0, update=["job", "succeeded", None])
+        return entity_queries._error_of(update, Account)
+
+    assert "euros" in error_of(stored_fee(euros=5))
+    assert [error_of(each) for each in (b"", GONE, stored_fee(cents=5))] == [None] * 3
 
 
 @simulated

@@ -16,6 +16,7 @@ from holon_transports.errors import CodecError
 
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.durable.admin.plain_values import Plain, plain_message, plain_of
+from holon_actors.durable.codec import values
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.entities import (
     Entity,
@@ -75,7 +76,7 @@ async def find_unreadable(
     connection: StoreConnection, entity_type: str, entity_class: type, kind: Kind
 ) -> tuple[int, list[Unreadable]]:
     """Load all messages or reminders of a type as a turn would. Returns their number, and those
-    that fail.
+    that fail or lose a field.
     """
     prefix = (INBOXES if kind == "message" else _REMINDERS) + keys.text(entity_type)
     checked = 0
@@ -103,6 +104,11 @@ async def find_unreadable(
 def _error_of(stored: Stored, entity_class: type) -> str | None:
     try:
         message_of(stored, entity_class)
+        try:
+            values.load(stored.data)
+        except CodecError:  # a job has no result, or one that arrives as a dict
+            return None
+        values.load_exact(stored.data)  # a turn goes on without a removed field
     except Exception as error:  # noqa: BLE001  # loading runs the user's constructors
         return str(error) or repr(error)
     return None
@@ -476,7 +482,7 @@ async def _check_large(
 
 def _problem_of(kind: EntityType, head: EntityHead, data: bytes) -> StateProblem | None:
     try:
-        loaded = kind.load(Name(head.type, head.key), data, head.version)
+        loaded = kind.load(Name(head.type, head.key), data, head.version, exact=True)
         kind.dump(*loaded, max_bytes=inf)  # as an activation
     except StateUnreadable as error:
         return StateProblem(head.type, head.key, "unreadable", error.field, error.reason)

@@ -6,6 +6,10 @@ other value is the bytes of `values.dump`. The name of the state's class is not 
 of a field that the class hides is a float, which 0.3.0 takes for the same checksum. A negative one
 is read as hidden too.
 
+If the state refers to an object more than once, three further items come first: the name of the
+first field, "shared/1", and the paths of such objects. Earlier releases drop them, as the field's
+own items follow under the same name.
+
 A field is validated only if its hint or an upgrade has changed it, so the code that wrote a
 state can read it. A stored field is never dropped: an unknown one at the top is written back as it
 is, and one further down makes the state unreadable.
@@ -14,10 +18,9 @@ is, and one further down makes the state unreadable.
 from __future__ import annotations
 
 import dataclasses
-import gc
 import logging
 import re
-from collections import Counter, OrderedDict, defaultdict, deque
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from enum import Enum
@@ -33,6 +36,7 @@ from holon_transports.errors import CodecError, UnknownEnumMember
 from holon_actors.durable.codec import globals_named, names_in, value_digest, values
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.refs import allow_reply
+from holon_actors.durable.entities.shared_objects import DICTS, join, shared_paths
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name, pack, unpack
 from holon_actors.errors import ConfigError
@@ -50,8 +54,7 @@ STATE_BYTES_MAX = 1024 * 1024
 # Modules and addresses in the text of a hint, which change without the hint changing.
 _INCIDENTAL = re.compile(r"(?<![\w.])[A-Za-z_][\w.<>]*\.(?=\w)| at 0x[0-9a-f]+")
 _INLINE = frozenset({str, float, bool, type(None)})
-_DICTS = frozenset({dict, defaultdict, Counter, OrderedDict})
-_MUTABLE = _DICTS | {list, set, deque, bytearray}
+_SHARED = "shared/1"
 _UNSET = object()
 _NO_HINT = 0  # the checksum of a field that its next reader has to validate
 
@@ -72,7 +75,7 @@ def plain_state(data: bytes) -> Any:
     """
     return {
         name: MASK if _is_hidden(checksum) else _value(stored, values.load_for_operator)
-        for name, (checksum, stored) in _fields_in(data).items()
+        for name, (checksum, stored) in _contents_of(data)[0].items()
     }
 
 
@@ -107,7 +110,7 @@ class EntityType:
         self._checks: dict[str, Callable[[Any], Any]] = {}
         self._attributes = {*self._hints}  # and those that a constructor has derived from them
         self.derived = _unhinted_containers(self._state_class)  # and the public ones of those
-        self._has_warned = False  # of a shared object
+        self._has_warned = False  # of copies
         self._note_attributes(self.new_state().state)
         for hook in ("started", "receive", "stopped"):
             if generator_kind(getattr(cls, hook)) is not None:
@@ -134,6 +137,7 @@ class EntityType:
         if not self._attributes.issuperset(getattr(state, "__dict__", ())):
             self._check_attributes(state)
         items: list[Any] = []
+        objects = {}
         extra = getattr(state, "__pydantic_extra__", None) or {}
         try:
             for name, checksum in self._checksums.items():
@@ -141,7 +145,8 @@ class EntityType:
                 if type(value) in _INLINE or (type(value) is int and value.bit_length() < 64):
                     items += name, checksum, value  # as `_stored` does, without two calls
                 elif value is not _UNSET:  # a field with init=False may not be set yet
-                    items += name, checksum, _stored(_field_of(state, name))
+                    value = objects[name] = _field_of(state, name)
+                    items += name, checksum, values.dump(value)
             for name, value in extra.items():
                 items += name, _NO_HINT, _stored(value)
         except CodecError as error:
@@ -153,20 +158,19 @@ class EntityType:
             raise values.ValueTooLarge(
                 f"the state of entity {self.name} has {len(data):,} bytes, and the limit is 1 MB"
             )
+        if objects and (shared := shared_paths(objects)):
+            with suppress(values.ValueTooLarge):
+                with_paths = pack(items[0], _SHARED, values.dump(shared), *items)
+                if len(with_paths) <= STATE_BYTES_MAX:
+                    return with_paths
+            self._warn_of_copies("the state is too large to record that")
         return data
 
-    def warn_of_shared(self, entity: Name, state: Any) -> None:
-        """Warn, once for each type, if a dumped state refers twice to an object that can change."""
-        if self._has_warned:
-            return
-        if shared := _shared_class([getattr(state, name, None) for name in self._hints]):
+    def _warn_of_copies(self, reason: str) -> None:
+        if not self._has_warned:
             self._has_warned = True
-            logging.getLogger("holon_actors.durable").warning(
-                "%s: the state refers to one %s twice. After a reload these are two copies, and a"
-                " change to one misses the other: store it once and refer to it by a key",
-                entity,
-                shared.__name__,
-            )
+            text = _copies_text(reason)
+            logging.getLogger("holon_actors.durable").warning("entity %s: %s", self.name, text)
 
     def _check_attributes(self, state: Any) -> None:
         for name in sorted(_attributes_of(state).keys() - self._attributes):
@@ -206,18 +210,22 @@ class EntityType:
                     raise self._not_a_field(name)
         return after
 
-    def load(self, entity: Name, data: bytes, version: int) -> Loaded:
-        """Return a stored state, upgraded to this version. Raises `StateUnreadable`."""
+    def load(self, entity: Name, data: bytes, version: int, *, exact: bool = False) -> Loaded:
+        """Return a stored state, upgraded to this version. Raises `StateUnreadable`, with `exact`
+        also if a shared object becomes copies.
+        """
         if version > self.version:
             reason = f"it has version {version}, and this code has version {self.version}"
             raise StateUnreadable(*entity, None, reason)
         try:
-            fields = old = _fields_in(data)
+            old, shared = _contents_of(data)
+            fields = old
             if version < self.version:
                 fields = self._upgraded(entity, fields, version)
         except CodecError as error:
             raise StateUnreadable(*entity, None, str(error)) from error
-        known = {}
+        known: dict[str, Any] = {}
+        names = _new_names(old, fields, self._hints) if shared else {}
         has_replaced_classes = fields is not old and any(
             _has_classes(each[1]) for each in old.values() if each not in fields.values()
         )
@@ -230,6 +238,11 @@ class EntityType:
                 plain = (_value(each, values.load_untyped) for each in (old[name][1], stored))
                 value = _with_untouched(value, *plain)
             known[name] = value
+        if shared and not _join_all(known, shared, names):
+            reason = "its copies cannot be joined after this load"
+            if exact:
+                raise StateUnreadable(*entity, None, _copies_text(reason))
+            self._warn_of_copies(reason)
         try:
             state = record_of(self._state_class).with_fields(known)
         except Exception as error:
@@ -382,7 +395,7 @@ def _check_of_class(cls: Any) -> Callable[[Any], Any]:
 
 def _parts_of(value: Any, fields: Iterable[Any] = ()) -> dict[Any, Any]:
     """Return the items of a dict, a list or a tuple, or else those `fields` that it has."""
-    if type(value) in _DICTS:
+    if type(value) in DICTS:
         return dict(value)
     if type(value) in (list, tuple):
         return dict(enumerate(value))
@@ -398,10 +411,12 @@ def _is_hidden(checksum: float) -> bool:
     return type(checksum) is float or checksum < 0
 
 
-def _fields_in(data: bytes) -> Fields:
+def _contents_of(data: bytes) -> tuple[Fields, bytes]:
+    """Return the fields of a stored state, and the paths of its shared objects if it has any."""
     try:
         items = unpack(data)
-        return dict(zip(items[::3], zip(items[1::3], items[2::3], strict=True), strict=True))
+        fields = dict(zip(items[::3], zip(items[1::3], items[2::3], strict=True), strict=True))
+        return fields, items[2] if items and items[1] == _SHARED else b""
     except ConfigError as error:
         raise CodecError(str(error)) from error
     except (ValueError, TypeError) as error:
@@ -421,33 +436,30 @@ def _field_of(state: Any, name: str) -> Any:
     return getattr(state, name)
 
 
-def _shared_class(parts: list[Any]) -> type | None:
-    """Return the class of a mutable object that is twice in these values, which have no cycle."""
-    seen: set[int] = set()
-    while classes := set(map(type, parts)) - _INLINE - {int}:  # by level, for speed
-        level, parts = parts, []
-        for cls in classes:
-            alike = [each for each in level if type(each) is cls]
-            names, is_mutable = _fields_and_mutability(cls)
-            if is_mutable:
-                expected = len(seen) + len(alike)
-                seen.update(map(id, alike))
-                if len(seen) < expected:
-                    return cls
-            if cls in _MUTABLE or issubclass(cls, tuple):
-                parts += gc.get_referents(*alike)
-            parts += [getattr(each, name, None) for name in names for each in alike]
-    return None
+def _new_names(old: Fields, new: Fields, hints: dict[str, Any]) -> dict[str, str | None]:
+    """Return the name that each stored field has after an upgrade, or None if that may have changed
+    its value. Removed fields are left out.
+    """
+    kept = {was: name for was in old for name in new if new[name] is old[was]}
+    names: dict[str, str | None] = {was: name for was, name in kept.items() if name in hints}
+    return names | dict.fromkeys(old.keys() - kept.keys() if len(kept) < len(new) else ())
 
 
-@cache
-def _fields_and_mutability(cls: Any) -> tuple[list[str], bool]:
-    if dataclasses.is_dataclass(cls) and not issubclass(cls, Enum):  # type: ignore[arg-type]
-        is_frozen = cls.__dataclass_params__.frozen  # type: ignore[union-attr]
-        return [each.name for each in dataclasses.fields(cls)], not is_frozen
-    if hasattr(cls, "model_fields"):
-        return [*cls.model_fields], not cls.model_config.get("frozen")
-    return [], cls in _MUTABLE
+def _join_all(fields: dict[str, Any], shared: bytes, names: dict[str, str | None]) -> bool:
+    """Make one object of the copies of each shared one. Returns False if some remain."""
+    try:
+        objects = values.load(shared)
+    except CodecError:  # the class of a key has changed
+        return False
+    groups = [[(names[name], *rest) for name, *rest in each if name in names] for each in objects]
+    return False not in [join(fields, paths) for paths in groups if len(paths) > 1]
+
+
+def _copies_text(reason: str) -> str:
+    return (
+        f"the state refers to an object twice, and {reason}. A change to one copy misses the other:"
+        " store it once and refer to it by a key"
+    )
 
 
 def _stored(value: Any, *, any_class: bool = False) -> Any:
@@ -504,10 +516,10 @@ def _with_dict_classes(found: Any, stored: Any) -> Any:
     """
     if type(found) is list and type(stored) is list and len(found) == len(stored):
         return [*map(_with_dict_classes, found, stored)]
-    if type(stored) is dict and type(found) not in _DICTS:
+    if type(stored) is dict and type(found) not in DICTS:
         for name in stored.keys() & _attributes_of(found).keys():
             vars(found)[name] = _with_dict_classes(vars(found)[name], stored[name])
-    if type(found) not in _DICTS or type(stored) not in _DICTS:
+    if type(found) not in DICTS or type(stored) not in DICTS:
         return found
     items = {key: _with_dict_classes(item, stored.get(key)) for key, item in found.items()}
     kept = (stored if type(found) is dict else found).copy()

@@ -380,8 +380,6 @@ class Turns:
             self._derived = self._kind.check_derived(
                 self._name, instance.state, after, self._derived
             )
-        if after != before:
-            self._kind.warn_of_shared(self._name, instance.state)
         self.state = self._expected = after
         return Handled(data, None if self.state == before else self.state, effects)
 
