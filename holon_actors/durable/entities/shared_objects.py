@@ -5,7 +5,6 @@ A path is the name of a field of the state, followed by keys, positions and name
 
 from __future__ import annotations
 
-import dataclasses
 import gc
 from collections import Counter, OrderedDict, defaultdict, deque
 from enum import Enum
@@ -68,8 +67,8 @@ def _kind_of(cls: Any) -> tuple[tuple[str, ...], bool]:
         if hasattr(cls, "model_fields"):
             extra = ["__pydantic_extra__"] if cls.model_config.get("extra") == "allow" else []
             return (*cls.model_fields, *extra), not cls.model_config.get("frozen")
-        if dataclasses.is_dataclass(cls):
-            return record_of(cls).fields, not cls.__dataclass_params__.frozen  # type: ignore[union-attr]
+        if hasattr(cls, "__dataclass_params__"):
+            return record_of(cls).fields, not cls.__dataclass_params__.frozen
     return getattr(cls, "_fields", ()), cls is set or hasattr(cls, "__setitem__")
 
 
