@@ -26,18 +26,25 @@ stops: ContextVar[tuple[Stop, ...]] = ContextVar("holon_stops", default=())
 class Stop:
     """A reason to stop, within a `with` block. With `in_thread` it applies to the current thread.
     Otherwise it applies to tasks that were cancelled, so not to those behind an `asyncio.shield`.
+    It also applies while `is_late`: a sync stage has kept the event loop from running a timer.
     """
 
-    __slots__ = ("_is_due", "thread")
+    __slots__ = ("_is_due", "_is_late", "thread")
 
-    def __init__(self, is_due: Callable[[], object], *, in_thread: bool = False) -> None:
-        self._is_due = is_due
+    def __init__(
+        self,
+        is_due: Callable[[], object],
+        is_late: Callable[[], bool] | None = None,
+        *,
+        in_thread: bool = False,
+    ) -> None:
+        self._is_due, self._is_late = is_due, is_late
         self.thread = get_ident() if in_thread else None
 
     def applies(self) -> bool:
         """Return whether the running code has to stop."""
         if not self._is_due():
-            return False
+            return self._is_late is not None and self._is_late()
         return cancellations() > 0 if self.thread is None else self.thread == get_ident()
 
     def __enter__(self) -> Self:
@@ -45,7 +52,7 @@ class Stop:
         return self
 
     def __exit__(self, *error: object) -> None:
-        self._is_due = bool  # never, for tasks that outlive the block
+        self._is_due, self._is_late = bool, None  # never, for tasks that outlive the block
         if self in (known := stops.get()):  # the garbage collector closes a coroutine anywhere
             stops.set(tuple(stop for stop in known if stop is not self))
 
@@ -115,6 +122,13 @@ def cancellations(task: Task[Any] | None = None) -> int:
     except RuntimeError:
         return 0
     return 0 if task is None or hasattr(task, "observer") else task.cancelling()
+
+
+def main_task(task: Task[Any] | None) -> Task[Any] | None:
+    """Return the task that runs the composition of which a task is a branch, or else that task."""
+    while task is not None and (owner := getattr(task.get_coro(), "branch_of", None)) is not None:
+        task = owner
+    return task
 
 
 def raise_if_stopped() -> None:

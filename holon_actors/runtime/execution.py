@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from contextvars import Context
 from functools import partial
 from types import CoroutineType
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, TypeVar
 
 from holon_actors.flows.function_calls import PLAIN_CALLS, running_function
-from holon_actors.flows.stopping import Stop, stops
+from holon_actors.flows.stopping import Stop, main_task, stops
 from holon_actors.runtime.nesting import current_execution
 from holon_actors.runtime.outcomes import error_of_run
 from holon_actors.runtime.trace import SpanRecorder, Trace
@@ -363,7 +364,8 @@ def perform(execution: Execution[Any]) -> Any:
     loop.
     """
     context = context_of(execution)
-    result = context.run(_apply, execution, (Stop(_is_withdrawn, in_thread=True),))
+    is_late = _is_late if execution.deadline and execution.isolation == "inline" else None
+    result = context.run(_apply, execution, (Stop(_is_withdrawn, is_late, in_thread=True),))
     if type(result) is CoroutineType:
         with asyncio.Runner() as runner:
             return runner.run(result, context=context)
@@ -381,7 +383,7 @@ async def drive(execution: Execution[Any]) -> AttemptOutcome:
         if placement is not None and placement.opens_first:
             name = execution.flow.meta.name
             await execution.host.resources.open_all_async(placement.resources, name)
-        result = _apply(execution, _ON_LOOP)
+        result = _apply(execution, _ON_LOOP if execution.deadline is None else _UNTIL_DEADLINE)
         if type(result) is CoroutineType or execution.flow.is_async:
             result = await result
     except BaseException as error:
@@ -403,7 +405,20 @@ def _is_withdrawn() -> bool:
     return execution is not None and (execution.withdrawn or execution.is_stopping)
 
 
+def _is_late() -> bool:
+    """Return whether the running code is a stage of an execution whose deadline has passed."""
+    execution = current_execution.get()
+    if execution is None or execution.deadline is None:
+        return False
+    if execution.host.loop.time() > execution.deadline and not execution.done():
+        with suppress(RuntimeError):  # in another thread
+            task = main_task(asyncio.current_task())
+            return execution.stop in (None, task and task.cancel)  # None until it first waits
+    return False
+
+
 _ON_LOOP = (Stop(_is_withdrawn),)
+_UNTIL_DEADLINE = (Stop(_is_withdrawn, _is_late),)
 
 
 def _apply(execution: Execution[Any], own_stops: tuple[Stop, ...]) -> Any:

@@ -24,6 +24,7 @@ from holon_actors.flows.resource_set import ResourceSet, outside_engines
 from holon_actors.flows.resources import Resource
 from holon_actors.flows.retrying import asked_backoff
 from holon_actors.flows.running import earlier_attempts
+from holon_actors.flows.stages import StageCancelled
 from holon_actors.runtime.call_log import CallLog
 from holon_actors.runtime.errors import ExecutionTimeout, WorkerCrashed
 from holon_actors.runtime.execution import Execution, OutsideWait, Status
@@ -270,12 +271,9 @@ class Workload:
 
     def succeeded(self, execution: Execution[Any], result: Any) -> None:
         """Handle an attempt that returned a result."""
-        if execution.withdrawn:
-            self._ended_late(execution)
-            return
-        deadline = execution.deadline
-        if deadline is not None and self.loop.time() >= deadline:
+        if execution.deadline is not None and self.loop.time() >= execution.deadline:
             self.expired(execution)  # an inline flow has blocked the timer
+        if execution.withdrawn:
             self._ended_late(execution)
             return
         self.counters.succeeded += 1
@@ -290,6 +288,9 @@ class Workload:
         """Handle an attempt that raised an error, or whose executor died: retry, or pass the error
         on to the caller.
         """
+        is_stopped = isinstance(error, asyncio.CancelledError | StageCancelled)
+        if is_stopped and execution.deadline is not None and self.loop.time() > execution.deadline:
+            self.expired(execution)  # a sync stage has blocked the timer
         if execution.withdrawn:
             self._ended_late(execution)
             return

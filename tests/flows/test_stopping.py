@@ -7,7 +7,10 @@ from contextlib import suppress
 
 import pytest
 
-from holon_actors import Engine, flow, flows, needs, resource
+from holon_actors import Engine, FlowTimeout, flow, flows, needs, resource
+from holon_actors.flows.clock import using_clock
+from holon_actors.runtime import ExecutionTimeout
+from tests.support.flow_clock import FakeClock
 from tests.support.virtual_time import run_virtual
 from tests.support.waiting import until
 
@@ -263,3 +266,80 @@ def test_a_direct_call_that_has_swallowed_a_cancellation_returns_and_stops_no_la
         return await made(1), await made(2)
 
     assert run_virtual(cancelled_after(1, calls())).result() == (1, 2)
+
+
+def blocking(calls, *, fails=False):
+    """Return a sync stage that keeps a loop on virtual time busy for two seconds."""
+
+    def block(value):
+        calls.append(value)
+        asyncio.get_running_loop()._jumping.now_s += 2
+        if fails:
+            raise OSError
+        return value
+
+    return block
+
+
+BLOCKING = {
+    "pipe": lambda calls: flow(blocking(calls)) | blocking(calls),
+    "retry": lambda calls: flows.retry(blocking(calls, fails=True), 3, delay=0),
+    "fallback": lambda calls: flows.fallback(blocking(calls, fails=True), blocking(calls)),
+    "map": lambda calls: flows.map(blocking(calls)),
+    "branch": lambda calls: flows.parallel([flows.sleep(0) | blocking(calls) | blocking(calls)]),
+    "race": lambda calls: flows.race([flows.sleep(0) | blocking(calls) | blocking(calls)]),
+}
+
+
+@pytest.mark.parametrize("kind", BLOCKING)
+@pytest.mark.parametrize("limit", ["combinator", "engine", "inline"])
+def test_nothing_starts_after_a_sync_stage_has_blocked_the_loop_past_a_timeout(kind, limit):
+    calls = []
+    made = BLOCKING[kind](calls)
+    isolation = "inline" if limit == "inline" and not made.is_async else None
+    made = made if isolation else flows.sleep(0) | made
+
+    async def main():
+        if limit == "combinator":
+            with pytest.raises(FlowTimeout):
+                await made.timeout(1)([1, 2])
+            return
+        async with Engine() as engine:
+            with pytest.raises(ExecutionTimeout):
+                await engine.execute(made, [1, 2], timeout=1, isolation=isolation)
+
+    run_virtual(main())
+    assert len(calls) == 1
+
+
+@pytest.mark.parametrize("on_engine", [False, True])
+def test_a_shielded_task_continues_although_it_blocks_the_loop_past_a_timeout(on_engine):
+    calls, tasks = [], []
+
+    async def start(value):
+        tasks.append(asyncio.ensure_future((flows.sleep(0.1) | blocking(calls) | calls.append)(1)))
+        await asyncio.shield(tasks[0])
+
+    async def main():
+        made = flow(start) | flows.sleep(1)
+        async with Engine() as engine:
+            with pytest.raises(TimeoutError):
+                await (engine.execute(made, 1, timeout=1) if on_engine else made.timeout(1)(1))
+            await tasks[0]
+
+    run_virtual(main())
+    assert calls == [1, 1]
+
+
+def test_a_generator_is_not_retried_after_its_timeout():
+    clock, calls = FakeClock(), []
+
+    def rows(value):
+        calls.append(value)
+        clock.sleep(2)
+        raise OSError
+        yield
+
+    with using_clock(clock), pytest.raises(FlowTimeout):
+        list(flows.retry(rows, 3, delay=0).timeout(1)(1))
+    assert calls == [1]

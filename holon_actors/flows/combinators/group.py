@@ -36,10 +36,10 @@ class _Exit(Exception):
 class HoldingExits(Coroutine[Any, Any, Any]):
     """A coroutine for a task of its own. It wraps an exit, which `original_of` returns again."""
 
-    __slots__ = ("_work",)
+    __slots__ = ("_work", "branch_of")
 
-    def __init__(self, work: Coroutine[Any, Any, Any]) -> None:
-        self._work = work
+    def __init__(self, work: Coroutine[Any, Any, Any], branch_of: Task[Any] | None = None) -> None:
+        self._work, self.branch_of = work, branch_of
 
     def send(self, value: Any) -> Any:
         try:
@@ -83,7 +83,7 @@ async def gather_all(branches: Sequence[Coroutine[Any, Any, Any]]) -> list[Any]:
     try:
         with Stop(lambda: cancellations(owner) > before):  # as it is when a branch fails
             async with TaskGroup() as group:
-                tasks = [group.create_task(HoldingExits(branch)) for branch in branches]
+                tasks = [group.create_task(HoldingExits(branch, owner)) for branch in branches]
     except BaseExceptionGroup as errors:
         failure = errors
     if failure is None:
@@ -163,11 +163,11 @@ async def first_success(
     """Run all branches; return the result of the first success, or all errors if every branch
     fails. The remaining branches are cancelled, and have ended when this returns.
     """
-    from asyncio import FIRST_COMPLETED, create_task, wait  # noqa: PLC0415
+    from asyncio import FIRST_COMPLETED, create_task, current_task, wait  # noqa: PLC0415
 
     is_over = False
     token = stops.set((*stops.get(), Stop(lambda: is_over)))
-    tasks = [create_task(HoldingExits(branch)) for branch in branches]
+    tasks = [create_task(HoldingExits(branch, current_task())) for branch in branches]
     stops.reset(token)
     running = set(tasks)
     try:

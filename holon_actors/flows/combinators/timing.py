@@ -6,11 +6,11 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable, Generator
-from contextlib import aclosing, closing
+from contextlib import aclosing, closing, suppress
 from dataclasses import dataclass
 from functools import partial
 from types import AsyncGeneratorType, GeneratorType
-from typing import Any, ClassVar, overload
+from typing import TYPE_CHECKING, Any, ClassVar, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows.clock import current_clock, time_limits
@@ -28,9 +28,13 @@ from holon_actors.flows.decorator import Several, to_flow
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import FlowTimeout
 from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, SyncFlow, SyncFunction, build
+from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.results import Ok
 from holon_actors.flows.stages import StageCancelled
-from holon_actors.flows.stopping import Stop
+from holon_actors.flows.stopping import Stop, main_task
+
+if TYPE_CHECKING:
+    from asyncio import Task, Timeout
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -71,11 +75,12 @@ class TimeoutBody(Body):
         return made if made is value else self._limited(made, now() - started)
 
     def _items(self, made: Any, left_s: float) -> Generator[Any, Any, Any]:
-        now, sent = current_clock().monotonic, None
+        now, sent, step = current_clock().monotonic, None, partial(resumed, made)
+        has_attempts = any(stage.body.starts_generators for stage in stages_of(self.flow))
         with closing(made):
             while True:
                 started = now()
-                has_item, item = resumed(made, sent)
+                has_item, item = self._within(left_s, step, sent) if has_attempts else step(sent)
                 if (left_s := left_s - (now() - started)) < 0:
                     raise FlowTimeout(self.flow.label, self.limit_s)
                 if not has_item:
@@ -95,20 +100,25 @@ class TimeoutBody(Body):
                 left_s -= now() - started
                 sent = yield item
 
+    def _within(self, left_s: float, call: SyncCall, value: Any) -> Any:
+        """Make a call in which no part starts after `left_s`."""
+        now = current_clock().monotonic
+        started = now()
+        with Stop(lambda: now() - started > left_s, in_thread=True) as stop:
+            try:
+                return call(value)
+            except StageCancelled as error:
+                if stop.applies():
+                    raise FlowTimeout(self.flow.label, self.limit_s) from error.__context__
+                raise
+
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         (call,) = wiring.calls
         name, limit_s = self.flow.label, self.limit_s
 
         def run(value: Any) -> Any:
             clock = current_clock()
-            started = clock.monotonic()
-            with Stop(lambda: clock.monotonic() - started > limit_s, in_thread=True) as stop:
-                try:
-                    result = call(value)
-                except StageCancelled as error:
-                    if stop.applies():
-                        raise FlowTimeout(name, limit_s) from error.__context__
-                    raise
+            started, result = clock.monotonic(), self._within(limit_s, call, value)
             if (used_s := clock.monotonic() - started) > limit_s:
                 raise FlowTimeout(name, limit_s)
             return result if result is value else self._limited(result, used_s)
@@ -130,20 +140,25 @@ class TimeoutBody(Body):
     def _awaited(self, call: Callable[[Any], Any]) -> Callable[..., Any]:
         import asyncio  # noqa: PLC0415
 
-        name, limit_s = self.flow.label, self.limit_s
+        name, limit_s, has_stages = self.flow.label, self.limit_s, bool(self.flow.body.parts)
 
         async def run(value: Any, left_s: float = limit_s) -> Any:
             limit = asyncio.timeout(left_s)
             around = time_limits.get()
             if around is not None:
                 time_limits.set((*around, limit))
-            is_cancelled = False
+            is_cancelled, owner = False, asyncio.current_task()
             try:
                 async with limit:
+                    assert owner is not None
+                    before = owner.cancelling()
+                    is_late = partial(_is_late, limit, owner) if has_stages else None
                     try:
-                        with Stop(limit.expired):
+                        with Stop(limit.expired, is_late):
                             return await call(value)
-                    except asyncio.CancelledError:
+                    except asyncio.CancelledError as error:
+                        if owner.cancelling() == before and _is_late(limit, owner):
+                            raise FlowTimeout(name, limit_s) from error.__context__
                         is_cancelled = True  # before Python 3.11.3, the TimeoutError has no cause
                         raise
             except TimeoutError as error:
@@ -156,6 +171,19 @@ class TimeoutBody(Body):
                     time_limits.set(around)
 
         return run
+
+
+def _is_late(limit: Timeout, owner: Task[Any]) -> bool:
+    """Return whether the running code belongs to `owner`, whose time is over. Never in a durable
+    job, whose replay must not change.
+    """
+    when = limit.when()
+    if when is not None and owner.get_loop().time() > when and not hasattr(owner, "observer"):
+        from asyncio import current_task  # noqa: PLC0415
+
+        with suppress(RuntimeError):  # in another thread
+            return main_task(current_task()) is main_task(owner)
+    return False
 
 
 @overload
