@@ -6,7 +6,7 @@ import re
 import time
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from typing import Annotated, Any, Literal
 from uuid import UUID, uuid4
@@ -468,3 +468,54 @@ async def test_a_query_tells_a_single_value_from_a_list_of_one(value):
     find.__annotations__["tag"] = hint
     async with client_of(HTTP, flow(find, http="GET /find")) as client:
         assert await client.call("GET /find", {"tag": value}) == value
+
+
+@pytest.mark.parametrize(
+    ("hint", "value"),
+    [
+        (int | str, 1),
+        (int | str, "1"),
+        (bool | str, True),
+        (float | str | list[str] | None, 0.5),
+        (Decimal, Decimal("0.10")),
+    ],
+)
+async def test_a_query_tells_a_number_from_its_text(hint, value):
+    def find(tag):
+        return repr(tag)
+
+    find.__annotations__["tag"] = hint
+    async with client_of(HTTP, flow(find, http="GET /find")) as client:
+        assert await client.call("GET /find", {"tag": value}) == repr(value)
+
+
+async def test_nan_in_a_query_does_not_become_the_default():
+    @flow(http="GET /scale")
+    def scale(factor: float = 1.0, limit: float | None = None) -> list[float | None]:
+        return [factor, limit]
+
+    async with client_of(HTTP, scale) as client:
+        assert await client.call("GET /scale", {"limit": float("nan")}) == [1.0, None]
+        with pytest.raises(HttpCallError, match=r"'factor'.*NaN"):
+            await client.call("GET /scale", {"factor": float("nan")})
+
+
+@both
+async def test_a_retry_matches_the_key_of_an_earlier_client_that_sent_unset_fields(way):
+    runs = []
+
+    class Dated(Patch):
+        at: datetime
+
+    @flow
+    def update(patch: Dated) -> int:
+        runs.append(patch)
+        return len(runs)
+
+    async with client_of(way, update) as client:
+        patch = Dated(email="ada@example.org", at=datetime(2030, 1, 1, tzinfo=UTC))
+        assert await client.call("update", patch.model_dump(mode="json"), idempotency_key="k") == 1
+        assert await client.call("update", patch, idempotency_key="k") == 1
+        with pytest.raises((HttpCallError, GrpcCallError)) as raised:
+            await client.call("update", Dated(at=patch.at), idempotency_key="k")
+        assert (raised.value.code, len(runs)) == (Code.KEY_REUSED, 1)

@@ -9,13 +9,15 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.errors import MissingExtra
 from holon_actors.flows.durations import Duration
-from holon_actors.flows.inputs import NO_INPUT
+from holon_actors.flows.inputs import NO_INPUT, Args
+from holon_actors.flows.read_once import may_be_used
 from holon_actors.integrations.closing import ClosedByBlock
 from holon_actors.integrations.grpc.errors import GrpcCallError, GrpcCallTimeout
 from holon_actors.integrations.grpc.proto_file import SERVICE
 from holon_actors.serving import Code, StreamNeeded
 from holon_actors.telemetry.tracer import hop
 from holon_actors.trace_context import current_trace
+from holon_actors.typed_values.requests import with_all_fields
 from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.loop_states import LoopStates
 
@@ -84,6 +86,19 @@ class GrpcClient(ClosedByBlock):
         """
         timeout = to_seconds("timeout", timeout)
         ends = asyncio.get_running_loop().time() + timeout
+        try:
+            return await self._call(flow, data, idempotency_key, timeout, ends)
+        except GrpcCallError as error:
+            may_match = (
+                error.code is Code.KEY_REUSED and data is not NO_INPUT and type(data) is not Args
+            )
+            if not may_match or may_be_used(data) or (whole := with_all_fields(data)) is None:
+                raise
+        return await self._call(flow, whole, idempotency_key, timeout, ends)
+
+    async def _call(
+        self, flow: str, data: Any, key: str | None, timeout: float, ends: float
+    ) -> Any:
         with self._service.errors_of(flow):
             for attempt in range(1, _ATTEMPTS + 1):
                 method = await self._learned_in_time(flow, timeout, ends)
@@ -92,7 +107,7 @@ class GrpcClient(ClosedByBlock):
                 with self._service.relearning(flow, method, attempt, _ATTEMPTS):
                     request, left_s = method.encoded(data), ends - asyncio.get_running_loop().time()
                     with hop(f"rpc {flow}"):
-                        metadata = self._metadata(method, idempotency_key)
+                        metadata = self._metadata(method, key)
                         reply = await method.invoke(request, timeout=left_s, metadata=metadata)
                     return method.result_of(reply)
         raise AssertionError("the last attempt raises its error")

@@ -23,6 +23,7 @@ from holon_actors.integrations.http.conditions import READS, unmet_condition
 from holon_actors.integrations.http.content import (
     JSON,
     JSON_STRING,
+    NOT_TEXT,
     SINGLE_FIELDS,
     Format,
     format_of,
@@ -339,9 +340,10 @@ async def _input(
 ) -> Any:
     binding = endpoint.binding
     schemas = binding.schemas
-    if binding.single_schemas:
+    if binding.single_schemas or binding.number_schemas:
         single = {*map(unquote, request.headers.get(SINGLE_FIELDS, "").split(","))}
         schemas = schemas | {n: each for n, each in binding.single_schemas.items() if n in single}
+        schemas |= {n: each for n, each in binding.number_schemas.items() if n + NOT_TEXT in single}
     query = read_query(request.query, schemas) if request.query else _NOTHING
     if not binding.is_declared and request.method != "POST":
         return binding.input_of_query(query)

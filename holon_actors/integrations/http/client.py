@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import math
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
@@ -15,9 +16,10 @@ from holon_actors.errors import ConfigError, MissingExtra
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.inputs import NO_INPUT, Args
+from holon_actors.flows.read_once import may_be_used
 from holon_actors.flows.route import METHODS
 from holon_actors.integrations.closing import ClosedByBlock
-from holon_actors.integrations.http.content import JSON_STRING, SINGLE_FIELDS
+from holon_actors.integrations.http.content import JSON_STRING, NOT_TEXT, SINGLE_FIELDS
 from holon_actors.integrations.http.errors import (
     HttpCallError,
     HttpCallTimeout,
@@ -27,7 +29,7 @@ from holon_actors.integrations.http.problems import code_of
 from holon_actors.serving import Code
 from holon_actors.telemetry.tracer import hop
 from holon_actors.trace_context import current_trace
-from holon_actors.typed_values.requests import has_unset, json_input
+from holon_actors.typed_values.requests import has_unset, json_input, with_all_fields
 from holon_actors.typed_values.served_values import served_json
 from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.loop_states import LoopStates
@@ -94,6 +96,8 @@ class _Request:
             self.query = _query_of(self.path, sent or {}, operation)
             names = (n for n, each in (sent or {}).items() if not isinstance(each, list | None))
             self.single_fields = [quote(str(name)) for name in names]
+            numbers = (n for n, each in (sent or {}).items() if isinstance(each, int | float))
+            self.single_fields += [quote(f"{name}{NOT_TEXT}") for name in numbers]
         elif sent is None and operation is not None:
             self.body = served_json(operation.body_for_none()).encode()
         elif operation is not None and (file := operation.file_in(sent)) is not None:
@@ -248,7 +252,14 @@ class HttpClient(ClosedByBlock):
         """
         request = _Request(path, to_seconds("timeout", timeout), idempotency_key, again)
         await self._fill(request, data)
-        return await self._call(request)
+        try:
+            return await self._call(request)
+        except HttpCallError as error:
+            is_plain = data is not NO_INPUT and type(data) is not Args
+            may_match = error.code is Code.KEY_REUSED and again and is_plain and request.left_s
+            if not may_match or may_be_used(data) or (whole := with_all_fields(data)) is None:
+                raise
+        return await self.call(path, whole, timeout=request.left_s, idempotency_key=idempotency_key)
 
     async def _get(self, path: str, timeout_s: float, *, again: bool = True) -> Any:
         """Return a page of the server itself, which runs no flow."""
@@ -308,6 +319,16 @@ class HttpClient(ClosedByBlock):
             except HttpCallError as error:
                 if error.code in (*_AGAIN, Code.TIMED_OUT) or _is_of_proxy(error):
                     raise
+        if request.method in _WITHOUT_BODY and operation is not None:
+            for name, value in (data or {}).items():  # None would be left out, for the default
+                if (
+                    isinstance(value, float)
+                    and math.isnan(value)
+                    and not operation.takes_none(name)
+                ):
+                    raise FlowInputError(
+                        request.path, name, "NaN is sent as None, which is invalid"
+                    )
         request.take(sent if operation is None else operation.with_needed_unset(sent), operation)
 
     async def _operation(self, request: _Request) -> Operation:

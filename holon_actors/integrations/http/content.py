@@ -16,6 +16,7 @@ _FILE = Format(JSON.content_type, BYTES.read, JSON.write)
 JSON_STRING = "application/json; value=string"
 # A header that lists the query fields which are not lists: `?x=a` is also how ["a"] is written.
 SINGLE_FIELDS = "holon-single-fields-1"
+NOT_TEXT = "=json"  # after a name in that header: `?x=1` is the number, and not "1"
 _FORMATS = {
     "": JSON,  # callers that declare no type send JSON
     "application/json": JSON,

@@ -299,6 +299,17 @@ def without_lists(schemas: Schemas) -> dict[str, Any]:
     return found
 
 
+def without_texts(schemas: Schemas) -> dict[str, Any]:
+    """Return the schemas that take both a string and a number or a bool, with only the latter."""
+    found = {}
+    for name, schema in schemas.items():
+        kinds = resolved(schema, schema.get("$defs", {})).get("anyOf", ())
+        rest = [kind for kind in kinds if kind.get("type") in ("integer", "number", "boolean")]
+        if rest and any(kind.get("type") == "string" for kind in kinds):
+            found[name] = {**schema, "anyOf": rest}
+    return found
+
+
 def _schema_at(array: Mapping[str, Any] | None, index: int, sent: Any) -> Mapping[str, Any] | None:
     """Return the schema of an item, or None if it has none. A field may be a whole tuple."""
     if array is None:

@@ -143,6 +143,11 @@ class Operation:
             return []
         return self._query(name, None)
 
+    def takes_none(self, name: str) -> bool:
+        """Return False if the schema has a field for which None is invalid."""
+        schema = (self._members() | self._schemas).get(name)
+        return schema is None or _takes_none(schema)
+
     def _members(self) -> dict[str, Any]:
         """Return the schemas of the fields of a model that is the only parameter."""
         only = next(iter(self._schemas.values())) if len(self._schemas) == 1 else {}
