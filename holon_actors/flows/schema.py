@@ -32,6 +32,7 @@ from holon_actors.flows.inputs import (
 )
 from holon_actors.flows.json_input import InputTypes
 from holon_actors.flows.plain_input import plain_input
+from holon_actors.flows.read_once import readers_of
 from holon_actors.flows.shape import entry_of, outcome_of
 from holon_actors.typed_values.adapters import Check, adapter_of, check_of
 from holon_actors.typed_values.responses import sent_hint
@@ -229,12 +230,17 @@ def _agreed(branches: list[Check]) -> Check:
     hints agree on it, else the input unchanged.
     """
     checks = [check for check in branches if check is not _as_it_is]
-    if not checks:
-        return _as_it_is
+    if len(checks) < 2:
+        return checks[0] if checks else _as_it_is
 
     def coerce(value: Any) -> Any:
-        first, *others = [check(value) for check in checks]
-        return first if all(_same(first, other) for other in others) else value
+        given = again = lambda: value
+        if (readers := readers_of(value, "parallel")) and readers.has_iterator:
+            # A check may read it. Among other values, it has to be the same for all to agree.
+            given = readers.next if isinstance(value, Iterator) else cache(readers.next)
+            again = readers.last
+        first, *others = [check(given()) for check in checks]
+        return first if all(_same(first, other) for other in others) else again()
 
     return coerce
 

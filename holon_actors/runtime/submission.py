@@ -71,14 +71,13 @@ def make_execution(
     if timeout is not None:
         timeout = to_seconds("timeout", timeout)
         check_seconds("timeout", timeout)
+    try:  # before validation, which would use up an iterator that the caller submits again
+        engine._workload.planner.check_capacity(engine._loop.time(), where.limits)
+    except EngineOverloaded:
+        engine._workload.counters.rejected += 1
+        raise
     value = coerce_input(flow, value)
     now = engine._loop.time()
-    workload = engine._workload
-    try:
-        workload.planner.check_capacity(now, where.limits)
-    except EngineOverloaded:
-        workload.counters.rejected += 1
-        raise
     execution = _new(engine, flow, value, where, now, timeout)
     if priority != "normal":
         execution.level = level_of(priority)

@@ -164,6 +164,8 @@ _READERS: dict[str, Callable[[Any], Any]] = {
 # of a built-in collection are therefore validated at once. Any other iterable, which may be
 # endless, is still validated while it is read.
 
+_READ_ITEMS = ("list", "tuple", "set", "frozenset", "generator")
+
 
 def with_collections(schema: Any, hint: Any, *, for_json: bool = False) -> Any:
     """Return a pydantic core schema that makes no iterators of collections. It is `schema` itself
@@ -179,14 +181,32 @@ def _has_generator(hint: Any) -> bool:
 
 def _eager(schema: dict[str, Any], for_json: bool) -> Any:
     inner = with_parts(schema, partial(_eager, for_json=for_json))
-    if schema["type"] != "generator":
+    wrap = _iterable if schema["type"] == "generator" else not for_json and _of_union(schema)
+    if not wrap:
         return inner
     inner = dict(inner)
     ref = {"ref": inner.pop("ref")} if "ref" in inner else {}
     # Behind a function that wraps it, a schema would no longer see its input as JSON.
-    kind, call = ("function-after", list) if for_json else ("function-wrap", _iterable)
+    kind, call = ("function-after", list) if for_json else ("function-wrap", wrap)
     function = {"type": "no-info", "function": call}
     return {"type": kind, "function": function, "schema": inner, **ref}
+
+
+def _of_union(schema: dict[str, Any]) -> Any:
+    """Return the wrapper of a union in which one choice would use up an iterator for the next."""
+    given = schema["choices"] if schema["type"] == "union" else ()
+    choices = [each[0] if type(each) is tuple else each for each in given]
+    reading = [each["type"] for each in choices if each["type"] in _READ_ITEMS]
+    as_is = tuple(
+        each.get("cls", object) for each in choices if each["type"] in ("any", "is-instance")
+    )
+
+    def check(value: Any, validate: Callable[[Any], Any]) -> Any:
+        if not isinstance(value, Iterator):
+            return validate(value)
+        return value if isinstance(value, as_is) else validate(list(value))
+
+    return check if reading and reading[0] != "generator" and (as_is or reading[1:]) else None
 
 
 def _iterable(value: Any, validate: Callable[[Any], Any]) -> Any:

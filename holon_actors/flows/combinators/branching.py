@@ -239,6 +239,8 @@ class SplitBody(Body):
             raise FlowOutputError(
                 name, f"the splitter returned {len(pieces)} inputs for {wanted} branches"
             )
+        if len({*map(id, pieces)}) < wanted:  # branches have the same input
+            return [each[at] for at, each in enumerate(inputs_for(wanted, pieces, name))]
         return pieces
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:

@@ -31,6 +31,7 @@ from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, SyncFlow, SyncFunction, build
 from holon_actors.flows.inputs import Parameters, bind_input, read_parameters
+from holon_actors.flows.read_once import readers_of
 from holon_actors.flows.resources import OVERRIDES
 from holon_actors.flows.running import current_caller, current_execution, current_step, shared_step
 from holon_actors.flows.stages import StageCancelled
@@ -111,12 +112,14 @@ class MemoizeBody(Body):
     def details(self) -> dict[str, Any]:
         return {"ttl": self.ttl_s, "max_size": self.size_max}
 
-    def _key(self, value: Any, label: str) -> Hashable:
-        """Return the key of a result. Each authenticated caller has results of its own, and so has
-        each override of a resource.
+    def _key(self, value: Any, label: str) -> tuple[Hashable, Any]:
+        """Return the key of a result, and the whole input, which `key=` may have read. Each
+        authenticated caller has results of its own, and so has each override of a resource.
         """
         overrides = tuple(each.token for each in OVERRIDES) if OVERRIDES else ()
-        return current_caller.get(), overrides, self._key_of_input(value, label)
+        readers = self.key and readers_of(value, label)
+        key = self._key_of_input(readers.next() if readers else value, label)
+        return (current_caller.get(), overrides, key), readers.last() if readers else value
 
     def _key_of_input(self, value: Any, label: str) -> Hashable:
         if self.key is not None:
@@ -134,7 +137,7 @@ class MemoizeBody(Body):
         label, wait = wiring.label, wiring.wait
 
         def run(value: Any) -> Any:
-            key = self._key(value, label)
+            key, value = self._key(value, label)
             # A call that keeps its slot, or the event loop, must not wait for one that needs it.
             running = key, wait is None
             with self._lock:
@@ -210,7 +213,7 @@ class MemoizeBody(Body):
                 del here[key]
 
         async def run(value: Any) -> Any:
-            key = self._key(value, label)
+            key, value = self._key(value, label)
             with self._lock:
                 known = self._cache.get(key, get_running_loop().time())
             if known is not MISSING:

@@ -28,6 +28,7 @@ from holon_actors.flows.decorator import Several, to_flow
 from holon_actors.flows.durations import parse_rate
 from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, build
 from holon_actors.flows.inputs import NO_INPUT, CallArguments, bind_input, read_parameters
+from holon_actors.flows.read_once import readers_of
 from holon_actors.flows.running import current_caller, current_step, shared_step
 
 if TYPE_CHECKING:
@@ -113,7 +114,9 @@ class StoredBody(Body):
         async def run(value: Any) -> Any:
             if allow_classes is not None:
                 allow_classes(self.flow)
-            shown, caller = key_of(value), current_caller.get()
+            readers = self.key and readers_of(value, wiring.label)  # `key=` may read it
+            shown, caller = key_of(readers.next() if readers else value), current_caller.get()
+            value = readers.last() if readers else value
             # Each authenticated caller has results of its own.
             own = name if caller is None else f"{name} for {caller!r}"
             unshared: list[Any] = []
