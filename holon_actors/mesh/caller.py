@@ -360,11 +360,11 @@ class Caller:
 
     def may_repeat(self, state: CallState) -> bool:
         """True if the retry budget allows one more attempt. False if less time is left than the
-        flow's median latency: the reply would probably come too late.
+        flow's median latency, or if the input can be read only once: even validation reads it.
         """
-        now = self._time()
-        found = state.found
-        return state.deadline - now >= found.half_s and found.retries.take(now)
+        now, found = self._time(), state.found
+        is_useful = state.deadline - now >= found.half_s and not may_be_used(state.input)
+        return is_useful and found.retries.take(now)
 
     def _check_health(self, found: Service, now: float) -> None:
         """Check the health of an endpoint whose ejection is over, as no call may probe it."""

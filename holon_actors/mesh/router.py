@@ -13,7 +13,6 @@ from holon_actors.actors.kernel.component import Component
 from holon_actors.errors import ConfigError
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.inputs import NO_INPUT
-from holon_actors.flows.read_once import may_be_used
 from holon_actors.mesh.balancing import Balancer, BalancerSettings, StrategyName
 from holon_actors.mesh.balancing.pool import check_strategy
 from holon_actors.mesh.caller import Caller, CallState
@@ -224,7 +223,7 @@ async def hedged(caller: Caller, state: CallState) -> Any:
     try:
         await asyncio.wait(tasks, timeout=found.most_s)
         nodes = () if first.done() else found.best_offers(state.data, state.rejected)
-        if len(nodes) > 1 and not may_be_used(state.input) and caller.may_repeat(state):
+        if len(nodes) > 1 and caller.may_repeat(state):
             tried = [*state.tried, state.sent_to]
             tasks.append(loop.create_task(caller.run(replace(state, tried=tried, urls=[]))))
         while True:
