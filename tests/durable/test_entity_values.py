@@ -270,6 +270,13 @@ def test_copies_that_cannot_be_joined_warn_once_and_fail_the_check(cause, caplog
         of.load(NAME, data, 1, exact=True)
 
 
+def test_a_state_whose_values_and_fields_are_the_same_is_not_searched(monkeypatch):
+    of, state = kind(Orders), Orders([1], {"a": [1]})
+    data = of.dump(state, {})
+    monkeypatch.setattr(states, "shared_paths", None)
+    assert of.dump(state, {}, last=data) == data
+
+
 def test_a_state_without_room_for_its_paths_is_stored_with_a_warning(caplog, monkeypatch):
     line = [1]
     copied = orders(latest=line, a=[1])[1]

@@ -9,6 +9,7 @@ import gc
 from collections import Counter, OrderedDict, defaultdict, deque
 from enum import Enum
 from functools import cache
+from sys import getrefcount
 from typing import Any
 
 from holon_transports.codec.adapters import adapter_for
@@ -19,8 +20,14 @@ from holon_actors.durable.codec import values
 DICTS = frozenset({dict, defaultdict, Counter, OrderedDict})
 _CONTAINERS = DICTS | {list, deque, set, frozenset, tuple}
 _SCALARS = frozenset({str, int, float, bool, type(None)})
+_OF_ONE_FIELD = max(map(getrefcount, {"": object()}.values())) + 1  # the dict's, and the state's
 
 Path = tuple[Any, ...]
+
+
+def has_other_references(fields: dict[str, Any]) -> bool:
+    """Return whether anything but the state and this dict refers to one of its values."""
+    return max(map(getrefcount, fields.values())) > _OF_ONE_FIELD
 
 
 def shared_paths(fields: dict[str, Any]) -> list[list[Path]]:

@@ -36,7 +36,12 @@ from holon_transports.errors import CodecError, UnknownEnumMember
 from holon_actors.durable.codec import globals_named, names_in, value_digest, values
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.refs import allow_reply
-from holon_actors.durable.entities.shared_objects import DICTS, join, shared_paths
+from holon_actors.durable.entities.shared_objects import (
+    DICTS,
+    has_other_references,
+    join,
+    shared_paths,
+)
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name, pack, unpack
 from holon_actors.errors import ConfigError
@@ -128,8 +133,12 @@ class EntityType:
         """Return the state of an entity that has none stored."""
         return Loaded(self._state_class(), {})
 
-    def dump(self, state: Any, unknown: Fields, *, max_bytes: float = STATE_BYTES_MAX) -> bytes:
-        """Return the bytes of a state. Raises `CodecError`, also if they exceed `max_bytes`."""
+    def dump(
+        self, state: Any, unknown: Fields, *, max_bytes: float = STATE_BYTES_MAX, last: bytes = b""
+    ) -> bytes:
+        """Return the bytes of a state. Raises `CodecError`, also if they exceed `max_bytes`. If its
+        values are those of the `last` dump, only a shared field starts a search for shared objects.
+        """
         if type(state) not in self._accepted:
             wanted = self._state_class.__name__
             given = type(state).__name__
@@ -145,8 +154,9 @@ class EntityType:
                 if type(value) in _INLINE or (type(value) is int and value.bit_length() < 64):
                     items += name, checksum, value  # as `_stored` does, without two calls
                 elif value is not _UNSET:  # a field with init=False may not be set yet
-                    value = objects[name] = _field_of(state, name)
-                    items += name, checksum, values.dump(value)
+                    value = None  # as `has_other_references` would count it
+                    objects[name] = _field_of(state, name)
+                    items += name, checksum, values.dump(objects[name])
             for name, value in extra.items():
                 items += name, _NO_HINT, _stored(value)
         except CodecError as error:
@@ -158,7 +168,8 @@ class EntityType:
             raise values.ValueTooLarge(
                 f"the state of entity {self.name} has {len(data):,} bytes, and the limit is 1 MB"
             )
-        if objects and (shared := shared_paths(objects)):
+        may_share = objects and (data != last or has_other_references(objects))
+        if may_share and (shared := shared_paths(objects)):
             with suppress(values.ValueTooLarge):
                 with_paths = pack(items[0], _SHARED, values.dump(shared), *items)
                 if len(with_paths) <= STATE_BYTES_MAX:
