@@ -74,8 +74,10 @@ def with_all_fields(value: Any) -> Any:
     """Return `request_value(value)` with its unset fields, or None if it has none. Clients of 0.3.0
     sent those, so a key of theirs matches only this form.
     """
-    sent = request_value(value, keep_nan=True)
-    return with_unset_where(lambda *_: True, sent) if has_unset(sent) else None
+    with suppress(ResultNotJson):  # there is no input
+        if has_unset(sent := request_value(value, keep_nan=True)):
+            return with_unset_where(lambda *_: True, sent)
+    return None
 
 
 def request_value(value: Any, *, keep_nan: bool = False) -> Any:

@@ -9,7 +9,7 @@ from pydantic import AfterValidator, BaseModel
 from holon_actors import ConfigError, message
 from holon_actors.durable import CodecError, Entity, EntityRef, StateUnreadable
 from holon_actors.durable.codec import values, wire_digest
-from holon_actors.durable.entities import effects, inbox, states
+from holon_actors.durable.entities import effects, inbox, shared_objects, states
 from holon_actors.durable.entities.sends import digest_of
 from holon_actors.durable.entities.states import EntityType
 from holon_actors.durable.rows import UsedId, pack, unpack
@@ -256,12 +256,13 @@ def test_an_upgrade_that_renames_or_removes_a_field_keeps_shared_objects():
     assert state.every["a"] is state.every["b"]
 
 
-@pytest.mark.parametrize("cause", ["upgrade", "set", "derived"])
+@pytest.mark.parametrize("cause", ["upgrade", "set", "tuples", "derived"])
 def test_copies_that_cannot_be_joined_warn_once_and_fail_the_check(cause, caplog):
     line, guest = Line(), Guest()
     of, data = {
         "upgrade": orders(lambda old: old | {"latest": [{}, {}]}, latest=[line], a=line),
         "set": orders(latest=guest, a={guest}),
+        "tuples": orders(latest=(line,), a=(1, line)),
         "derived": orders(latest=Indexed([line]), a=Indexed([line])),
     }[cause]
     assert read(of, data).every.keys() == read(of, data).every.keys() == {"a"}
@@ -273,7 +274,7 @@ def test_copies_that_cannot_be_joined_warn_once_and_fail_the_check(cause, caplog
 def test_a_state_whose_values_and_fields_are_the_same_is_not_searched(monkeypatch):
     of, state = kind(Orders), Orders([1], {"a": [1]})
     data = of.dump(state, {})
-    monkeypatch.setattr(states, "shared_paths", None)
+    monkeypatch.setattr(shared_objects, "_has_shared", None)
     assert of.dump(state, {}, last=data) == data
 
 
@@ -282,7 +283,7 @@ def test_a_state_without_room_for_its_paths_is_stored_with_a_warning(caplog, mon
     copied = orders(latest=line, a=[1])[1]
     monkeypatch.setattr(states, "STATE_BYTES_MAX", len(copied))
     assert orders(latest=line, a=line)[1] == copied
-    assert "too large" in caplog.text
+    assert "twice" in caplog.text
 
 
 def test_a_message_or_an_event_does_not_lose_a_renamed_field():

@@ -516,6 +516,7 @@ async def test_a_retry_matches_the_key_of_an_earlier_client_that_sent_unset_fiel
         patch = Dated(email="ada@example.org", at=datetime(2030, 1, 1, tzinfo=UTC))
         assert await client.call("update", patch.model_dump(mode="json"), idempotency_key="k") == 1
         assert await client.call("update", patch, idempotency_key="k") == 1
-        with pytest.raises((HttpCallError, GrpcCallError)) as raised:
-            await client.call("update", Dated(at=patch.at), idempotency_key="k")
-        assert (raised.value.code, len(runs)) == (Code.KEY_REUSED, 1)
+        for other in (Dated(at=patch.at), Args(Dated(at=patch.at))):
+            with pytest.raises((HttpCallError, GrpcCallError)) as raised:
+                await client.call("update", other, idempotency_key="k")
+            assert (raised.value.code, len(runs)) == (Code.KEY_REUSED, 1)

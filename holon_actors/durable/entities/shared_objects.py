@@ -9,6 +9,8 @@ import gc
 from collections import Counter, OrderedDict, defaultdict, deque
 from enum import Enum
 from functools import cache
+from itertools import accumulate
+from operator import setitem
 from sys import getrefcount
 from typing import Any
 
@@ -25,14 +27,12 @@ _OF_ONE_FIELD = max(map(getrefcount, {"": object()}.values())) + 1  # the dict's
 Path = tuple[Any, ...]
 
 
-def has_other_references(fields: dict[str, Any]) -> bool:
-    """Return whether anything but the state and this dict refers to one of its values."""
-    return max(map(getrefcount, fields.values())) > _OF_ONE_FIELD
-
-
-def shared_paths(fields: dict[str, Any]) -> list[list[Path]]:
-    """Return the paths of each shared object, outer objects first. The values have no cycle."""
-    if not _has_shared([*fields.values()]):
+def shared_paths(fields: dict[str, Any], *, has_changed: bool) -> list[list[Path]]:
+    """Return the paths of each shared object, outer objects first. The values have no cycle. To
+    keep reads cheap, unchanged ones are searched only if one of them has a further reference.
+    """
+    may_share = has_changed or max(map(getrefcount, fields.values())) > _OF_ONE_FIELD
+    if not (may_share and _has_shared([*fields.values()])):
         return []
     paths: dict[int, list[Path]] = {}
     pending: list[tuple[Path, Any]] = [((name,), value) for name, value in fields.items()]
@@ -80,51 +80,32 @@ def _kind_of(cls: Any) -> tuple[tuple[str, ...], bool]:
 
 
 def join(fields: dict[str, Any], paths: list[Path]) -> bool:
-    """Put one of the copies at all of its paths. Returns False if that is not possible. A copy in
-    an object with derived attributes has to stay, as those may refer to it.
-    """
+    """Put one of the copies at all of its paths. Returns False if that is not possible."""
     try:
-        chains = [_chain(fields, path) for path in paths]
+        chains = [[*accumulate(path, _part_of, initial=fields)] for path in paths]
     except (LookupError, AttributeError, TypeError):  # such as the member of a set
         return False
-    fixed = [chain[-1] for chain in chains if any(map(_has_derived, chain[:-1]))]
+    fixed = [chain[-1] for chain in chains if _is_fixed(chain)]
     kept = fixed[0] if fixed else chains[0][-1]
-    others = [chain[-1] for chain in chains if chain[-1] is not kept]
-    contents = {values.dump(each, any_class=True) for each in (kept, *others) if others}
+    contents = {values.dump(chain[-1], any_class=True) for chain in chains}
     if len(contents) > 1 or any(each is not kept for each in fixed):
         return False
-    for path in paths:
-        _with_part(fields, path, kept)
+    for path, (*_, parent, copy) in zip(paths, chains, strict=True):
+        if copy is not kept:
+            put: Any = setitem if type(parent) in _CONTAINERS else object.__setattr__
+            put(parent, path[-1], kept)
     return True
 
 
-def _chain(value: Any, path: Path) -> list[Any]:
-    """Return a value and the parts on a path."""
-    chain = [value]
-    for step in path:
-        value = value[step] if type(value) in _CONTAINERS else getattr(value, step)
-        chain.append(value)
-    return chain
+def _part_of(value: Any, step: Any) -> Any:
+    return value[step] if type(value) in _CONTAINERS else getattr(value, step)
 
 
-def _has_derived(value: Any) -> bool:
-    cls: Any = type(value)
-    names = {*getattr(value, "__dict__", ()), *getattr(cls, "__slots__", ())} - {*_kind_of(cls)[0]}
-    has_private = bool(getattr(cls, "__private_attributes__", None))
-    return has_private or any(not name.startswith("__") for name in names)
-
-
-def _with_part(value: Any, path: Path, part: Any) -> Any:
-    """Return a value with a part at a path: itself, unless it is a tuple."""
-    if not path:
-        return part
-    cls, step = type(value), path[0]
-    part = _with_part(_chain(value, path[:1])[1], path[1:], part)
-    if isinstance(value, tuple):
-        at = step if cls is tuple else cls._fields.index(step)
-        return tuple.__new__(cls, (*value[:at], part, *value[at + 1 :]))
-    if cls in _CONTAINERS:
-        value[step] = part
-    else:
-        object.__setattr__(value, step, part)
-    return value
+def _is_fixed(chain: list[Any]) -> bool:
+    """Return whether a copy is in a tuple, or below derived attributes that may refer to it."""
+    for outer in chain[:-1]:
+        names = {*getattr(outer, "__dict__", ()), *getattr(outer, "__slots__", ())}
+        names |= {*getattr(outer, "__private_attributes__", ())}
+        if any(not name.startswith("__") for name in names - {*_kind_of(outer.__class__)[0]}):
+            return True
+    return isinstance(chain[-2], tuple)

@@ -36,12 +36,7 @@ from holon_transports.errors import CodecError, UnknownEnumMember
 from holon_actors.durable.codec import globals_named, names_in, value_digest, values
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.refs import allow_reply
-from holon_actors.durable.entities.shared_objects import (
-    DICTS,
-    has_other_references,
-    join,
-    shared_paths,
-)
+from holon_actors.durable.entities.shared_objects import DICTS, join, shared_paths
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name, pack, unpack
 from holon_actors.errors import ConfigError
@@ -60,6 +55,10 @@ STATE_BYTES_MAX = 1024 * 1024
 _INCIDENTAL = re.compile(r"(?<![\w.])[A-Za-z_][\w.<>]*\.(?=\w)| at 0x[0-9a-f]+")
 _INLINE = frozenset({str, float, bool, type(None)})
 _SHARED = "shared/1"
+_COPIES = (
+    "the state refers to an object twice, and is loaded with two copies, so a change to one misses"
+    " the other: store it once and refer to it by a key"
+)
 _UNSET = object()
 _NO_HINT = 0  # the checksum of a field that its next reader has to validate
 
@@ -136,8 +135,8 @@ class EntityType:
     def dump(
         self, state: Any, unknown: Fields, *, max_bytes: float = STATE_BYTES_MAX, last: bytes = b""
     ) -> bytes:
-        """Return the bytes of a state. Raises `CodecError`, also if they exceed `max_bytes`. If its
-        values are those of the `last` dump, only a shared field starts a search for shared objects.
+        """Return the bytes of a state. Raises `CodecError`, also if they exceed `max_bytes`.
+        It is faster if they are the same as the `last` ones.
         """
         if type(state) not in self._accepted:
             wanted = self._state_class.__name__
@@ -154,7 +153,7 @@ class EntityType:
                 if type(value) in _INLINE or (type(value) is int and value.bit_length() < 64):
                     items += name, checksum, value  # as `_stored` does, without two calls
                 elif value is not _UNSET:  # a field with init=False may not be set yet
-                    value = None  # as `has_other_references` would count it
+                    value = None  # as `shared_paths` would count it
                     objects[name] = _field_of(state, name)
                     items += name, checksum, values.dump(objects[name])
             for name, value in extra.items():
@@ -168,20 +167,18 @@ class EntityType:
             raise values.ValueTooLarge(
                 f"the state of entity {self.name} has {len(data):,} bytes, and the limit is 1 MB"
             )
-        may_share = objects and (data != last or has_other_references(objects))
-        if may_share and (shared := shared_paths(objects)):
+        if objects and (shared := shared_paths(objects, has_changed=data != last)):
             with suppress(values.ValueTooLarge):
                 with_paths = pack(items[0], _SHARED, values.dump(shared), *items)
                 if len(with_paths) <= STATE_BYTES_MAX:
                     return with_paths
-            self._warn_of_copies("the state is too large to record that")
+            self._warn_of_copies()
         return data
 
-    def _warn_of_copies(self, reason: str) -> None:
+    def _warn_of_copies(self) -> None:
         if not self._has_warned:
             self._has_warned = True
-            text = _copies_text(reason)
-            logging.getLogger("holon_actors.durable").warning("entity %s: %s", self.name, text)
+            logging.getLogger("holon_actors.durable").warning("entity %s: %s", self.name, _COPIES)
 
     def _check_attributes(self, state: Any) -> None:
         for name in sorted(_attributes_of(state).keys() - self._attributes):
@@ -250,10 +247,9 @@ class EntityType:
                 value = _with_untouched(value, *plain)
             known[name] = value
         if shared and not _join_all(known, shared, names):
-            reason = "its copies cannot be joined after this load"
             if exact:
-                raise StateUnreadable(*entity, None, _copies_text(reason))
-            self._warn_of_copies(reason)
+                raise StateUnreadable(*entity, None, _COPIES)
+            self._warn_of_copies()
         try:
             state = record_of(self._state_class).with_fields(known)
         except Exception as error:
@@ -464,13 +460,6 @@ def _join_all(fields: dict[str, Any], shared: bytes, names: dict[str, str | None
         return False
     groups = [[(names[name], *rest) for name, *rest in each if name in names] for each in objects]
     return False not in [join(fields, paths) for paths in groups if len(paths) > 1]
-
-
-def _copies_text(reason: str) -> str:
-    return (
-        f"the state refers to an object twice, and {reason}. A change to one copy misses the other:"
-        " store it once and refer to it by a key"
-    )
 
 
 def _stored(value: Any, *, any_class: bool = False) -> Any:

@@ -89,19 +89,15 @@ class GrpcClient(ClosedByBlock):
         try:
             return await self._call(flow, data, idempotency_key, timeout, ends)
         except GrpcCallError as error:
-            may_match = (
-                error.code is Code.KEY_REUSED and data is not NO_INPUT and type(data) is not Args
-            )
+            may_match = error.code is Code.KEY_REUSED and type(data) is not Args
             if not may_match or may_be_used(data) or (whole := with_all_fields(data)) is None:
                 raise
         return await self._call(flow, whole, idempotency_key, timeout, ends)
 
-    async def _call(
-        self, flow: str, data: Any, key: str | None, timeout: float, ends: float
-    ) -> Any:
+    async def _call(self, flow: str, data: Any, key: str | None, limit: float, ends: float) -> Any:
         with self._service.errors_of(flow):
             for attempt in range(1, _ATTEMPTS + 1):
-                method = await self._learned_in_time(flow, timeout, ends)
+                method = await self._learned_in_time(flow, limit, ends)
                 if method.streams:
                     raise GrpcCallError(str(StreamNeeded(flow)), Code.INVALID_INPUT)
                 with self._service.relearning(flow, method, attempt, _ATTEMPTS):

@@ -23,7 +23,6 @@ from holon_actors.integrations.http.conditions import READS, unmet_condition
 from holon_actors.integrations.http.content import (
     JSON,
     JSON_STRING,
-    NOT_TEXT,
     SINGLE_FIELDS,
     Format,
     format_of,
@@ -316,7 +315,7 @@ class FlowApp:
             self._server.count_error(endpoint.served.name, Code.FAILED)
             return _unsendable(endpoint, request, value, error)
         headers = {"Content-Type": writing.content_type}
-        vary = f"Accept, {SINGLE_FIELDS}" if endpoint.binding.single_schemas else "Accept"
+        vary = f"Accept, {SINGLE_FIELDS}" if endpoint.binding.narrowed_schemas else "Accept"
         if endpoint.served.flow.meta.pure:
             headers["ETag"] = f'"{hashlib.blake2b(body, digest_size=12).hexdigest()}"'
             headers["Vary"] = vary
@@ -340,10 +339,9 @@ async def _input(
 ) -> Any:
     binding = endpoint.binding
     schemas = binding.schemas
-    if binding.single_schemas or binding.number_schemas:
-        single = {*map(unquote, request.headers.get(SINGLE_FIELDS, "").split(","))}
-        schemas = schemas | {n: each for n, each in binding.single_schemas.items() if n in single}
-        schemas |= {n: each for n, each in binding.number_schemas.items() if n + NOT_TEXT in single}
+    if binding.narrowed_schemas:
+        for entry in request.headers.get(SINGLE_FIELDS, "").split(","):
+            schemas = schemas | binding.narrowed_schemas.get(unquote(entry), {})
     query = read_query(request.query, schemas) if request.query else _NOTHING
     if not binding.is_declared and request.method != "POST":
         return binding.input_of_query(query)

@@ -21,13 +21,7 @@ from holon_actors.flows.json_input import InputTypes
 from holon_actors.flows.route import Route
 from holon_actors.flows.schema import UNSETTABLE, schema_of
 from holon_actors.flows.shape import entry_chain, entry_of
-from holon_actors.integrations.http.forms import (
-    FormFields,
-    is_file,
-    resolved,
-    without_lists,
-    without_texts,
-)
+from holon_actors.integrations.http.forms import FormFields, is_file, narrowed, resolved
 from holon_actors.integrations.http.messages import ContentError
 from holon_actors.typed_values.arrays import reader_of
 from holon_actors.typed_values.files import UploadFile
@@ -78,8 +72,7 @@ class Binding:
         is_posted = route is not None and route.method == "POST" and not self.in_path
         self._takes_none = is_posted and _allows_null(whole) and not self.uploads  # for no body
         self.form_schemas = self._members | self.schemas
-        self.single_schemas = without_lists(self.schemas)
-        self.number_schemas = without_texts(self.schemas)
+        self.narrowed_schemas = narrowed(self.schemas)
         self._check(flow, route)
 
     def _check(self, flow: Flow[Any, Any], route: Route | None) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import math
 import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
@@ -255,9 +254,9 @@ class HttpClient(ClosedByBlock):
         try:
             return await self._call(request)
         except HttpCallError as error:
-            is_plain = data is not NO_INPUT and type(data) is not Args
-            may_match = error.code is Code.KEY_REUSED and again and is_plain and request.left_s
-            if not may_match or may_be_used(data) or (whole := with_all_fields(data)) is None:
+            may_match = error.code is Code.KEY_REUSED and again and type(data) is not Args
+            whole = with_all_fields(data) if may_match and not may_be_used(data) else None
+            if whole is None or not request.left_s:
                 raise
         return await self.call(path, whole, timeout=request.left_s, idempotency_key=idempotency_key)
 
@@ -319,16 +318,10 @@ class HttpClient(ClosedByBlock):
             except HttpCallError as error:
                 if error.code in (*_AGAIN, Code.TIMED_OUT) or _is_of_proxy(error):
                     raise
-        if request.method in _WITHOUT_BODY and operation is not None:
-            for name, value in (data or {}).items():  # None would be left out, for the default
-                if (
-                    isinstance(value, float)
-                    and math.isnan(value)
-                    and not operation.takes_none(name)
-                ):
-                    raise FlowInputError(
-                        request.path, name, "NaN is sent as None, which is invalid"
-                    )
+        if request.method in _WITHOUT_BODY and operation is not None and data:
+            for name, value in data.items():  # the query would leave out the None for a NaN
+                if isinstance(value, float) and sent.get(name, value) is None:
+                    operation.check_nan(name)
         request.take(sent if operation is None else operation.with_needed_unset(sent), operation)
 
     async def _operation(self, request: _Request) -> Operation:

@@ -13,7 +13,7 @@ from urllib.parse import parse_qsl, unquote
 
 from python_multipart import MultipartParser
 
-from holon_actors.integrations.http.content import text_value
+from holon_actors.integrations.http.content import NOT_TEXT, text_value
 from holon_actors.integrations.http.messages import ContentError
 from holon_actors.typed_values.files import BINARY, UploadFile
 
@@ -288,25 +288,19 @@ def _schema_of_list(schema: Mapping[str, Any]) -> Mapping[str, Any] | None:
     return next((kind for kind in kinds if kind.get("type") == "array"), None)
 
 
-def without_lists(schemas: Schemas) -> dict[str, Any]:
-    """Return the schemas that take both a list and a single value, with only the latter."""
+def narrowed(schemas: Schemas) -> dict[str, dict[str, Any]]:
+    """Return the schemas that each entry of `SINGLE_FIELDS` narrows: a union without its lists, or
+    also without its strings.
+    """
     found = {}
     for name, schema in schemas.items():
         kinds = resolved(schema, schema.get("$defs", {})).get("anyOf", ())
         rest = [kind for kind in kinds if kind.get("type") != "array"]
         if len(rest) < len(kinds) and any(kind.get("type") != "null" for kind in rest):
-            found[name] = {**schema, "anyOf": rest}
-    return found
-
-
-def without_texts(schemas: Schemas) -> dict[str, Any]:
-    """Return the schemas that take both a string and a number or a bool, with only the latter."""
-    found = {}
-    for name, schema in schemas.items():
-        kinds = resolved(schema, schema.get("$defs", {})).get("anyOf", ())
-        rest = [kind for kind in kinds if kind.get("type") in ("integer", "number", "boolean")]
-        if rest and any(kind.get("type") == "string" for kind in kinds):
-            found[name] = {**schema, "anyOf": rest}
+            found[name] = {name: {**schema, "anyOf": rest}}
+        numbers = [kind for kind in rest if kind.get("type") in ("integer", "number", "boolean")]
+        if numbers and any(kind.get("type") == "string" for kind in rest):
+            found[name + NOT_TEXT] = {name: {**schema, "anyOf": numbers}}
     return found
 
 

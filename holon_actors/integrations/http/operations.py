@@ -143,10 +143,10 @@ class Operation:
             return []
         return self._query(name, None)
 
-    def takes_none(self, name: str) -> bool:
-        """Return False if the schema has a field for which None is invalid."""
-        schema = (self._members() | self._schemas).get(name)
-        return schema is None or _takes_none(schema)
+    def check_nan(self, name: str) -> None:
+        """Raise `FlowInputError` if a query field cannot take NaN, which is sent as None."""
+        if not _takes_none((self._members() | self._schemas).get(name, {})):
+            raise FlowInputError(self._path, name, "NaN is sent as None, which is invalid")
 
     def _members(self) -> dict[str, Any]:
         """Return the schemas of the fields of a model that is the only parameter."""
