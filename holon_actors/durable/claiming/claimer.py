@@ -77,6 +77,7 @@ class Capacity:
         self.load: dict[tuple[int, Hashable], int] = {}  # see `plan.Load`
         self._blocked: set[str] = set()  # jobs whose steps wait for limits of their own
         self._blocked_by_flow: Counter[str] = Counter()
+        self._left_flows: set[str] = set()  # they were blocked, and half of those jobs still wait
         self._stopping: set[str] = set()  # they count apart, so that other jobs run meanwhile
 
     @property
@@ -125,14 +126,22 @@ class Capacity:
         if slots:
             self._used_by_job[job.id] = slots
         was_blocked = job.id in self._blocked
-        if is_blocked and not was_blocked:
-            self._blocked.add(job.id)
-            self._blocked_by_flow[job.flow] += 1
-        elif was_blocked and not is_blocked:
-            self._blocked.remove(job.id)
-            self._blocked_by_flow[job.flow] -= 1
-        if self.has_backlog and (freed > 0 or was_blocked > is_blocked) and self.free_slots > 0:
+        needs_jobs = was_blocked != is_blocked and self._note_blocked(job, is_blocked=is_blocked)
+        has_room = self.has_backlog and (freed > 0 or was_blocked > is_blocked)
+        if (has_room or needs_jobs) and self.free_slots > 0:
             self._on_free()
+
+    def _note_blocked(self, job: Head, *, is_blocked: bool) -> bool:
+        """Returns whether to claim more jobs of a blocked flow, before its limit is idle."""
+        (self._blocked.add if is_blocked else self._blocked.remove)(job.id)
+        self._blocked_by_flow[job.flow] += 1 if is_blocked else -1
+        if self.is_blocked(job.flow):
+            self._left_flows.add(job.flow)
+        is_half = self._blocked_by_flow[job.flow] <= self._max_concurrency // 2
+        if is_half and job.flow in self._left_flows:
+            self._left_flows.remove(job.flow)
+            return True
+        return False
 
 
 class OwnedJob(Protocol):
