@@ -178,6 +178,11 @@ async def rate(fleet: Fleet) -> None:
     await fleet.drain(fleet.job(0.2, global_rate="40/s"), 300)
 
 
+async def large_limit(fleet: Fleet) -> None:
+    """Jobs of a second behind `global_concurrency=64`, which takes four engines to fill."""
+    await fleet.drain(fleet.job(1.0, global_concurrency=64), 600)
+
+
 async def step_limit(fleet: Fleet, **settings: Any) -> None:
     """As `limit`, which is now that of a step in a durable function."""
     step = fleet.job(0.2, **settings or {"global_concurrency": 8})
@@ -235,12 +240,17 @@ async def retention(fleet: Fleet) -> None:
     fleet.done = 400
 
 
-async def schedules(fleet: Fleet) -> None:
-    """Schedules that all engines declare, each with a job every second."""
+async def schedules(fleet: Fleet, count: int = SCHEDULES) -> None:
+    """Ten schedules that all engines declare, each with a job every second."""
     work = fleet.job(0.0)
-    declared = [Schedule(work, every="1s", name=f"s{number}") for number in range(SCHEDULES)]
+    declared = [Schedule(work, every="1s", name=f"s{number}") for number in range(count)]
     await fleet.start(work, schedules=declared)
-    await fleet.until_done(5 * SCHEDULES)
+    await fleet.until_done(5 * count)
+
+
+async def many_schedules(fleet: Fleet) -> None:
+    """The same with one for each engine, or ten."""
+    await schedules(fleet, max(fleet.size, SCHEDULES))
 
 
 async def stored_schedules(fleet: Fleet) -> None:
@@ -284,8 +294,8 @@ async def idle(fleet: Fleet) -> None:
 WORKLOADS = {
     each.__name__.replace("_", "-"): each
     for each in (
-        *(slow, quick, trickle, keys, limit, rate, step_limit, step_rate),
-        *(timers, staged, retention, schedules, stored_schedules, entities, idle),
+        *(slow, quick, trickle, keys, limit, rate, large_limit, step_limit, step_rate),
+        *(timers, staged, retention, schedules, many_schedules, stored_schedules, entities, idle),
     )
 }
 

@@ -23,27 +23,21 @@ def test_a_job_costs_little_more_with_four_engines(workload):
     assert_is_flat(workload, 4)
 
 
+LIMITS = ["limit", "rate", "large-limit", "step-limit", "step-rate"]
+
+
 @pytest.mark.system
 @pytest.mark.parametrize(
-    "workload",
-    ["slow", "trickle", "staged", "schedules", "stored-schedules", "entities", "limit", "rate"],
+    "workload", ["slow", "trickle", "staged", "schedules", "stored-schedules", "entities", *LIMITS]
 )
 def test_a_job_costs_at_most_twice_the_statements_with_32_engines(workload):
     assert_is_flat(workload, 32)
 
 
 @pytest.mark.system
-@pytest.mark.parametrize("workload", ["limit", "rate"])
+@pytest.mark.parametrize("workload", LIMITS)
 def test_32_engines_keep_a_global_limit_in_use(workload):
     assert measure(workload, 32).per_second >= 0.95 * measure(workload, 1).per_second
-
-
-@pytest.mark.system
-@pytest.mark.parametrize("workload", ["step-limit", "step-rate"])
-def test_the_limit_of_a_step_takes_about_twice_the_statements_with_32_engines(workload):
-    one, many = measure(workload, 1), measure(workload, 32)
-    assert many.statements <= 2.2 * one.statements
-    assert many.per_second >= 0.9 * one.per_second
 
 
 @pytest.mark.system
@@ -53,8 +47,9 @@ def test_32_engines_delete_what_has_expired_with_hardly_more_than_their_idle_pol
 
 
 @pytest.mark.system
-def test_a_job_costs_at_most_three_times_the_statements_with_100_engines():
-    assert measure("trickle", 100).statements <= 3 * measure("trickle", 1).statements
+@pytest.mark.parametrize("workload", ["trickle", "step-limit", "step-rate", "many-schedules"])
+def test_a_job_costs_at_most_three_times_the_statements_with_100_engines(workload):
+    assert measure(workload, 100).statements <= 3 * measure(workload, 1).statements
 
 
 @pytest.mark.system

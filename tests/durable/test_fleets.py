@@ -245,3 +245,34 @@ async def test_another_engine_waits_for_the_limit_of_a_step_when_the_only_one_di
         world.sim.crash(owner)
     async with asyncio.timeout(6):
         await world.until_ran("step", world.runs["step"] + 5)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("limit", LIMITS)
+@simulated
+async def test_an_engine_claims_a_job_to_learn_its_limit_only_if_no_other_waits(world, limit):
+    step = world.step("step", seconds=0.2, **limit)
+
+    @flow(name="outer", durable=True)
+    async def outer(number: int) -> None:
+        await step(number)
+
+    nodes = await start_fleet(world, outer, lease="4s")
+    await world.client.submit_many("outer", range(200))
+    await asyncio.sleep(4)
+    informed = [node for node in nodes if world.engines[node]._runner.steps.limits.by_name]
+    assert len(informed) <= ENGINES / 2
+    for node in informed:
+        world.sim.crash(node)
+    async with asyncio.timeout(6):
+        await world.until_ran("step", world.runs["step"] + 5)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("limit", [{"global_concurrency": 2}, {"global_rate": "200/s"}])
+@simulated
+async def test_a_small_engine_keeps_a_quick_limit_in_use(world, limit):
+    await world.start(world.step("step", seconds=0.01, **limit), max_concurrency=4)
+    await world.client.submit_many("step", range(300))
+    async with asyncio.timeout(4):  # a few jobs for each regular poll would take twice as long
+        await world.until_ran("step", 300)

@@ -244,11 +244,9 @@ class NextJobs:
             for row in found
         ]
         limited = self.limited
-        waiting = {
-            key: own
-            for key, own in waiting.items()
-            if not await limited.is_wait_list_for_others(own)
-        }
+        left = {key for key, own in waiting.items() if await limited.is_wait_list_for_others(own)}
+        self._wait_lists.left_to_others = left
+        waiting = {key: own for key, own in waiting.items() if key not in left}
         ready, is_cut_off = await self._ready_in(
             read, by_flow, [each[0] for each in waiting.values()]
         )

@@ -8,12 +8,12 @@ from bisect import bisect_left, insort
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from itertools import chain, islice, pairwise
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from holon_actors.durable.claiming.claimer import Claimer
 from holon_actors.durable.claiming.limits import JobLimits, Reservation
 from holon_actors.durable.claiming.plan import QUICK_TURN, SMALL_FLEET, next_quick_turn
-from holon_actors.durable.claiming.shared_limits import demands_in, demands_key
+from holon_actors.durable.claiming.shared_limits import demands_in, demands_key, demands_prefix
 from holon_actors.durable.claiming.sharing import priority_left_to_others
 from holon_actors.durable.claiming.slots import Release
 from holon_actors.durable.replay import Limit, global_limits_of
@@ -30,6 +30,7 @@ from holon_actors.durable.rows import (
     unpack,
 )
 from holon_actors.errors import ConfigError
+from holon_actors.flows import Flow
 from holon_actors.flows.durations import parse_rate
 from holon_actors.storage.store import Range, Row, Write
 
@@ -55,8 +56,9 @@ class StartOrder:
     have taken one from the store since.
     """
 
-    def __init__(self, claimer: Claimer) -> None:
+    def __init__(self, claimer: Claimer, limits: JobLimits) -> None:
         self._claimer = claimer
+        self._limits = limits
         self._first_ranks: dict[str, int] = {}  # by limit, of the job that is next
         self._last_ranks: dict[Hashable, int] = {}  # by limit and queue
         self._waiting: dict[Hashable, list[_Entry]] = {}  # by limit and queue, sorted
@@ -103,7 +105,7 @@ class StartOrder:
         """Acquire a limit for a job that has not started. Returns False if that would overtake an
         earlier job, behind which it has to wait in the store.
         """
-        if head.key is None and limit.rate is not None and limit.rate.distance_s < _QUICK_RATE_S:
+        if head.key is None and self._has_no_order(limit):
             await acquire()
             return True
         self.rank(head, limit.name)
@@ -129,6 +131,16 @@ class StartOrder:
         if head.held_at is None:
             self.note_next(limit.name, head.held_rank)
         return True
+
+    def _has_no_order(self, limit: Limit) -> bool:
+        """Return whether jobs without a key pass a limit as they come. If several engines fill it,
+        each job that went back to the store would send back those that were claimed meanwhile.
+        """
+        if limit.rate is not None:
+            return limit.rate.distance_s < _QUICK_RATE_S
+        has_peers = len(self._claimer.leases.rotation.engines) > 1
+        is_shared = limit.is_global and has_peers and limit.size > 1
+        return is_shared and self._limits.recent_grants(limit) >= _QUICK_GRANTS
 
     async def _is_behind(self, waiting: list[_Entry], head: Head, limit: Limit) -> bool:
         """Return whether an earlier job still waits, and forget those that do not."""
@@ -224,11 +236,13 @@ class WaitLists:
 
     def __init__(self) -> None:
         self._known: list[bytes] = []
+        self.left_to_others: Collection[bytes] = ()  # by the last poll; one row of each is enough
 
     def ranges(self, limit: int) -> list[Range]:
         """Return what the next poll reads."""
         bounds = [keys.WAIT_LISTS, *map(keys.after, self._known), keys.after(keys.WAIT_LISTS)]
-        return [Range(start, end, limit) for start, end in pairwise(bounds)]
+        limits = [*(1 if each in self.left_to_others else limit for each in self._known), limit]
+        return [Range(*ends, rows) for ends, rows in zip(pairwise(bounds), limits, strict=True)]
 
     def take(
         self, ranges: Sequence[Range], found: Sequence[Sequence[Row]]
@@ -386,7 +400,7 @@ class WaitListJobs:
     def __init__(self, claimer: Claimer, limits: JobLimits) -> None:
         self._claimer = claimer
         self._limits = limits
-        self.order = StartOrder(claimer)
+        self.order = StartOrder(claimer, limits)
         self._early: dict[bytes, str] = {}  # by wait list, the last job claimed without a slot
 
     def choose(
@@ -446,7 +460,8 @@ class WaitListJobs:
             # their queue it does so once for each batch, instead of once for each job.
             if is_behind:
                 most, reservation = 1, reservation._replace(queue=None)
-            wanted[reservation] = min(len(ready) - early, most, capacity - early)
+            number = min(len(ready) - early, most, capacity - early)
+            wanted[reservation] = max(number, 1) if early and ready else number
         return chosen, +wanted
 
 
@@ -460,49 +475,57 @@ class LimitedJobs:
     def __init__(self, claimer: Claimer, limits: JobLimits) -> None:
         self._claimer = claimer
         self._limits = limits
-        self._needed: dict[bytes, None] = {}
-        self._rows: dict[bytes, Sequence[Row]] = {}
+        self._needed: dict[Range, None] = {}
+        self._rows: dict[Range, Sequence[Row]] = {}
 
     def ranges(self) -> list[Range]:
         """Return what the next poll reads for it."""
-        return [*map(keys.only, self._needed)]
+        return [*self._needed]
 
     def note_rows(self, rows: Sequence[Sequence[Row]]) -> None:
         """Take the rows of those ranges."""
         self._rows, self._needed = dict(zip(self._needed, rows, strict=True)), {}
 
-    def limits_of(self, name: str, version: bytes, of_step: str = "") -> list[Limit]:
-        """Return the global ones among the limits of a flow and one of its steps."""
+    def limits_of(self, name: str, version: bytes) -> list[Limit]:
+        """Return the global limits of a flow, without those of its steps."""
+        flow = self._flow_of_large_fleet(name, version)
+        return [] if flow is None else [*global_limits_of(flow)]
+
+    def _flow_of_large_fleet(self, name: str, version: bytes) -> Flow[Any, Any] | None:
         leases = self._claimer.leases
         if len(leases.rotation.engines) <= SMALL_FLEET or not leases.peers.has(name):
-            return []
-        flow = self._claimer.flow_for(name, version)
-        if flow is None:
-            return []
-        limits = *global_limits_of(flow), self._limits.by_name.get(of_step)
-        return [each for each in limits if each and each.is_global]
+            return None
+        return self._claimer.flow_for(name, version)
 
     async def is_for_others(self, limits: Iterable[Limit], priority: int) -> bool:
         """Return whether enough other engines wait for one of the limits of a job."""
-        leases = self._claimer.leases
         for limit in limits:
-            key = demands_key(limit)
-            self._needed[key] = None
-            if key not in self._rows:
-                (self._rows[key],) = (await self._claimer.read([keys.only(key)])).rows
-            demands = demands_in(next(iter(self._rows[key]), None), self._claimer.connection.now())
-            equals = [each for each in demands if each.engine in leases.rotation.engines]
-            if priority <= priority_left_to_others(leases.engine_id, self._waiters(limit), equals):
+            demands = keys.only(demands_key(limit))
+            if await self._others_wait(demands, self._waiters(limit), priority):
                 return True
         return False
 
     async def is_wait_list_for_others(self, rows: Sequence[Row]) -> bool:
         """Like `is_for_others`, for the jobs in the wait list of a limit."""
         job = _WaitingJob(*unpack(rows[0].value)[:8])
-        if job.flow in self._claimer.capacity.suspended:
+        flow = self._flow_of_large_fleet(job.flow, job.version)
+        if flow is None or job.flow in self._claimer.capacity.suspended:
             return False
-        limits = self.limits_of(job.flow, job.version, job.limit)
-        return await self.is_for_others(limits, job.priority)
+        if await self.is_for_others(global_limits_of(flow), job.priority):
+            return True
+        if (limit := self._limits.by_name.get(job.limit)) is not None:
+            return limit.is_global and await self.is_for_others([limit], job.priority)
+        # Otherwise each engine would claim a job only to learn the limit, and then wait for it.
+        return await self._others_wait(keys.under(demands_prefix(job.limit)), 1, job.priority)
+
+    async def _others_wait(self, demands: Range, waiters: int, priority: int) -> bool:
+        self._needed[demands] = None
+        if demands not in self._rows:
+            (self._rows[demands],) = (await self._claimer.read([demands])).rows
+        leases, now = self._claimer.leases, self._claimer.connection.now()
+        found = (each for row in self._rows[demands] for each in demands_in(row, now))
+        equals = [each for each in found if each.engine in leases.rotation.engines]
+        return priority <= priority_left_to_others(leases.engine_id, waiters, equals)
 
     def is_behind(self, limits: Iterable[Limit], priority: int, firsts: Iterable[Row]) -> bool:
         """Return whether earlier jobs are coming back from the wait list of a quick limit. A queue

@@ -49,9 +49,14 @@ def bucket_key(step: str) -> bytes:
     return b"vr" + keys.text(step)
 
 
+def demands_prefix(name: str) -> bytes:
+    """Return the prefix of the demands for the limit with a name, of any size."""
+    return b"vd" + keys.text(name)
+
+
 def demands_key(limit: Limit) -> bytes:
     """Return the key of the demands for a limit."""
-    return b"vd" + keys.text(limit.name) + keys.number(limit.size)
+    return demands_prefix(limit.name) + keys.number(limit.size)
 
 
 class Grant(ABC):

@@ -54,6 +54,8 @@ _PROCESSES = Limit("processes", max(4, os.cpu_count() or 1), "worker processes")
 # A job with more would replay them for each step. It leaves memory only if it blocks other jobs.
 RECORDS_TO_REPLAY = 200
 
+_RELEASE_INTERVAL_S = 0.05  # jobs whose waits for a limit end within one share a commit
+
 
 # Starts the timer of a `timeout` when the work within it starts.
 #
@@ -650,9 +652,9 @@ class LimitWait:
         self._is_over = False
         self._timer = None
         if limit is not None:
-            self._timer = self._services.connection.call_later(
-                LIMIT_WAIT_S, self._on_timer, self._services.context
-            )
+            connection = self._services.connection
+            delay_s = LIMIT_WAIT_S + -connection.local_time() % _RELEASE_INTERVAL_S
+            self._timer = connection.call_later(delay_s, self._on_timer, self._services.context)
 
     def _on_timer(self) -> None:
         self._is_over = True
