@@ -28,7 +28,9 @@ from holon_actors.flows.results import Ok
 
 ITEMS_MAX = 10_000
 BYTES_MAX = 32 * 2**20
-_PLAIN_MAX = 32  # containers that are known to have no iterator
+_TABLES_MAX = 32
+_BUDGET = 5_000_000  # values, for the searches of one table
+_BUDGET_PER_USE = 100
 _SEARCHED_MIN = 2_000  # values; fewer are searched each time
 _SCALARS = frozenset({int, str, bool, float, bytes, type(None)})
 _IN_MEMORY = frozenset({type(iter([])), type(iter(())), type(iter(range(0)))})
@@ -40,6 +42,14 @@ _LOST = (
 _FOUND_LATE = (
     "the input can be read only once, and the failed attempt may have used it (it comes after much"
     " other data, so its items were not kept); pass a list"
+)
+_REPEATED = (
+    "%s: the same %s of %d items is passed again and again, and is no longer searched each time for"
+    " iterators and files. Put none into it, or pass it as a resource or in a closure"
+)
+_MISSED = (
+    "an iterator or a file was put into a large container that is passed again and again, so"
+    " earlier readers may have got only a part of it; pass it beside that container"
 )
 
 # Takes `is_last`. None refers to its `Readers`, as a cycle would keep a generator open.
@@ -426,50 +436,93 @@ def _filled(
     return made
 
 
-class _PlainContainers:
-    """Large containers without an iterator that come again and again, such as a table that all
-    items of a `map` share. Only what is appended to them is searched.
+class _Table:
+    """A large container that was plain, and has come again."""
+
+    def __init__(self, part: Any, budget: int) -> None:
+        self.part, self.length = part, len(part)
+        self.budget = budget  # values that may still be searched in it
+        self.was_skipped = False  # since its last whole search
+
+    def appended(self) -> Any:
+        if isinstance(self.part, dict):
+            return [*islice(reversed(self.part.values()), max(len(self.part) - self.length, 0))]
+        return self.part[self.length :]
+
+
+class _Tables:
+    """Limits the searches of containers that come again and again, such as a table that all items
+    of a `map` share, or the time would grow with the product of both sizes. Beyond its budget, one
+    is searched at intervals, and in between only for what is appended. That is logged, and an
+    iterator that is found too late is an error.
 
     A list or dict has no weak references. So one is kept from its second search on, and only until
     nothing else refers to it at a later search, or until the next full garbage collection.
     """
 
     def __init__(self) -> None:
-        self._seen_once: deque[int] = deque(maxlen=_PLAIN_MAX)
-        self._known: dict[int, tuple[Any, int]] = {}  # with their lengths, by id
+        self._seen_once: deque[int] = deque(maxlen=_TABLES_MAX)
+        self._known: dict[int, _Table] = {}  # by id
+        self._spent: set[int] = set()  # the ids of those without a budget at the last collection
+        self._warned: set[str] = set()  # labels
 
-    def new_in(self, part: Any) -> Any:
-        """Return what has to be searched of a part."""
-        if (known := self._known.get(id(part))) is None:
-            return part
-        if isinstance(part, dict):
-            return [*islice(reversed(part.values()), max(len(part) - known[1], 0))]
-        return part[known[1] :]
+    def has_hidden(self, readers: Readers, label: str) -> bool:
+        """Return whether the skipped parts of a value have an iterator or a file."""
+        parts = readers.skipped
+        tables = {id(part): table for part in parts if (table := self._known.get(id(part)))}
+        readers.skipped = [tables[id(p)].appended() if id(p) in tables else p for p in parts]
+        if readers.hidden():
+            return True
+        self._note([part for part in parts if id(part) not in tables], readers.searched)
+        return any(self._has_hidden(table, label) for table in tables.values())
 
-    def note(self, parts: list[Any], searched: int) -> None:
+    def _has_hidden(self, table: _Table, label: str) -> bool:
+        table.length = len(table.part)
+        if table.budget <= 0:
+            table.budget += _BUDGET_PER_USE
+            table.was_skipped = True
+            self._warn(table, label)
+            return False
+        readers = Readers(None, label, together=False)
+        readers.skipped = [table.part]
+        if found := readers.hidden():
+            self._known.pop(id(table.part), None)
+            if table.was_skipped and not all(map(_is_at_start, found)):
+                raise FlowInputError(label, None, _MISSED)
+        table.budget += _BUDGET_PER_USE - readers.searched
+        table.was_skipped = False
+        return bool(found)
+
+    def _warn(self, table: _Table, label: str) -> None:
+        if label not in self._warned:
+            import logging  # noqa: PLC0415
+
+            self._warned.add(label)
+            kind = type(table.part).__name__
+            logging.getLogger("holon_actors.flows").warning(_REPEATED, label, kind, table.length)
+
+    def _note(self, parts: list[Any], searched: int) -> None:
         """Note parts that are plain, after a search through a number of values."""
-        for key, known in self._known.copy().items():
-            if sys.getrefcount(known[0]) <= 2:  # of `known`, and of the call
+        for key, table in self._known.copy().items():
+            if sys.getrefcount(table.part) <= 2:  # of the table, and of the call
                 self._known.pop(key, None)
-        for part in parts[:_PLAIN_MAX]:
-            key = id(part)
-            if key in self._known:
-                self._known[key] = part, len(part)
-            elif searched < _SEARCHED_MIN or not isinstance(part, list | tuple | dict):
+        for part in parts[:_TABLES_MAX] if searched >= _SEARCHED_MIN else ():
+            if not isinstance(part, list | tuple | dict):
                 continue
-            elif key not in self._seen_once:
+            if (key := id(part)) not in self._seen_once:
                 self._seen_once.append(key)
-            elif len(self._known) < _PLAIN_MAX:
+            elif len(self._known) < _TABLES_MAX:
                 if self._on_collection not in gc.callbacks:
                     gc.callbacks.append(self._on_collection)
-                self._known[key] = part, len(part)
+                self._known[key] = _Table(part, 0 if key in self._spent else _BUDGET)
 
-    def _on_collection(self, _phase: str, info: dict[str, int]) -> None:
-        if info["generation"] == 2:
-            self._known.clear()
+    def _on_collection(self, phase: str, info: dict[str, int]) -> None:
+        if info["generation"] == 2 and phase == "start":
+            known, self._known = self._known, {}
+            self._spent = {key for key, table in known.items() if table.budget <= 0}
 
 
-_plain = _PlainContainers()
+_tables = _Tables()
 
 
 def readers_of(
@@ -487,11 +540,8 @@ def readers_of(
             return None
     readers = Readers(value, label, together)
     if readers.skipped and (together or is_complete):
-        parts, readers.skipped = readers.skipped, [*map(_plain.new_in, readers.skipped)]
-        if readers.hidden():
+        if _tables.has_hidden(readers, label):
             readers = Readers(value, label, together, {})
-        else:
-            _plain.note(parts, readers.searched)
         readers.skipped = []
     return None if readers.is_plain and not readers.skipped else readers
 

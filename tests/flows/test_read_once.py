@@ -16,7 +16,7 @@ import pytest
 from pydantic import BaseModel
 
 from holon_actors import ConfigError, Engine, FlowTimeout, flow, flows
-from holon_actors.flows import FlowInputError
+from holon_actors.flows import FlowInputError, read_once
 from holon_actors.flows.clock import using_clock
 from holon_actors.flows.read_once import ITEMS_MAX, Readers
 from holon_actors.runtime import ErrorRecovery
@@ -176,19 +176,54 @@ def test_much_data_is_not_searched_by_an_attempt_that_succeeds(searched):
     assert not searched
 
 
-@pytest.mark.parametrize("table", [list(range(3_000)), dict.fromkeys(range(3_000))])
-def test_a_table_that_items_or_rounds_share_is_not_searched_for_each(searched, table):
-    flows.map(flows.tap(len))([[n, table] for n in range(50)])
-    flows.loop(lambda state: [state[0] + 1, table], lambda state: state[0] < 50)([0, table])
-    assert 3_000 <= sum(searched) <= 2 * 3_000
+@pytest.fixture
+def small_budget(monkeypatch):
+    monkeypatch.setattr(read_once, "_BUDGET", 10_000)
+    monkeypatch.setattr(read_once, "_tables", tables := read_once._Tables())
+    yield
+    if tables._on_collection in gc.callbacks:
+        gc.callbacks.remove(tables._on_collection)
 
 
-@pytest.mark.parametrize("is_dict", [False, True])
-def test_an_iterator_that_is_appended_to_a_known_table_reaches_each_reader(searched, is_dict):
-    table = dict.fromkeys(range(3_000)) if is_dict else list(range(3_000))
-    for _ in range(3):
+def used_table(make, times):
+    table = make(range(3_000))
+    for _ in range(times):
         flows.tap(len)(table)
-    table.update({-1: lines()}) if is_dict else table.append(lines())
+    return table
+
+
+@pytest.mark.parametrize("make", [list, dict.fromkeys])
+def test_a_table_that_items_or_rounds_share_is_not_searched_for_each(
+    searched, small_budget, caplog, make
+):
+    table = make(range(3_000))
+    flows.map(flows.tap(len))([[n, table] for n in range(100)])
+    gc.collect()
+    flows.loop(lambda state: [state[0] + 1, table], lambda state: state[0] < 100)([0, table])
+    assert searched.count(3_000) <= 20
+    assert ["no longer searched each time" in each for each in caplog.messages] == [True, True]
+
+
+@pytest.mark.parametrize("make", [list, dict.fromkeys])
+def test_an_iterator_that_replaces_a_value_in_a_table_reaches_each_reader(searched, caplog, make):
+    table = used_table(make, 50)
+    table[2_000] = lines()
+    assert flows.parallel([lambda each: list(each[2_000])] * 2)(table) == [LINES, LINES]
+    assert not caplog.messages
+
+
+@pytest.mark.parametrize("make", [list, dict.fromkeys])
+def test_an_iterator_that_is_found_too_late_in_a_table_is_an_error(searched, small_budget, make):
+    table = used_table(make, 10)
+    table[2_000] = lines()
+    with pytest.raises(FlowInputError, match="earlier readers may have got only a part"):
+        flows.map(flows.tap(lambda each: list(each[2_000])))([table] * 40)
+
+
+@pytest.mark.parametrize("make", [list, dict.fromkeys])
+def test_an_iterator_that_is_appended_to_a_table_reaches_each_reader(searched, small_budget, make):
+    table = used_table(make, 10)
+    table.append(lines()) if make is list else table.update({-1: lines()})
     assert flows.parallel([read_hidden, read_hidden])(table) == [LINES, LINES]
 
 
