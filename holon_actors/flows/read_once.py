@@ -34,14 +34,15 @@ _BUDGET_PER_USE = 100
 _SEARCHED_MIN = 2_000  # values; fewer are searched each time
 _SCALARS = frozenset({int, str, bool, float, bytes, type(None)})
 _IN_MEMORY = frozenset({type(iter([])), type(iter(())), type(iter(range(0)))})
-_READS = ("read", "fetch", "recv", "send", "asend", "iter_")  # methods that bypass the kept items
+_READS = ("read", "fetch", "recv", "send", "asend", "iter_", "get_chunk")  # bypass the kept items
+_OF_ITEMS = ("posix", "fileinput", "encodings.", "pandas.")  # modules without cursors
 _LOST = (
     "the input can be read only once, and an earlier reader has used it up (at most"
     f" {ITEMS_MAX:,} items or {BYTES_MAX >> 20} MiB are kept); pass a list"
 )
 _FOUND_LATE = (
-    "the input can be read only once, and the failed attempt may have used it (it comes after much"
-    " other data, so its items were not kept); pass a list"
+    "the input can be read only once, and an earlier reader may have used it (it comes after much"
+    " other data, or within an item of an iterator, so its items were not kept); pass a list"
 )
 _REPEATED = (
     "%s: the same %s of %d items is passed again and again, and is no longer searched each time for"
@@ -66,6 +67,7 @@ class _Source:
         self.end: BaseException | None = None  # what each reader gets after the last item
         self.owner: object = None  # the reader that has bypassed `kept`
         self.why_lost = _LOST
+        self.plain = set(_SCALARS)  # for speed, a plain item stands for the others of its class
         self.lock = RLock()
         self.turn: Any = None  # the lock of async readers
 
@@ -82,6 +84,14 @@ class _Source:
         self.size += size
         while len(kept) > ITEMS_MAX or (self.size > BYTES_MAX and len(kept) > 1):
             self.size -= kept.popleft()[1]
+
+    def again(self, item: Any) -> Any:
+        """Return an item for a later reader. A used iterator or file in it fails if it is read."""
+        if not may_be_used(item):
+            self.plain.add(type(item))
+        readers = Readers(item, self.label, False, {id(item): None})
+        readers.skipped = [item]
+        return readers.last()
 
     def stop(self, error: BaseException) -> None:
         is_interrupted = not isinstance(error, Exception)
@@ -136,13 +146,14 @@ class _Reader(_View):
         self._check()
         return self._at == self._source.count and self._source.end is None
 
-    def _take(self) -> Any:
+    def _take(self, *, is_new: bool = False) -> Any:
         source = self._source
         if self._at == source.count:
             assert source.end is not None
             raise source.end
         self._at += 1
-        return source.kept[self._at - 1 - source.count][0]
+        item = source.kept[self._at - 1 - source.count][0]
+        return item if is_new or type(item) in source.plain else source.again(item)
 
 
 class _SyncReader(_Reader):
@@ -152,13 +163,13 @@ class _SyncReader(_Reader):
     def __next__(self) -> Any:
         source = self._source
         with source.lock:
-            if self._is_ahead():
+            if is_new := self._is_ahead():
                 try:
                     source.keep(next(source.items))
                 except BaseException as error:
                     source.stop(error)
                     raise
-            return self._take()
+            return self._take(is_new=is_new)
 
 
 class _AsyncReader(_Reader):
@@ -174,13 +185,13 @@ class _AsyncReader(_Reader):
         if not self._is_ahead():
             return self._take()
         async with source.turn:
-            if self._is_ahead():
+            if is_new := self._is_ahead():
                 try:
                     source.keep(await anext(source.items))
                 except BaseException as error:
                     source.stop(error)
                     raise
-            return self._take()
+            return self._take(is_new=is_new)
 
 
 class _FileReader(_View):
@@ -226,6 +237,7 @@ def _kind_of(cls: Any) -> str | None:
     if issubclass(cls, Iterator | AsyncIterator):
         # A cursor or a subscription is passed on to be used, and not for its items.
         is_handle = any(hasattr(cls, name) for name in ("execute", "__enter__", "__aenter__"))
+        is_handle = is_handle and not cls.__module__.startswith(_OF_ITEMS)
         return "iterator" if issubclass(cls, _Reader) or not is_handle else None
     has_fields = hasattr(cls, "__dataclass_fields__") or hasattr(cls, "__pydantic_fields__")
     return "fields" if has_fields or cls in (CallArguments, Ok) else None
@@ -260,7 +272,8 @@ class Readers:
 
     def last(self) -> Any:
         """Return the input of the last reader. A part that is lost fails when it is read."""
-        value, lost = self.next(is_last=True), {id(each): self._lost(each) for each in self.used()}
+        value = self.next(is_last=not self._together)
+        lost = {id(each): self._lost(each) for each in self.used()}
         return Readers(value, self._label, True, lost).next(is_last=True) if lost else value
 
     def can_repeat(self, error: BaseException) -> bool:
@@ -526,10 +539,11 @@ _tables = _Tables()
 
 
 def readers_of(
-    value: Any, label: str, *, together: bool = False, is_complete: bool = False
+    value: Any, label: str, overlap: bool = False, together: bool = False, is_complete: bool = False
 ) -> Readers | None:
     """Return the readers of a value, or None if it can be given to all as it is. Without `together`
-    or `is_complete` they are attempts, which have to use `can_repeat` or `last`.
+    or `is_complete` they are attempts, which have to use `can_repeat` or `last`. With
+    `overlap`, the thread of a failed attempt may still read during the next.
     """
     cls: Any = type(value)
     if cls in _SCALARS or _kind_of(cls) is None:
@@ -538,7 +552,7 @@ def readers_of(
         items = value.values() if cls is dict else value
         if len(items) <= 1000 and _SCALARS.issuperset(map(type, items)):
             return None
-    readers = Readers(value, label, together)
+    readers = Readers(value, label, together or overlap)
     if readers.skipped and (together or is_complete):
         if _tables.has_hidden(readers, label):
             readers = Readers(value, label, together, {})
@@ -546,19 +560,21 @@ def readers_of(
     return None if readers.is_plain and not readers.skipped else readers
 
 
-def in_turn(value: Any, label: str, *, is_complete: bool = True) -> tuple[Any, Callable[[], Any]]:
+def in_turn(
+    value: Any, label: str, overlap: bool = False, *, is_complete: bool = True
+) -> tuple[Any, Callable[[], Any]]:
     """Return the input of a first reader, and what makes that of the second one after it."""
-    readers = readers_of(value, label, is_complete=is_complete)
+    readers = readers_of(value, label, overlap, is_complete=is_complete)
     if readers is None:
         return value, lambda: value
     return readers.next(), readers.last
 
 
 def may_be_used(value: Any) -> bool:
-    """Return whether a value that a reader got as it is may have lost items."""
+    """Return whether a value that a reader got as it is may have lost items, or may still."""
     readers = Readers(None, "", together=False)
     readers.skipped = [value]
-    return bool(readers.used())
+    return bool(readers.hidden())
 
 
 def inputs_for(count: int, value: Any, label: str) -> list[Any]:

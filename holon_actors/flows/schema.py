@@ -8,7 +8,7 @@ that pydantic cannot check, accepts any value; the others are checked.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from inspect import Parameter
 from operator import is_
@@ -234,6 +234,7 @@ def _agreed(branches: list[Check]) -> Check:
         return checks[0] if checks else _as_it_is
 
     def coerce(value: Any) -> Any:
+        given: Callable[[], Any]
         given = again = lambda: value
         if (readers := readers_of(value, "parallel")) and readers.has_iterator:
             # A check may read it. Among other values, it has to be the same for all to agree.

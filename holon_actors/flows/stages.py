@@ -50,6 +50,7 @@ class Settings(NamedTuple):
 
 
 NO_SETTINGS = Settings()
+_STOP = ("timeout", "race", "parallel", "split", "map", "filter")  # may stop their running parts
 
 
 class Summary(NamedTuple):
@@ -61,6 +62,7 @@ class Summary(NamedTuple):
     # Where all of it can run as one piece: "loop", "thread" or "process". None if parts of it
     # belong elsewhere, or if its combinators have to stay in the engine.
     place: str | None = None
+    abandons: bool = False  # a thread may still read the input after the flow has failed
 
     @property
     def leaves_the_loop(self) -> bool:
@@ -106,7 +108,9 @@ def _summarized(flow: Flow[Any, Any]) -> Summary:
         place = parts[0].place
         if not _can_move(flow, place, limits):
             place = None
-    return Summary(isolations, limits, tuple(dict.fromkeys(needed)), place)
+    kind, abandons = flow.body.kind, any(part.abandons for part in parts)
+    abandons |= (kind == "timeout" and flow.is_async) or (kind in _STOP and "thread" in isolations)
+    return Summary(isolations, limits, tuple(dict.fromkeys(needed)), place, abandons)
 
 
 def _can_move(flow: Flow[Any, Any], place: str | None, limits: frozenset[Limit]) -> bool:

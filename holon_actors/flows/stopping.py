@@ -20,6 +20,7 @@ from holon_actors.flows.stages import StageCancelled
 if TYPE_CHECKING:
     from asyncio import Task, TaskGroup
 
+Check = Callable[[], object]
 stops: ContextVar[tuple[Stop, ...]] = ContextVar("holon_stops", default=())
 
 
@@ -32,11 +33,7 @@ class Stop:
     __slots__ = ("_is_due", "_is_late", "thread")
 
     def __init__(
-        self,
-        is_due: Callable[[], object],
-        is_late: Callable[[], bool] | None = None,
-        *,
-        in_thread: bool = False,
+        self, is_due: Check, is_late: Check | None = None, *, in_thread: bool = False
     ) -> None:
         self._is_due, self._is_late = is_due, is_late
         self.thread = get_ident() if in_thread else None
@@ -44,7 +41,7 @@ class Stop:
     def applies(self) -> bool:
         """Return whether the running code has to stop."""
         if not self._is_due():
-            return self._is_late is not None and self._is_late()
+            return self._is_late is not None and bool(self._is_late())
         return cancellations() > 0 if self.thread is None else self.thread == get_ident()
 
     def __enter__(self) -> Self:

@@ -19,6 +19,7 @@ from holon_actors.flows import Flow, FlowOutputError, Isolation, coerce_input, f
 from holon_actors.flows.function_calls import internal
 from holon_actors.flows.read_once import readers_of
 from holon_actors.flows.shape import is_async_generator, outcome_chain
+from holon_actors.flows.stages import summary_of
 from holon_actors.runtime.errors import WrongIsolation
 from holon_actors.runtime.execution import Execution, OutsideWait
 from holon_actors.runtime.nesting import current_execution
@@ -89,7 +90,8 @@ def submit_stream(
     engine._check_open()
     placement = engine._isolations.placement_of(streamed, isolation, True)
     value = coerce_input(streamed, value)
-    readers = readers_of(value, streamed.label) if engine._retries else None
+    abandons = summary_of(streamed).abandons
+    readers = readers_of(value, streamed.label, abandons) if engine._retries else None
 
     def deliver(item: Any) -> Awaitable[None]:
         execution.may_retry = False  # the reader would get this item again

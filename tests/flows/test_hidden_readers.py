@@ -2,12 +2,23 @@
 
 import asyncio
 import io
+import os
+import threading
 from collections.abc import Iterable, Iterator
+from itertools import groupby
 from typing import Any
 
 import pytest
 
-from holon_actors import Engine, EngineOverloaded, coerce_input, flow, flows
+from holon_actors import (
+    Engine,
+    EngineOverloaded,
+    ErrorRecovery,
+    FlowInputError,
+    coerce_input,
+    flow,
+    flows,
+)
 
 
 def letters():
@@ -101,3 +112,87 @@ async def test_the_key_of_a_cache_leaves_the_whole_input_for_the_flow(kind, make
 
 def test_branches_that_a_splitter_gives_one_iterator_each_get_all_items():
     assert flows.split(lambda items: (items, items), [list, list])(letters()) == [[*"abc"]] * 2
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize(
+    ("make", "content"),
+    [
+        (io.StringIO, lambda item: item),
+        (lambda text: (each for each in text), lambda item: item),
+        (lambda text: {"text": iter(text)}, lambda item: item["text"]),
+    ],
+    ids=["file", "generator", "field"],
+)
+async def test_a_filter_keeps_whole_items_that_its_predicate_has_read(make, content, is_async):
+    def text(item):
+        return item and "".join(content(item))
+
+    made = flows.filter(flows.sleep(0) | text if is_async else text) | flows.map(text)
+    assert await (flows.sleep(0) | made)([None, make(""), make("ab"), make("c")]) == ["ab", "c"]
+
+
+@pytest.mark.parametrize(
+    "make",
+    [
+        lambda: (("key", letters()) for _ in range(2)),
+        lambda: (("key", io.StringIO("abc")) for _ in range(2)),
+        lambda: groupby("aabb"),
+    ],
+    ids=["generators", "files", "groups"],
+)
+def test_an_iterator_within_an_item_fails_if_a_second_branch_reads_it(make):
+    def values(pairs):
+        return [[*items] for _, items in pairs]
+
+    assert flows.parallel([values, dict])(make())[0] == values(make())
+    with pytest.raises(FlowInputError, match="only once"):
+        flows.parallel([values, values])(make())
+
+
+def test_a_file_within_an_item_reaches_the_only_branch_that_reads_it():
+    made = flows.parallel([flow(list) | len, flows.map(lambda file: file.read())])
+    assert made(io.StringIO(text) for text in "ab") == [2, ["a", "b"]]
+
+
+def test_each_branch_gets_all_entries_of_a_directory(tmp_path):
+    (tmp_path / "a").touch()
+    with os.scandir(tmp_path) as entries:
+        assert [*map(len, flows.parallel([list, list])(entries))] == [1, 1]
+
+
+@pytest.mark.slow
+def test_each_branch_gets_all_chunks_of_a_table():
+    pandas = pytest.importorskip("pandas")
+    with pandas.read_csv(io.StringIO("a\n1\n2\n3\n"), chunksize=2) as chunks:
+        assert flows.parallel([flows.map(len)] * 2)(chunks) == [[2, 1], [2, 1]]
+
+
+@pytest.mark.parametrize("again", ["retry", "fallback", "engine"])
+@pytest.mark.parametrize("make", [letters, lambda: io.StringIO("a\nb\nc")], ids=["items", "file"])
+async def test_an_abandoned_thread_takes_nothing_from_the_next_attempt(make, again):
+    is_reading, is_replaced, has_read = (threading.Event() for _ in range(3))
+
+    @flow(isolation="thread")
+    def read(given):
+        if given is None:  # fails the first attempt, once the other item is running
+            is_reading.wait(30)
+            if not failed:
+                failed.append(True)
+                raise OSError
+            return None
+        if not is_reading.is_set():
+            is_reading.set()
+            is_replaced.wait(30)
+            next(given["items"])
+            has_read.set()
+            return None
+        is_replaced.set()
+        has_read.wait(30)
+        return [each.strip() for each in given["items"]]
+
+    failed, each = [], flows.map(read)
+    made = {"retry": each.retry(delay=0), "fallback": each.fallback(each), "engine": each}[again]
+    recovery = ErrorRecovery(delay=0) if again == "engine" else None
+    async with Engine(error_recovery=recovery) as engine:
+        assert await engine.execute(made, [None, {"items": make()}]) == [None, [*"abc"]]

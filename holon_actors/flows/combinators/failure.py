@@ -44,7 +44,7 @@ from holon_actors.flows.retrying import (
     is_covered,
 )
 from holon_actors.flows.shape import is_async_generator
-from holon_actors.flows.stages import NO_SETTINGS
+from holon_actors.flows.stages import NO_SETTINGS, summary_of
 from holon_actors.flows.stopping import cancellations, raise_if_replaced, raise_if_stopped
 from holon_actors.typed_values.setting_checks import (
     check_integer,
@@ -135,10 +135,10 @@ class RetryBody(Body):
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         (call,) = wiring.calls
-        has_inner_retry = self.has_inner_retry
+        has_inner_retry, abandons = self.has_inner_retry, summary_of(self.flow).abandons
 
         def run(value: Any) -> Any:
-            failed, readers = 0, readers_of(value, wiring.label)
+            failed, readers = 0, readers_of(value, wiring.label, abandons)
             is_tracked = has_inner_retry or current_sink.get() is not None
             numbers = AttemptNumbers(has_inner_retry=has_inner_retry) if is_tracked else None
             try:
@@ -169,10 +169,10 @@ class RetryBody(Body):
         from asyncio import get_running_loop, sleep  # noqa: PLC0415
 
         (call,) = wiring.calls
-        has_inner_retry = self.has_inner_retry
+        has_inner_retry, abandons = self.has_inner_retry, summary_of(self.flow).abandons
 
         async def run(value: Any) -> Any:
-            failed, readers, before = 0, readers_of(value, wiring.label), cancellations()
+            failed, readers, before = 0, readers_of(value, wiring.label, abandons), cancellations()
             is_tracked = has_inner_retry or current_sink.get() is not None
             numbers = AttemptNumbers(has_inner_retry=has_inner_retry) if is_tracked else None
             try:
@@ -332,10 +332,10 @@ class FallbackBody(Body):
         return True
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
-        first, other = wiring.calls
+        (first, other), abandons = wiring.calls, summary_of(self.flow).abandons
 
         def run(value: Any) -> Any:
-            value, again = in_turn(value, wiring.label, is_complete=False)
+            value, again = in_turn(value, wiring.label, abandons, is_complete=False)
             try:
                 return first(value)
             except Exception:  # noqa: BLE001  any failure is what it is for
@@ -344,10 +344,10 @@ class FallbackBody(Body):
         return run
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
-        first, other = wiring.calls
+        (first, other), abandons = wiring.calls, summary_of(self.flow).abandons
 
         async def run(value: Any) -> Any:
-            value, again = in_turn(value, wiring.label, is_complete=False)
+            value, again = in_turn(value, wiring.label, abandons, is_complete=False)
             before = cancellations()
             try:
                 return await first(value)

@@ -20,6 +20,7 @@ from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
 from holon_actors.flows.inputs import single
+from holon_actors.flows.read_once import readers_of
 from holon_actors.flows.stopping import raise_if_stopped
 from holon_actors.flows.wiring import extend_path
 from holon_actors.typed_values.setting_checks import check_integer
@@ -152,8 +153,8 @@ class FilterBody(Body):
         test = _each_sync(wiring, self.predicate)
 
         def run(value: Any) -> Any:
-            items = items_of(value, label)
-            return [item for at, item in enumerate(items) if test(at, item)]
+            items = _twice(value, label)
+            return [again() if again else item for at, item, again in items if test(at, item)]
 
         return run
 
@@ -162,11 +163,21 @@ class FilterBody(Body):
         call = _each_async(wiring, self.predicate)
 
         async def run(value: Any) -> Any:
-            items, test = list(items_of(value, label)), _in_order(wiring, call)
-            kept = await gather_all([test(at, item) for at, item in enumerate(items)])
-            return [item for item, keep in zip(items, kept, strict=True) if keep]
+            items, test = list(_twice(value, label)), _in_order(wiring, call)
+            kept = await gather_all([test(at, item) for at, item, _ in items])
+            return [again() if again else item for at, item, again in items if kept[at]]
 
         return run
+
+
+def _twice(value: Any, label: str) -> Iterable[tuple[int, Any, Any]]:
+    """Yield each position and item, with what makes the item again if it can be read only once."""
+    plain, readers = None, None  # for speed, a plain item stands for the next ones of its class
+    for at, item in enumerate(items_of(value, label)):
+        if type(item) is not plain:
+            readers = readers_of(item, label, is_complete=True)
+            plain = None if readers or hasattr(item, "read") else type(item)
+        yield (at, readers.next(), readers.last) if readers else (at, item, None)
 
 
 @overload

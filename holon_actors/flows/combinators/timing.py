@@ -174,9 +174,7 @@ class TimeoutBody(Body):
 
 
 def _is_late(limit: Timeout, owner: Task[Any]) -> bool:
-    """Return whether the running code belongs to `owner`, whose time is over. Never in a durable
-    job, whose replay must not change.
-    """
+    """Return whether the running code belongs to `owner`, whose time is over. Never in a job."""
     when = limit.when()
     if when is not None and owner.get_loop().time() > when and not hasattr(owner, "observer"):
         from asyncio import current_task  # noqa: PLC0415
