@@ -234,8 +234,8 @@ def _agreed(branches: list[Check]) -> Check:
         return checks[0] if checks else _as_it_is
 
     def coerce(value: Any) -> Any:
-        given: Callable[[], Any]
-        given = again = lambda: value
+        again: Callable[[], Any] = partial(_as_it_is, value)
+        given = again
         if (readers := readers_of(value, "parallel")) and readers.has_iterator:
             # A check may read it. Among other values, it has to be the same for all to agree.
             given = readers.next if isinstance(value, Iterator) else cache(readers.next)
