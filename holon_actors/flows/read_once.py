@@ -17,7 +17,7 @@ from copy import copy
 from functools import lru_cache, partial
 from inspect import GEN_CREATED, getgeneratorstate, isgenerator
 from io import SEEK_END
-from itertools import compress, islice
+from itertools import compress, count, islice
 from operator import getitem, setitem
 from threading import RLock
 from typing import Any
@@ -36,6 +36,8 @@ _SCALARS = frozenset({int, str, bool, float, bytes, type(None)})
 _IN_MEMORY = frozenset({type(iter([])), type(iter(())), type(iter(range(0)))})
 _READS = ("read", "fetch", "recv", "send", "asend", "iter_", "get_chunk")  # bypass the kept items
 _OF_ITEMS = ("posix", "fileinput", "encodings.", "pandas.")  # modules without cursors
+_COMMANDS = ("execute", "send", "subscribe", "unsubscribe")
+_AS_IT_IS = "%s: a %s can be read only once, but another reader gets it as it is; pass a list"
 _LOST = (
     "the input can be read only once, and an earlier reader has used it up (at most"
     f" {ITEMS_MAX:,} items or {BYTES_MAX >> 20} MiB are kept); pass a list"
@@ -45,7 +47,7 @@ _FOUND_LATE = (
     " other data, or within an item of an iterator, so its items were not kept); pass a list"
 )
 _REPEATED = (
-    "%s: the same %s of %d items is passed again and again, and is no longer searched each time for"
+    "%s: the same large %s is passed again and again, and is no longer searched each time for"
     " iterators and files. Put none into it, or pass it as a resource or in a closure"
 )
 _MISSED = (
@@ -67,7 +69,6 @@ class _Source:
         self.end: BaseException | None = None  # what each reader gets after the last item
         self.owner: object = None  # the reader that has bypassed `kept`
         self.why_lost = _LOST
-        self.plain = set(_SCALARS)  # for speed, a plain item stands for the others of its class
         self.lock = RLock()
         self.turn: Any = None  # the lock of async readers
 
@@ -87,8 +88,12 @@ class _Source:
 
     def again(self, item: Any) -> Any:
         """Return an item for a later reader. A used iterator or file in it fails if it is read."""
-        if not may_be_used(item):
-            self.plain.add(type(item))
+        if _is_flat(item):
+            return item
+        readers = Readers(item, self.label, False)
+        seems_plain = readers.is_plain and not readers.has_file
+        if seems_plain and not (readers.skipped and _tables.has_hidden(readers, self.label)):
+            return item
         readers = Readers(item, self.label, False, {id(item): None})
         readers.skipped = [item]
         return readers.last()
@@ -153,7 +158,7 @@ class _Reader(_View):
             raise source.end
         self._at += 1
         item = source.kept[self._at - 1 - source.count][0]
-        return item if is_new or type(item) in source.plain else source.again(item)
+        return item if is_new or type(item) in _SCALARS else source.again(item)
 
 
 class _SyncReader(_Reader):
@@ -235,10 +240,12 @@ def _kind_of(cls: Any) -> str | None:
     if cls is _FileReader or (is_file and hasattr(cls, "__iter__")):
         return "file"
     if issubclass(cls, Iterator | AsyncIterator):
+        if issubclass(cls, _Reader) or cls.__module__.startswith(_OF_ITEMS):
+            return "iterator"
+        if not any(hasattr(cls, name) for name in ("execute", "__enter__", "__aenter__")):
+            return "iterator"
         # A cursor or a subscription is passed on to be used, and not for its items.
-        is_handle = any(hasattr(cls, name) for name in ("execute", "__enter__", "__aenter__"))
-        is_handle = is_handle and not cls.__module__.startswith(_OF_ITEMS)
-        return "iterator" if issubclass(cls, _Reader) or not is_handle else None
+        return None if any(hasattr(cls, name) for name in _COMMANDS) else "stream"
     has_fields = hasattr(cls, "__dataclass_fields__") or hasattr(cls, "__pydantic_fields__")
     return "fields" if has_fields or cls in (CallArguments, Ok) else None
 
@@ -257,7 +264,7 @@ class Readers:
         self._seen = known or {}
         self.skipped: list[Any] = []  # the parts that were not searched to their end
         self.searched = 0  # values in them that `hidden` has looked at
-        self.has_iterator = False
+        self.has_iterator = self.has_file = False
         try:
             made = self._maker(value, 0)
         except RecursionError:
@@ -297,7 +304,7 @@ class Readers:
             for key in seen.intersection(new):
                 del new[key]
             seen.update(new)
-            if read := {cls for cls in classes if _kind_of(cls) in ("iterator", "file")}:
+            if read := {cls for cls in classes if _kind_of(cls) in ("iterator", "stream", "file")}:
                 found += [new.pop(key) for key in [*new] if type(new[key]) in read]
             parts = gc.get_referents(*new.values())
         return [each for each in found if readers_of(each, self._label) or _is_rewindable(each)]
@@ -324,13 +331,27 @@ class Readers:
                 made, self.has_iterator = self._of_iterator(value), True
             elif kind in ("file", "upload"):
                 made = self._of_file(value) if kind == "file" else self._of_upload(value)
+                self.has_file = True
+            elif kind == "stream":
+                made = self._of_stream(value)
             else:
                 made = self._of_container(value, kind == "fields", depth)
             self._seen[id(value)] = made
         return self._seen[id(value)]
 
+    def _of_stream(self, items: Any) -> Maker:
+        """An iterator that has to be entered or closed may not work behind a `_Reader`."""
+        label, readers = self._label, count()
+
+        def make(_: bool) -> Any:
+            if next(readers):
+                _warn_once(_AS_IT_IS, label, type(items).__name__)
+            return items
+
+        return make
+
     def _of_iterator(self, items: Any) -> Maker | None:
-        if type(items) in _IN_MEMORY:
+        if type(items) in _IN_MEMORY and not may_be_used(items.__reduce__()[1]):
             start, unused = copy(items), [items]
             return lambda _: unused.pop() if unused else copy(start)
         is_reader = issubclass(type(items), _Reader)
@@ -413,6 +434,13 @@ class Readers:
         return partial(_filled, value, makers, None if self._together else given)
 
 
+@lru_cache(1024)
+def _warn_once(message: str, *values: str) -> None:
+    import logging  # noqa: PLC0415
+
+    logging.getLogger("holon_actors.flows").warning(message, *values)
+
+
 def _is_rewindable(file: Any) -> bool:
     """Return whether a file that looks like an output may be an input that was read to its end."""
     with suppress(AttributeError, ValueError):
@@ -477,7 +505,6 @@ class _Tables:
         self._seen_once: deque[int] = deque(maxlen=_TABLES_MAX)
         self._known: dict[int, _Table] = {}  # by id
         self._spent: set[int] = set()  # the ids of those without a budget at the last collection
-        self._warned: set[str] = set()  # labels
 
     def has_hidden(self, readers: Readers, label: str) -> bool:
         """Return whether the skipped parts of a value have an iterator or a file."""
@@ -494,7 +521,7 @@ class _Tables:
         if table.budget <= 0:
             table.budget += _BUDGET_PER_USE
             table.was_skipped = True
-            self._warn(table, label)
+            _warn_once(_REPEATED, label, type(table.part).__name__)
             return False
         readers = Readers(None, label, together=False)
         readers.skipped = [table.part]
@@ -505,14 +532,6 @@ class _Tables:
         table.budget += _BUDGET_PER_USE - readers.searched
         table.was_skipped = False
         return bool(found)
-
-    def _warn(self, table: _Table, label: str) -> None:
-        if label not in self._warned:
-            import logging  # noqa: PLC0415
-
-            self._warned.add(label)
-            kind = type(table.part).__name__
-            logging.getLogger("holon_actors.flows").warning(_REPEATED, label, kind, table.length)
 
     def _note(self, parts: list[Any], searched: int) -> None:
         """Note parts that are plain, after a search through a number of values."""
@@ -538,6 +557,17 @@ class _Tables:
 _tables = _Tables()
 
 
+def _is_flat(value: Any) -> bool:
+    """Return whether it is clear at once that a value has no iterator or file."""
+    cls: Any = type(value)
+    if cls is dict or cls is list or cls is tuple:
+        items = value.values() if cls is dict else value
+        return len(items) <= 1000 and _SCALARS.issuperset(map(type, items))
+    if (kind := _kind_of(cls)) == "fields" and (fields := getattr(value, "__dict__", None)):
+        return _SCALARS.issuperset(map(type, fields.values()))
+    return kind is None
+
+
 def readers_of(
     value: Any, label: str, overlap: bool = False, together: bool = False, is_complete: bool = False
 ) -> Readers | None:
@@ -545,13 +575,8 @@ def readers_of(
     or `is_complete` they are attempts, which have to use `can_repeat` or `last`. With
     `overlap`, the thread of a failed attempt may still read during the next.
     """
-    cls: Any = type(value)
-    if cls in _SCALARS or _kind_of(cls) is None:
+    if type(value) in _SCALARS or _is_flat(value):
         return None
-    if cls is dict or cls is list or cls is tuple:
-        items = value.values() if cls is dict else value
-        if len(items) <= 1000 and _SCALARS.issuperset(map(type, items)):
-            return None
     readers = Readers(value, label, together or overlap)
     if readers.skipped and (together or is_complete):
         if _tables.has_hidden(readers, label):

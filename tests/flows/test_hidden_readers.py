@@ -5,6 +5,7 @@ import io
 import os
 import threading
 from collections.abc import Iterable, Iterator
+from contextlib import AbstractContextManager
 from itertools import groupby
 from typing import Any
 
@@ -15,6 +16,7 @@ from holon_actors import (
     EngineOverloaded,
     ErrorRecovery,
     FlowInputError,
+    FlowOutputError,
     coerce_input,
     flow,
     flows,
@@ -196,3 +198,124 @@ async def test_an_abandoned_thread_takes_nothing_from_the_next_attempt(make, aga
     recovery = ErrorRecovery(delay=0) if again == "engine" else None
     async with Engine(error_recovery=recovery) as engine:
         assert await engine.execute(made, [None, {"items": make()}]) == [None, [*"abc"]]
+
+
+def test_a_filter_keeps_an_iterator_whole_that_only_a_later_item_has():
+    rows = [{"letters": None}, {"letters": letters()}]
+    (kept,) = flows.filter(lambda row: [*(row["letters"] or ())])(rows)
+    assert [*kept["letters"]] == [*"abc"]
+
+
+@pytest.mark.parametrize("make", [letters, lambda: io.StringIO("abc")])
+@pytest.mark.parametrize("source", [iter, lambda rows: (row for row in rows)])
+def test_a_used_iterator_in_a_later_item_fails_for_its_second_reader(make, source):
+    def read(rows):
+        return [[*(row["letters"] or ())] for row in rows]
+
+    with pytest.raises(FlowInputError, match="can be read only once"):
+        (flows.tap(read) | read)(source([{"letters": None}, {"letters": make()}]))
+
+
+def test_each_call_gets_all_of_a_constant_file(tmp_path):
+    (tmp_path / "letters").write_text("abc")
+    with (tmp_path / "letters").open() as file:
+        read = flows.constant(file) | (lambda given: given.read())
+        assert [read(None), read(None)] == ["abc", "abc"]
+
+
+def test_an_iterator_that_has_to_be_closed_is_passed_as_it_is_with_a_warning(caplog):
+    class Batches(map, AbstractContextManager):
+        def __exit__(self, *_):
+            pass
+
+    batches = Batches(str, "abc")
+    assert flows.retry(id)(batches) == id(batches)
+    assert not caplog.messages
+    assert flows.tap(id)(batches) is batches
+    assert "a Batches can be read only once" in caplog.text
+
+
+async def test_a_thread_that_a_tap_has_abandoned_takes_nothing_from_the_next_stage():
+    is_next, has_read = threading.Event(), threading.Event()
+
+    def read_late(file):
+        is_next.wait()
+        file.read()
+        has_read.set()
+
+    async def abandon(file):
+        asyncio.get_running_loop().run_in_executor(None, read_late, file)
+        await asyncio.Event().wait()
+
+    async def read(file):
+        is_next.set()
+        await asyncio.to_thread(has_read.wait)
+        return file.read()
+
+    tapped = flows.tap(flows.result(flows.timeout(abandon, 0.001))) | read
+    assert await tapped(io.StringIO("abc")) == "abc"
+
+
+def each_letter(_):
+    yield from "abc"
+
+
+async def each_letter_async(_):
+    yield "a"
+
+
+@pytest.mark.parametrize("generator", [each_letter, each_letter_async, flows.retry(each_letter)])
+@pytest.mark.parametrize(
+    "around",
+    [
+        flows.tap,
+        flows.filter,
+        lambda f: flows.validate(f, "invalid"),
+        lambda f: flows.when(f, flows.identity),
+        lambda f: flows.when(f, flows.sleep(0)),
+        lambda f: flows.loop(flows.identity, f),
+    ],
+)
+async def test_a_generator_that_nothing_would_read_is_rejected(around, generator):
+    async with Engine() as engine:
+        with pytest.raises(FlowOutputError, match="which nothing would read"):
+            await engine.execute(around(generator), [1])
+
+
+async def test_a_shield_lets_a_generator_finish_its_item_and_closes_it():
+    is_writing, may_finish, events = asyncio.Event(), asyncio.Event(), []
+
+    async def written(_):
+        try:
+            yield "a"
+            is_writing.set()
+            await may_finish.wait()
+            events.append("written")
+            yield "b"
+            events.append("went on")
+        finally:
+            events.append("closed")
+
+    async def read():
+        events.extend([item async for item in await flows.shield(written)(None)])
+
+    reader = asyncio.create_task(read())
+    await is_writing.wait()
+    reader.cancel()
+    asyncio.get_running_loop().call_soon(may_finish.set)
+    await asyncio.wait([reader])
+    assert reader.cancelled()
+    assert events == ["written", "closed"]
+
+
+async def test_a_shield_passes_on_the_items_and_the_error_of_a_generator():
+    async def failing(_):
+        yield (yield "a")
+        raise ConnectionError
+
+    items = await flows.shield(failing)(None)
+    assert [await anext(items), await items.asend("b")] == ["a", "b"]
+    with pytest.raises(ConnectionError):
+        await anext(items)
+    async with Engine() as engine:
+        assert [item async for item in engine.stream(flows.shield(each_letter_async), 1)] == ["a"]

@@ -178,6 +178,7 @@ def test_much_data_is_not_searched_by_an_attempt_that_succeeds(searched):
 
 @pytest.fixture
 def small_budget(monkeypatch):
+    read_once._warn_once.cache_clear()
     monkeypatch.setattr(read_once, "_BUDGET", 10_000)
     monkeypatch.setattr(read_once, "_tables", tables := read_once._Tables())
     yield

@@ -13,6 +13,7 @@ from typing import Any, ClassVar, overload
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
+from holon_actors.flows.combinators.streams import rejects_generator
 from holon_actors.flows.decorator import Several, to_flow
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, SyncFunction, build
@@ -20,6 +21,7 @@ from holon_actors.flows.function_calls import internal
 from holon_actors.flows.inputs import single
 from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.read_once import Readers, in_turn, readers_of
+from holon_actors.flows.stages import summary_of
 from holon_actors.typed_values.setting_checks import require
 
 
@@ -43,7 +45,7 @@ class ConstantBody(Body):
     @cached_property
     def _readers(self) -> Readers | None:
         readers = readers_of(self.value, self.kind, together=True)
-        if readers is None or not readers.has_iterator:
+        if readers is None:
             return None
         readers.next()  # the first may be the iterator itself, which has to stay unread
         return readers
@@ -57,11 +59,12 @@ class ConstantBody(Body):
 
 
 def constant(value: A) -> SyncFlow[object, A]:
-    """Return a flow that ignores its input and returns `value`; an iterator from its start."""
+    """Return a flow that ignores its input and returns `value`; an iterator or a file rewound."""
     made: SyncFlow[object, A] = build(ConstantBody(value))
     return made
 
 
+@rejects_generator
 @dataclass(frozen=True, eq=False, repr=False)
 class TapBody(Body):
     """Runs a flow for its side effect and returns the input."""
@@ -76,24 +79,24 @@ class TapBody(Body):
         return (Part("", self.flow),)
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
-        label = wiring.label
+        label, abandons = wiring.label, summary_of(self.flow).abandons
         (call,) = wiring.calls
 
         def run(value: Any) -> Any:
             single(value, label)
-            value, again = in_turn(value, label)
+            value, again = in_turn(value, label, abandons)
             call(value)
             return single(again(), label)
 
         return run
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
-        label = wiring.label
+        label, abandons = wiring.label, summary_of(self.flow).abandons
         (call,) = wiring.calls
 
         async def run(value: Any) -> Any:
             single(value, label)
-            value, again = in_turn(value, label)
+            value, again = in_turn(value, label, abandons)
             await call(value)
             return single(again(), label)
 
@@ -117,6 +120,7 @@ def tap(f: Callable[..., Any]) -> Any:
     return build(TapBody(to_flow(f)))
 
 
+@rejects_generator
 @dataclass(frozen=True, eq=False, repr=False)
 class ValidateBody(Body):
     """Returns the input if a predicate holds for it."""
@@ -140,12 +144,12 @@ class ValidateBody(Body):
         return error
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
-        label = wiring.label
+        label, abandons = wiring.label, summary_of(self.predicate).abandons
         (holds,) = wiring.calls
 
         def run(value: Any) -> Any:
             single(value, label)
-            value, again = in_turn(value, label)
+            value, again = in_turn(value, label, abandons)
             if not holds(value):
                 raise self._error(label)
             return single(again(), label)
@@ -153,12 +157,12 @@ class ValidateBody(Body):
         return run
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
-        label = wiring.label
+        label, abandons = wiring.label, summary_of(self.predicate).abandons
         (holds,) = wiring.calls
 
         async def run(value: Any) -> Any:
             single(value, label)
-            value, again = in_turn(value, label)
+            value, again = in_turn(value, label, abandons)
             if not await holds(value):
                 raise self._error(label)
             return single(again(), label)

@@ -12,13 +12,16 @@ from typing import Any, ClassVar, overload
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, C, F, FunctionOf
 from holon_actors.flows.combinators.basic import identity
+from holon_actors.flows.combinators.streams import rejects_generator
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
 from holon_actors.flows.inputs import single
 from holon_actors.flows.read_once import in_turn
+from holon_actors.flows.stages import summary_of
 from holon_actors.typed_values.setting_checks import check_integer
 
 
+@rejects_generator
 @dataclass(frozen=True, eq=False, repr=False)
 class WhenBody(Body):
     """Runs one of two flows, depending on a predicate."""
@@ -45,18 +48,20 @@ class WhenBody(Body):
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         holds, then, otherwise = wiring.calls
+        abandons = summary_of(self.predicate).abandons
 
         def run(value: Any) -> Any:
-            value, again = in_turn(value, wiring.label)
+            value, again = in_turn(value, wiring.label, abandons)
             return (then if holds(value) else otherwise)(again())
 
         return run
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         holds, then, otherwise = wiring.calls
+        abandons = summary_of(self.predicate).abandons
 
         async def run(value: Any) -> Any:
-            value, again = in_turn(value, wiring.label)
+            value, again = in_turn(value, wiring.label, abandons)
             return await (then if await holds(value) else otherwise)(again())
 
         return run
@@ -165,6 +170,7 @@ def repeat(f: Callable[..., Any], times: int) -> Any:
     return build(RepeatBody(to_flow(f), times)) if times else identity
 
 
+@rejects_generator
 @dataclass(frozen=True, eq=False, repr=False)
 class LoopBody(Body):
     """Runs a flow while a predicate holds, each time on the previous result."""
@@ -187,24 +193,24 @@ class LoopBody(Body):
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         holds, call = wiring.calls
-        label = wiring.label
+        label, abandons = wiring.label, summary_of(self.while_).abandons
 
         def run(value: Any) -> Any:
-            value, again = in_turn(single(value, label), label)
+            value, again = in_turn(single(value, label), label, abandons)
             while holds(value):
-                value, again = in_turn(call(again()), label)
+                value, again = in_turn(call(again()), label, abandons)
             return again()
 
         return run
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         holds, call = wiring.calls
-        label = wiring.label
+        label, abandons = wiring.label, summary_of(self.while_).abandons
 
         async def run(value: Any) -> Any:
-            value, again = in_turn(single(value, label), label)
+            value, again = in_turn(single(value, label), label, abandons)
             while await holds(value):
-                value, again = in_turn(await call(again()), label)
+                value, again = in_turn(await call(again()), label, abandons)
             return again()
 
         return run

@@ -16,11 +16,13 @@ from typing import Any, ClassVar, overload
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
 from holon_actors.flows.combinators.group import FailureOrder, gather_all
+from holon_actors.flows.combinators.streams import rejects_generator
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
 from holon_actors.flows.inputs import single
 from holon_actors.flows.read_once import readers_of
+from holon_actors.flows.stages import summary_of
 from holon_actors.flows.stopping import raise_if_stopped
 from holon_actors.flows.wiring import extend_path
 from holon_actors.typed_values.setting_checks import check_integer
@@ -135,6 +137,7 @@ def map(f: Callable[..., Any], concurrency: int | None = None) -> Any:
     return build(MapBody(to_flow(f), concurrency))
 
 
+@rejects_generator
 @dataclass(frozen=True, eq=False, repr=False)
 class FilterBody(Body):
     """Returns the items for which a predicate holds."""
@@ -149,34 +152,31 @@ class FilterBody(Body):
         return (Part("", self.predicate),)
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
-        label = wiring.label
+        label, abandons = wiring.label, summary_of(self.predicate).abandons
         test = _each_sync(wiring, self.predicate)
 
         def run(value: Any) -> Any:
-            items = _twice(value, label)
+            items = _twice(value, label, abandons)
             return [again() if again else item for at, item, again in items if test(at, item)]
 
         return run
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
-        label = wiring.label
+        label, abandons = wiring.label, summary_of(self.predicate).abandons
         call = _each_async(wiring, self.predicate)
 
         async def run(value: Any) -> Any:
-            items, test = list(_twice(value, label)), _in_order(wiring, call)
+            items, test = list(_twice(value, label, abandons)), _in_order(wiring, call)
             kept = await gather_all([test(at, item) for at, item, _ in items])
             return [again() if again else item for at, item, again in items if kept[at]]
 
         return run
 
 
-def _twice(value: Any, label: str) -> Iterable[tuple[int, Any, Any]]:
+def _twice(value: Any, label: str, abandons: bool) -> Iterable[tuple[int, Any, Any]]:
     """Yield each position and item, with what makes the item again if it can be read only once."""
-    plain, readers = None, None  # for speed, a plain item stands for the next ones of its class
     for at, item in enumerate(items_of(value, label)):
-        if type(item) is not plain:
-            readers = readers_of(item, label, is_complete=True)
-            plain = None if readers or hasattr(item, "read") else type(item)
+        readers = readers_of(item, label, abandons, is_complete=True)
         yield (at, readers.next(), readers.last) if readers else (at, item, None)
 
 

@@ -5,17 +5,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine
+from collections.abc import AsyncGenerator, Callable, Coroutine
+from contextlib import aclosing
 from dataclasses import dataclass
-from typing import Any, ClassVar, overload
+from types import AsyncGeneratorType
+from typing import TYPE_CHECKING, Any, ClassVar, overload
 
 from holon_actors.flows._body import AsyncCall, Wiring
 from holon_actors.flows.combinators._types import A, B
 from holon_actors.flows.combinators.group import HoldingExits, original_of
+from holon_actors.flows.combinators.streams import resumed_async
 from holon_actors.flows.combinators.waiting import AroundBody, called_as_its_part
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, P, SyncFunction
 from holon_actors.flows.stopping import chain, stops
+
+if TYPE_CHECKING:
+    from asyncio import Task
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -34,21 +40,54 @@ class ShieldBody(AroundBody):
             return await call(value)
 
         async def run(value: Any) -> Any:
-            work = asyncio.create_task(HoldingExits(protected(value)))
-            cancellation = None
-            while not work.done():
-                try:
-                    await asyncio.wait([work])
-                except asyncio.CancelledError as error:
-                    cancellation = error
-            if not work.cancelled() and (failure := work.exception()) is not None:
-                failure = original_of(failure)
-                raise failure if cancellation is None else chain(failure, cancellation)
-            if cancellation is not None:
-                raise cancellation
-            return work.result()
+            made = await _result_of(asyncio.create_task(HoldingExits(protected(value))))
+            is_stream = type(made) is AsyncGeneratorType and made is not value
+            return _uninterrupted(made) if is_stream else made
 
         return run
+
+
+async def _result_of(work: Task[Any]) -> Any:
+    """Wait for the end of a task, and raise a cancellation only then."""
+    import asyncio  # noqa: PLC0415
+
+    cancellation = None
+    while not work.done():
+        try:
+            await asyncio.wait([work])
+        except asyncio.CancelledError as error:
+            cancellation = error
+    if not work.cancelled() and (failure := work.exception()) is not None:
+        failure = original_of(failure)
+        raise failure if cancellation is None else chain(failure, cancellation)
+    if cancellation is not None:
+        raise cancellation
+    return work.result()
+
+
+async def _uninterrupted(made: AsyncGenerator[Any, Any]) -> AsyncGenerator[Any, Any]:
+    """Yield the items of a generator, which runs in a task of its own."""
+    import asyncio  # noqa: PLC0415
+
+    requests: asyncio.Queue[tuple[Any, asyncio.Future[Any]] | None] = asyncio.Queue()
+
+    async def produce() -> None:
+        stops.set(())
+        async with aclosing(made):
+            while request := await requests.get():
+                request[1].set_result(await resumed_async(made, request[0]))
+
+    work, sent = asyncio.create_task(HoldingExits(produce())), None
+    try:
+        while True:
+            requests.put_nowait((sent, item := work.get_loop().create_future()))
+            await asyncio.wait([item, work], return_when=asyncio.FIRST_COMPLETED)
+            if not item.done() or item.result() is made:
+                return
+            sent = yield item.result()
+    finally:
+        requests.put_nowait(None)
+        await _result_of(work)
 
 
 @overload
@@ -64,7 +103,7 @@ def shield(f: Callable[P, B]) -> AsyncFunction[P, Any, B]: ...
 def shield(f: Callable[..., Any]) -> Any:
     """Run `f` to its end, even if the caller is cancelled or times out meanwhile. A `timeout`
     within `f` still applies. The flow is always async, and has the parameters of `f`:
-    `await flows.shield(take_back)(order, refund=True)`.
+    `await flows.shield(take_back)(order, refund=True)`. A generator finishes its current item.
 
     In a job, all of `f` is cleanup, including its sleeps, events and child jobs, and the
     cancellation is raised by the next call that is not. Without a store, it is raised when `f` has
