@@ -1,15 +1,18 @@
 """What an entity stores, and what it is handed later, is what its handlers saw."""
 
-from dataclasses import dataclass, field, make_dataclass
+import threading
+from dataclasses import InitVar, dataclass, field, make_dataclass
+from functools import cached_property
 from typing import Annotated, Any, NamedTuple
+from uuid import UUID, uuid4
 
 import pytest
-from pydantic import AfterValidator, BaseModel
+from pydantic import AfterValidator, BaseModel, PrivateAttr
 
 from holon_actors import ConfigError, message
 from holon_actors.durable import CodecError, Entity, EntityRef, StateUnreadable
 from holon_actors.durable.codec import values, wire_digest
-from holon_actors.durable.entities import effects, inbox, shared_objects, states
+from holon_actors.durable.entities import effects, inbox, states
 from holon_actors.durable.entities.sends import digest_of
 from holon_actors.durable.entities.states import EntityType
 from holon_actors.durable.rows import UsedId, pack, unpack
@@ -271,11 +274,179 @@ def test_copies_that_cannot_be_joined_warn_once_and_fail_the_check(cause, caplog
         of.load(NAME, data, 1, exact=True)
 
 
-def test_a_state_whose_values_and_fields_are_the_same_is_not_searched(monkeypatch):
-    of, state = kind(Orders), Orders([1], {"a": [1]})
+@simulated
+async def test_a_turn_that_only_shares_an_equal_nested_object_is_stored(world):
+    class Desk(Entity[Orders]):
+        def receive(self, message, sender):
+            every = self.state.every
+            if message == "open":
+                every.update(a=[], b=[])
+            elif message == "share":
+                every["b"] = every["a"]
+            else:
+                every["a"].append(1 // message)
+            return every["b"]
+
+    await world.start(entities=[Desk])
+    desk = world.client.ref(Desk, "a")
+    await desk.ask("open")
+    await desk.ask("share")
+    with pytest.raises(ZeroDivisionError):
+        await desk.ask(0)
+    assert await desk.ask(1) == [1]
+
+
+def test_the_extra_fields_of_a_state_keep_shared_objects():
+    of, state = kind(Line), Line(counts=[1], first={}, number=1)
+    state.same, state.second = state.counts, [state.first]
     data = of.dump(state, {})
-    monkeypatch.setattr(shared_objects, "_has_shared", None)
-    assert of.dump(state, {}, last=data) == data
+    loaded = of.load(NAME, data, 1, exact=True).state
+    assert loaded.same is loaded.counts
+    assert loaded.second[0] is loaded.first
+    assert of.dump(loaded, {}) == data
+
+
+class Meter:
+    def __init__(self):
+        self.count = 0
+
+
+@dataclass
+class Bare:
+    pass
+
+
+@dataclass(slots=True)
+class Slotted:
+    fees: list[Fee] = field(init=False, compare=False, default_factory=list)
+
+
+@dataclass
+class Seat:
+    cents: int = 0
+
+    def __post_init__(self):
+        self.fee, self.meter, self.lock = Fee(self.cents), Meter(), threading.Lock()
+
+    @cached_property
+    def guest(self):
+        return Guest()
+
+
+@dataclass
+class Row:
+    seats: list[Seat] = field(default_factory=lambda: [Seat(1), Seat(2)])
+
+    def __post_init__(self):
+        for seat in self.seats:
+            seat.row = self
+
+
+@dataclass
+class Hall:
+    row: Row = field(default_factory=Row)
+    bare: dict[str, Bare] = field(default_factory=lambda: {"a": Bare()})
+    slotted: Slotted = field(default_factory=Slotted)
+
+
+async def changed_hall(world, change):
+    class Usher(Entity[Hall]):
+        def receive(self, message, sender):
+            if message:
+                change(self.state, self.state.row.seats[0])
+            return [seat.fee.cents for seat in self.state.row.seats]
+
+    await world.start(entities=[Usher])
+    await world.client.ref(Usher, "u").ask(False)
+    return await world.client.ref(Usher, "u").ask(True)
+
+
+@pytest.mark.parametrize(
+    ("name", "change"),
+    [
+        ("fee", lambda hall, seat: setattr(seat, "fee", Fee(2))),
+        ("tip", lambda hall, seat: setattr(seat, "tip", [Fee(1)])),
+        ("meter", lambda hall, seat: setattr(seat.meter, "count", 1)),
+        ("note", lambda hall, seat: setattr(hall.bare["a"], "note", "late")),
+        ("fees", lambda hall, seat: hall.slotted.fees.append(Fee(1))),
+    ],
+)
+@simulated
+async def test_a_turn_fails_if_a_nested_object_would_lose_an_attribute(world, name, change):
+    with pytest.raises(CodecError, match=f"attribute '{name}'.*(Seat|Bare|Slotted)"):
+        await changed_hall(world, change)
+
+
+@pytest.mark.parametrize(
+    ("fees", "change"),
+    [
+        ([5, 2], lambda hall, seat: vars(seat).update(cents=5, fee=Fee(5))),
+        ([1, 2], lambda hall, seat: vars(seat).update(note="stored", _cache=Fee(1))),
+        ([1, 2], lambda hall, seat: seat.guest),
+        ([2, 1], lambda hall, seat: hall.row.seats.reverse()),
+        ([3], lambda hall, seat: setattr(hall, "row", Row([Seat(3)]))),
+    ],
+)
+@simulated
+async def test_nested_attributes_that_are_loaded_again_or_caches_may_change(world, fees, change):
+    assert await changed_hall(world, change) == fees
+
+
+def test_a_stored_attribute_that_is_no_field_keeps_its_shared_object():
+    of, state = kind(Orders), Orders([1], {"a": Indexed([Line()])})
+    state.every["a"].numbers = state.latest
+    loaded = of.load(NAME, of.dump(state, {}), 1, exact=True).state
+    assert loaded.every["a"].numbers is loaded.latest
+
+
+class Signed(BaseModel):
+    _by: str = ""
+    _id: UUID = PrivateAttr(default_factory=uuid4)
+
+    @classmethod
+    def by(cls, name):
+        signed = cls()
+        signed._by = name
+        return signed
+
+
+@dataclass
+class Priced:
+    euros: InitVar[int] = 0
+
+    def __post_init__(self, euros):
+        self._cents, self._id = 100 * euros, uuid4()
+
+
+def coded(status):
+    error = OSError("failed")
+    error.status = status
+    return error
+
+
+@pytest.mark.parametrize(
+    ("make", "one", "other"),
+    [
+        (Signed.by, "ada", "bob"),
+        (Priced, 1, 2),
+        (lambda cls: cls("failed"), ValueError, TypeError),
+        (coded, 404, 500),
+        (lambda cls: ExceptionGroup("all", [cls()]), ValueError, TypeError),
+    ],
+)
+@simulated
+async def test_an_id_is_reused_if_a_private_attribute_or_an_error_differs(world, make, one, other):
+    class Clerk(Entity[Fee]):
+        def receive(self, message: list[Signed | Priced], sender):
+            self.state = Fee(self.state.cents + 1)
+            return self.state.cents
+
+    await world.start(entities=[Clerk])
+    clerk = world.client.ref(Clerk, "c")
+    assert [await clerk.ask([make(one)], id="a") for _ in range(2)] == [1, 1]
+    with pytest.raises(KeyReused):
+        await clerk.ask([make(other)], id="a")
+    assert digest_of([make(one)]) == digest_of([make(other)])  # as 0.3.0 has stored it
 
 
 def test_a_state_without_room_for_its_paths_is_stored_with_a_warning(caplog, monkeypatch):

@@ -33,6 +33,7 @@ from uuid import UUID
 from holon_transports import CodecError
 from holon_transports.codec.adapters import adapter_for
 from holon_transports.codec.registry import wire_name
+from holon_transports.codec.stored import is_data, record_of
 from msgpack import ExtType, Packer
 
 from holon_actors.durable.codec.histories import ITEMS_MIN, Histories, ItemReader, Piece
@@ -205,7 +206,7 @@ def value_digest(value: object) -> bytes:
 
 
 def wire_digest(value: object) -> bytes:
-    """Return a digest that also has the wire name of each class in a value. Raises `CodecError`."""
+    """Return a digest that also has wire names and further attributes. Raises `CodecError`."""
     digest: bytes = _with_names(value_digest, value)
     return digest
 
@@ -218,7 +219,7 @@ def _with_names(function: Callable[[Any], Any], value: object) -> Any:
 
 def _of_class(cls: type, content: Any) -> Any:
     """Return the content of an object, with the name of its class if the digest has those."""
-    if not _has_names.get() or not (issubclass(cls, Enum) or _is_record(cls)):
+    if not _has_names.get() or not (issubclass(cls, Enum | BaseException) or _is_record(cls)):
         return content
     name = wire_name(cls) or stable_name(cls)
     module, _, rest = name.partition(".")
@@ -477,7 +478,17 @@ def _content(value: Any, depth_left: int) -> Any:
     if depth_left <= 0:
         raise CodecError(f"it contains itself, or has more than {_DEPTH_MAX} levels")
     content = _reducer_for(cls)(value, depth_left - 1)
-    return _of_class(cls, content) if _has_names.get() else content
+    return _of_class(cls, _with_given(value, content, depth_left)) if _has_names.get() else content
+
+
+def _with_given(value: Any, content: Any, depth_left: int) -> Any:
+    """Return a content with what a store keeps of an object besides its fields or its message."""
+    given = record_of(value.__class__).given_attributes(value) if _is_record(type(value)) else {}
+    if isinstance(value, BaseException):
+        own = vars(value) | {"args": value.args}
+        given = {n: own[n] for n in own if not n.startswith(("__", "_holon")) and is_data(own[n])}
+        given["exceptions"] = value.exceptions if isinstance(value, BaseExceptionGroup) else ()
+    return tagged("with", content, _mapping(given, depth_left - 1)) if given else content
 
 
 def _float(value: Any, depth_left: int) -> float:
@@ -693,6 +704,8 @@ def _library_reducer(cls: type) -> Reducer | None:
 def _other(value: Any, depth_left: int) -> Any:
     if isroutine(value):
         return _named(value, depth_left)
+    if _has_names.get() and hasattr(value, "__dict__") and not isinstance(value, Iterator):
+        return _mapping({n: each for n, each in vars(value).items() if n[:1] != "_"}, depth_left)
     name = f"{type(value).__module__}.{type(value).__qualname__}".removeprefix("builtins.")
     remedy = "pass data instead, and give a step its clients with needs()"
     if isinstance(value, Iterator):

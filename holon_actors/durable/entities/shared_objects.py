@@ -1,4 +1,5 @@
-"""Finds the mutable objects that a state refers to more than once, and joins their loaded copies.
+"""Finds what the stored fields of a state lack: that a mutable object is referred to more than
+once, and attributes that are no fields. Joins the loaded copies of a shared object.
 
 A path is the name of a field of the state, followed by keys, positions and names of attributes.
 """
@@ -7,34 +8,34 @@ from __future__ import annotations
 
 import gc
 from collections import Counter, OrderedDict, defaultdict, deque
+from dataclasses import is_dataclass
 from enum import Enum
 from functools import cache
+from inspect import ismethoddescriptor
 from itertools import accumulate
 from operator import setitem
-from sys import getrefcount
 from typing import Any
 
 from holon_transports.codec.adapters import adapter_for
-from holon_transports.codec.stored import record_of
+from holon_transports.codec.stored import is_data, record_of
 
 from holon_actors.durable.codec import values
 
 DICTS = frozenset({dict, defaultdict, Counter, OrderedDict})
 _CONTAINERS = DICTS | {list, deque, set, frozenset, tuple}
 _SCALARS = frozenset({str, int, float, bool, type(None)})
-_OF_ONE_FIELD = max(map(getrefcount, {"": object()}.values())) + 1  # the dict's, and the state's
 
 Path = tuple[Any, ...]
+Objects = dict[type, list[Any]]  # by class, once for each reference
 
 
-def shared_paths(fields: dict[str, Any], *, has_changed: bool) -> list[list[Path]]:
-    """Return the paths of each shared object, outer objects first. The values have no cycle. To
-    keep reads cheap, unchanged ones are searched only if one of them has a further reference.
-    """
-    may_share = has_changed or max(map(getrefcount, fields.values())) > _OF_ONE_FIELD
-    if not (may_share and _has_shared([*fields.values()])):
+def shared_paths(fields: dict[str, Any], objects: Objects) -> list[list[Path]]:
+    """Return the paths of each shared one of the objects in these fields, outer objects first."""
+    mutable = [each for cls, alike in objects.items() if _kind_of(cls)[1] for each in alike]
+    if len(set(map(id, mutable))) == len(mutable):
         return []
     paths: dict[int, list[Path]] = {}
+    others = {(type(each), name): None for each, name in public_attributes(objects)}
     pending: list[tuple[Path, Any]] = [((name,), value) for name, value in fields.items()]
     for path, value in pending:
         cls: type = type(value)
@@ -42,29 +43,48 @@ def shared_paths(fields: dict[str, Any], *, has_changed: bool) -> list[list[Path
         if is_mutable:
             paths.setdefault(id(value), []).append(path)
         parts: Any = [(name, getattr(value, name, None)) for name in names]
+        parts += [(n, x) for of, n in others if of is cls and is_data(x := getattr(value, n, None))]
         if cls in _CONTAINERS:
             parts = value.items() if cls in DICTS else enumerate(value)
         pending += [((*path, step), part) for step, part in parts if type(part) not in _SCALARS]
     return sorted((each for each in paths.values() if len(each) > 1), key=lambda p: len(p[-1]))
 
 
-def _has_shared(parts: list[Any]) -> bool:
-    seen: set[int] = set()
+def objects_in(parts: list[Any]) -> Objects:
+    """Return the objects in these values, which have no cycle."""
+    found: Objects = {}
     while classes := set(map(type, parts)) - _SCALARS:  # by level, for speed
         level, parts = parts, []
         for cls in classes:
             alike = [each for each in level if type(each) is cls]
-            names, is_mutable = _kind_of(cls)
-            if is_mutable:
-                expected = len(seen) + len(alike)
-                seen.update(map(id, alike))
-                if len(seen) < expected:
-                    return True
-            if names:
+            found.setdefault(cls, []).extend(alike)
+            others = (getattr(each, name, None) for each, name in public_attributes({cls: alike}))
+            parts += filter(is_data, others)  # only those are stored
+            if names := _kind_of(cls)[0]:
                 parts += [getattr(each, name, None) for name in names for each in alike]
             elif cls in _CONTAINERS:
                 parts += gc.get_referents(*alike)
-    return False
+    return found
+
+
+def public_attributes(objects: Objects) -> list[tuple[Any, str]]:
+    """Return the owner and the name of each public attribute that is no field."""
+    found = []
+    for cls, alike in objects.items():
+        for name in _other_names(alike) if _kind_of(cls)[0] or is_dataclass(cls) else ():
+            is_cached = ismethoddescriptor(getattr(cls, name, None))  # a cached property
+            if not (name.startswith("_") or is_cached):
+                found += [(each, name) for each in alike]
+    return found
+
+
+def _other_names(alike: list[Any]) -> set[str]:
+    """Return the names of the attributes that objects of one class have besides their fields."""
+    cls: Any = type(alike[0])
+    names = {name for base in cls.__mro__ for name in vars(base).get("__slots__", ())}
+    names.update(getattr(cls, "__private_attributes__", ()))
+    names.update(*map(vars, alike if hasattr(alike[0], "__dict__") else ()))
+    return {name for name in names.difference(_kind_of(cls)[0]) if not name.startswith("__")}
 
 
 @cache
@@ -103,9 +123,4 @@ def _part_of(value: Any, step: Any) -> Any:
 
 def _is_fixed(chain: list[Any]) -> bool:
     """Return whether a copy is in a tuple, or below derived attributes that may refer to it."""
-    for outer in chain[:-1]:
-        names = {*getattr(outer, "__dict__", ()), *getattr(outer, "__slots__", ())}
-        names |= {*getattr(outer, "__private_attributes__", ())}
-        if any(not name.startswith("__") for name in names - {*_kind_of(outer.__class__)[0]}):
-            return True
-    return isinstance(chain[-2], tuple)
+    return isinstance(chain[-2], tuple) or any(_other_names([outer]) for outer in chain[:-1])

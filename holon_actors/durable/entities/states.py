@@ -33,10 +33,11 @@ from holon_transports.codec.registry import hinted_classes
 from holon_transports.codec.stored import is_found_by_name, record_of, stored_name
 from holon_transports.errors import CodecError, UnknownEnumMember
 
-from holon_actors.durable.codec import globals_named, names_in, value_digest, values
+from holon_actors.durable.codec import globals_named, names_in, value_digest, values, wire_digest
+from holon_actors.durable.entities import shared_objects
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.refs import allow_reply
-from holon_actors.durable.entities.shared_objects import DICTS, join, shared_paths
+from holon_actors.durable.entities.shared_objects import DICTS, objects_in, public_attributes
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name, pack, unpack
 from holon_actors.errors import ConfigError
@@ -63,7 +64,7 @@ _UNSET = object()
 _NO_HINT = 0  # the checksum of a field that its next reader has to validate
 
 Fields = dict[str, tuple[float, Any]]  # by name: the checksum and the stored value
-Digests = dict[str, bytes | None]  # by attribute; None for one without content, such as a lock
+Digests = dict[tuple[int, str], tuple[Any, bytes | None]]  # (id, attribute): (object, digest)
 
 
 class Loaded(NamedTuple):
@@ -114,6 +115,7 @@ class EntityType:
         self._checks: dict[str, Callable[[Any], Any]] = {}
         self._attributes = {*self._hints}  # and those that a constructor has derived from them
         self.derived = _unhinted_containers(self._state_class)  # and the public ones of those
+        self.has_nested_attributes = False  # public ones that are no fields, in a dumped state
         self._has_warned = False  # of copies
         self._note_attributes(self.new_state().state)
         for hook in ("started", "receive", "stopped"):
@@ -132,12 +134,8 @@ class EntityType:
         """Return the state of an entity that has none stored."""
         return Loaded(self._state_class(), {})
 
-    def dump(
-        self, state: Any, unknown: Fields, *, max_bytes: float = STATE_BYTES_MAX, last: bytes = b""
-    ) -> bytes:
-        """Return the bytes of a state. Raises `CodecError`, also if they exceed `max_bytes`.
-        It is faster if they are the same as the `last` ones.
-        """
+    def dump(self, state: Any, unknown: Fields, *, max_bytes: float = STATE_BYTES_MAX) -> bytes:
+        """Return the bytes of a state. Raises `CodecError`, also if they exceed `max_bytes`."""
         if type(state) not in self._accepted:
             wanted = self._state_class.__name__
             given = type(state).__name__
@@ -145,17 +143,16 @@ class EntityType:
         if not self._attributes.issuperset(getattr(state, "__dict__", ())):
             self._check_attributes(state)
         items: list[Any] = []
-        objects = {}
         extra = getattr(state, "__pydantic_extra__", None) or {}
+        fields = {**extra}  # those that may hold objects
         try:
             for name, checksum in self._checksums.items():
                 value: Any = getattr(state, name, _UNSET)
                 if type(value) in _INLINE or (type(value) is int and value.bit_length() < 64):
                     items += name, checksum, value  # as `_stored` does, without two calls
                 elif value is not _UNSET:  # a field with init=False may not be set yet
-                    value = None  # as `shared_paths` would count it
-                    objects[name] = _field_of(state, name)
-                    items += name, checksum, values.dump(objects[name])
+                    fields[name] = _field_of(state, name)
+                    items += name, checksum, values.dump(fields[name])
             for name, value in extra.items():
                 items += name, _NO_HINT, _stored(value)
         except CodecError as error:
@@ -167,7 +164,9 @@ class EntityType:
             raise values.ValueTooLarge(
                 f"the state of entity {self.name} has {len(data):,} bytes, and the limit is 1 MB"
             )
-        if objects and (shared := shared_paths(objects, has_changed=data != last)):
+        objects = objects_in([*fields.values()]) if fields else {}
+        self.has_nested_attributes |= bool(objects and public_attributes(objects))
+        if objects and (shared := shared_objects.shared_paths(fields, objects)):
             with suppress(values.ValueTooLarge):
                 with_paths = pack(items[0], _SHARED, values.dump(shared), *items)
                 if len(with_paths) <= STATE_BYTES_MAX:
@@ -184,12 +183,12 @@ class EntityType:
         for name in sorted(_attributes_of(state).keys() - self._attributes):
             is_cached = hasattr(getattr(type(state), name, None), "__get__")  # a cached property
             if not name.startswith("_") and not is_cached:
-                raise self._not_a_field(name)
+                raise self._not_a_field(state, name)
 
-    def _not_a_field(self, name: str) -> CodecError:
+    def _not_a_field(self, owner: Any, name: str) -> CodecError:
         return CodecError(
             f"the state of entity {self.name} has an attribute {name!r}, which cannot be stored: it"
-            f" is not a field of {self._state_class.__name__}, with a type hint"
+            f" is not a field of {type(owner).__name__}, with a type hint"
         )
 
     def _note_attributes(self, state: Any) -> None:
@@ -198,24 +197,30 @@ class EntityType:
         self.derived |= {name for name in added if not name.startswith("_")}
 
     def digests_of_derived(self, state: Any) -> Digests:
-        """Return the digests of the public attributes that are not stored."""
-        digests: Digests = dict.fromkeys(self.derived)
-        for name in digests:
-            with suppress(CodecError):
-                digests[name] = value_digest(getattr(state, name, None))
-        return digests
+        """Return the digests of the public attributes that are no fields, at any depth."""
+        places = [(state, name) for name in sorted(self.derived)]
+        if self.has_nested_attributes:
+            parts = [getattr(state, name, None) for name in (*self._hints, "__pydantic_extra__")]
+            places += public_attributes(objects_in(parts))
+        found = [(owner, name, getattr(owner, name, None)) for owner, name in places]
+        distinct = {id(value): value for *_, value in found}  # many may refer to their parent
+        digests = {key: _digest_of(value, wire_digest) for key, value in distinct.items()}
+        return {(id(owner), name): (owner, digests[id(value)]) for owner, name, value in found}
 
     def check_derived(self, entity: Name, state: Any, data: bytes, before: Digests) -> Digests:
         """Return those digests after a turn. Raises `CodecError` if it has changed an attribute to
         a value that loading `data` would not derive again.
         """
         after = self.digests_of_derived(state)
-        if changed := sorted(name for name in before if after[name] != before[name]):
+        if changed := [key for key in after if after[key][1] != before.get(key, (None, b""))[1]]:
             loaded = self.load(entity, data, self.version).state
-            derived = self.digests_of_derived(loaded)
-            for name in changed:
-                if name not in _attributes_of(loaded) or derived[name] != after[name]:
-                    raise self._not_a_field(name)
+            again = self.digests_of_derived(loaded)
+            derived = {(_digest_of(owner), key[1], own) for key, (owner, own) in again.items()}
+            for key in changed:
+                (owner, own), name = after[key], key[1]
+                is_of_class = owner is state and name not in _attributes_of(loaded)
+                if (is_of_class and key in before) or (_digest_of(owner), name, own) not in derived:
+                    raise self._not_a_field(owner, name)
         return after
 
     def load(self, entity: Name, data: bytes, version: int, *, exact: bool = False) -> Loaded:
@@ -233,7 +238,8 @@ class EntityType:
         except CodecError as error:
             raise StateUnreadable(*entity, None, str(error)) from error
         known: dict[str, Any] = {}
-        names = _new_names(old, fields, self._hints) if shared else {}
+        has_extra = getattr(self._state_class, "model_config", {}).get("extra") == "allow"
+        names = _new_names(old, fields, fields if has_extra else self._hints) if shared else {}
         has_replaced_classes = fields is not old and any(
             _has_classes(each[1]) for each in old.values() if each not in fields.values()
         )
@@ -246,20 +252,22 @@ class EntityType:
                 plain = (_value(each, values.load_untyped) for each in (old[name][1], stored))
                 value = _with_untouched(value, *plain)
             known[name] = value
+        for name, (_, stored) in tuple(fields.items()) if has_extra else ():
+            with suppress(CodecError):  # it stays unknown
+                known[name] = _value(stored, values.load_exact)
+                del fields[name]
         if shared and not _join_all(known, shared, names):
             if exact:
                 raise StateUnreadable(*entity, None, _COPIES)
             self._warn_of_copies()
+        extra = {name: known.pop(name) for name in [*known] if name not in self._hints}
         try:
             state = record_of(self._state_class).with_fields(known)
         except Exception as error:
             raise StateUnreadable(*entity, None, _reason_of(error)) from error
         self._note_attributes(state)
-        if (extra := getattr(state, "__pydantic_extra__", None)) is not None:
-            for name, (_, stored) in tuple(fields.items()):
-                with suppress(CodecError):  # it stays unknown
-                    extra[name] = _value(stored, values.load_exact)
-                    del fields[name]
+        if extra:
+            state.__pydantic_extra__.update(extra)
         return Loaded(state, fields)
 
     def _upgraded(self, entity: Name, fields: Fields, first: int) -> Fields:
@@ -434,6 +442,12 @@ def _attributes_of(state: Any) -> dict[str, Any]:
     return getattr(state, "__dict__", {})
 
 
+def _digest_of(value: Any, digest: Callable[[Any], bytes] = value_digest) -> bytes | None:
+    with suppress(CodecError):
+        return digest(value)
+    return None
+
+
 def _field_of(state: Any, name: str) -> Any:
     """Return a field. An iterator of pydantic is replaced, or the next handler would empty it."""
     value = getattr(state, name)
@@ -459,7 +473,7 @@ def _join_all(fields: dict[str, Any], shared: bytes, names: dict[str, str | None
     except CodecError:  # the class of a key has changed
         return False
     groups = [[(names[name], *rest) for name, *rest in each if name in names] for each in objects]
-    return False not in [join(fields, paths) for paths in groups if len(paths) > 1]
+    return False not in [shared_objects.join(fields, each) for each in groups if len(each) > 1]
 
 
 def _stored(value: Any, *, any_class: bool = False) -> Any:

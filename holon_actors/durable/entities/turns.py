@@ -125,7 +125,7 @@ class _LastCheck:
 
 def _differs(kind: EntityType, instance: Entity[Any], unknown: Fields, expected: bytes) -> bool:
     try:
-        return kind.dump(instance.state, unknown, max_bytes=inf, last=expected) != expected
+        return kind.dump(instance.state, unknown, max_bytes=inf) != expected
     except Exception:  # noqa: BLE001  # it could be serialized before
         return True
 
@@ -375,9 +375,8 @@ class Turns:
             return Handled(data, None, effects)
         # New code can load a state that exceeds the limit, which then must not grow.
         limit = max(len(self._expected), STATE_BYTES_MAX)
-        before = self.state
-        after = self._kind.dump(instance.state, self._unknown, max_bytes=limit, last=self._expected)
-        if self._kind.derived:
+        before, after = self.state, self._kind.dump(instance.state, self._unknown, max_bytes=limit)
+        if self._kind.derived or self._kind.has_nested_attributes:
             self._derived = self._kind.check_derived(
                 self._name, instance.state, after, self._derived
             )

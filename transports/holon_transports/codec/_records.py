@@ -141,6 +141,22 @@ class Record:
         """
         return {}
 
+    def given_attributes(self, value: Any) -> dict[str, Any]:
+        """Return the other stored attributes that the constructor neither derives nor generates."""
+        notes = self._notes(value)
+        stored = notes.get(_HIDDEN, {}) | next(iter(notes.get(_DERIVED, ())), {})
+        made = [self._derived_again(value) for _ in range(2)] if stored else ()
+        again = {name: [getattr(each, name, _ABSENT) for each in made] for name in stored}
+        steady = {name: one for name, (one, other) in again.items() if _is_alike(one, other)}
+        return {name: stored[name] for name in steady if not _is_alike(steady[name], stored[name])}
+
+    def _derived_again(self, value: Any) -> Any:
+        try:
+            values = deepcopy({name: getattr(value, name) for name in self.fields})
+        except Exception:  # noqa: BLE001  # of the user's fields; the constructor might change them
+            return value
+        return self._made(values, {}, False)
+
     def for_validation(self, values: dict[str, Any]) -> dict[str, Any]:
         """Return fields under the names by which pydantic validates them."""
         return values
@@ -231,13 +247,6 @@ class _Dataclass(Record):
             for name, item in attributes.items()
             if not _is_alike(item, getattr(made, name, _ABSENT if self._takes_more else item))
         }
-
-    def _derived_again(self, value: Any) -> Any:
-        try:
-            values = deepcopy({name: getattr(value, name) for name in self.fields})
-        except Exception:  # noqa: BLE001  # of the user's fields; the constructor might change them
-            return value
-        return self._made(values, {}, False)
 
     def _is_restored(self, value: Any, derived: dict[str, Any]) -> bool:
         """Return whether the constructor derives these attributes again from the fields, and leaves

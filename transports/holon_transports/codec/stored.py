@@ -25,7 +25,7 @@ from holon_transports.codec._definitions import Definition, Maker
 from holon_transports.codec._frames import Unframer
 from holon_transports.codec._lowering import SIMPLE
 from holon_transports.codec._marks import Code, Mark
-from holon_transports.codec._records import KINDS, NOTES, Record, record_of, without_class
+from holon_transports.codec._records import KINDS, NOTES, Record, is_data, record_of, without_class
 from holon_transports.codec._scripts import closest, same_named, script_name
 from holon_transports.codec._shapes import Field, Shape, is_serializable
 from holon_transports.codec.adapters import adapter_for
@@ -45,6 +45,7 @@ __all__ = [
     "encode",
     "extension",
     "is_classless",
+    "is_data",
     "is_found_by_name",
     "record_name",
     "record_of",
