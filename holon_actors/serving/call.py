@@ -55,6 +55,7 @@ class Call:
     job_wait: float | None = None
     # What 0.3.0 made of the key, or of the job's id, if that differs. It is only looked up.
     earlier_key: str | None = None
+    awaits_key: bool = False  # another input that runs under its key may yet release it
     execution: Execution[Any] | None = field(default=None, compare=False)  # set by the server
 
     @property

@@ -108,7 +108,8 @@ class StoredAnswers:
                 key = call.earlier_key if earlier in digests else key
             record = await self._take(key, fingerprint, served, call.timeout)
             if record is not None and record.fingerprint != fingerprint:
-                if not await self._is_same_input(key, record.fingerprint, digests):
+                must_wait = call.awaits_key and record.state == "running"
+                if not (must_wait or await self._is_same_input(key, record.fingerprint, digests)):
                     return Answer(Code.KEY_REUSED, error=KeyReused(given))
                 if record.state == "lost":  # the first call's fingerprint may take it over
                     fingerprint = record.fingerprint

@@ -124,6 +124,19 @@ class ConsumerConformance(FlowConformance):
         await serving()  # another member of the group
         assert await later == Answer(Code.OK, 2)
 
+    async def test_a_message_is_not_blamed_for_an_invalid_one_with_its_key(
+        self, serving: Serving
+    ) -> None:
+        way = await serving()
+        calls = [
+            Call(flow="add", input=given, idempotency_key=f"raced-{number}")
+            for number in range(10)
+            for given in ("invalid", number)
+        ]
+        answers = await asyncio.gather(*map(way.call, calls))
+        assert answers[1::2] == [Answer(Code.OK, number + 1) for number in range(10)]
+        assert Code.OK not in {each.code for each in answers[::2]}
+
     async def test_a_message_whose_key_is_under_way_gets_the_same_result(
         self, serving: Serving
     ) -> None:

@@ -122,3 +122,25 @@ async def test_binary_keys_stay_apart_and_match_what_an_earlier_release_stored(w
         assert await runs_after(record(served, b"a\xff")) == 4
         assert await runs_after(record(served, b"a\xfe", b"2")) == 5
         await jobs.stop()
+
+
+@pytest.mark.parametrize(("first", "code"), [(b'"invalid"', Code.OK), (b"1", Code.KEY_REUSED)])
+@virtual
+async def test_a_record_waits_while_another_input_has_its_key(first: bytes, code: Code) -> None:
+    class SlowStore(MemoryStore):
+        async def begin(self, *given: Any, again: bool) -> Any:
+            found = await super().begin(*given, again=again)
+            await asyncio.sleep(1)
+            return found
+
+    @flow
+    def bill(order: int) -> None:
+        pass
+
+    clock = asyncio.get_running_loop().time
+    async with Engine() as engine:
+        store = SlowStore(clock)
+        server = FlowServer(Catalog([bill]), engine, clock=clock, rng=random.Random(1), store=store)
+        racing = (server.answer(record(bill, b"k", each)) for each in (first, b"2"))
+        assert (await asyncio.gather(*racing))[1].code is Code.KEY_IN_USE
+        assert (await server.answer(record(bill, b"k", b"2"))).code is code

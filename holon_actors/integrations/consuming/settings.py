@@ -138,7 +138,7 @@ class ConsumerSettings:
             if message.exact_key is not None:
                 call.earlier_key, call.idempotency_key = call.idempotency_key, message.exact_key
             if call.idempotency_key is not None:
-                call.convert = self._to_store
+                call.convert, call.awaits_key = self._to_store, True
                 call.stores_failure = self.runs_once  # else no attempt or replay would run it
             call.timeout = None if timeout is None else parse_duration(timeout, "request-timeout")
             call.trace = TraceContext.from_headers(headers)
