@@ -72,6 +72,7 @@ def _may_overflow(text: bytes) -> bool:
 
 _SHAPES = bytes.maketrans(b"123456789E", b"000000000e")
 _MANY_DIGITS = b"0" * 200
+_LONG_INTEGER = 73  # the extension of msgpack for the digits of an integer beyond 64 bits
 
 
 def _reject(name: str) -> NoReturn:
@@ -84,10 +85,19 @@ _EXACT = json.JSONDecoder(parse_constant=_reject, parse_float=read_float)
 
 def _read_msgpack(body: bytes, exact: bool) -> Any:
     try:
-        return msgpack.unpackb(body, strict_map_key=False, timestamp=3)
+        return msgpack.unpackb(body, strict_map_key=False, timestamp=3, ext_hook=_extension)
     except Exception as error:  # noqa: BLE001  # it raises errors of many kinds
         reason = str(error) or type(error).__name__  # its repr has the content, secrets too
         raise ContentError(f"the content is not msgpack: {reason}") from None
+
+
+def _extension(code: int, data: bytes) -> Any:
+    return int(data) if code == _LONG_INTEGER else msgpack.ExtType(code, data)
+
+
+def packed_input(sent: Any) -> bytes:
+    """Return JSON values and bytes as msgpack."""
+    return bytes(msgpack.packb(sent, default=lambda n: msgpack.ExtType(_LONG_INTEGER, b"%d" % n)))
 
 
 def _write_json(encoder: ResultEncoder, value: Any) -> bytes:

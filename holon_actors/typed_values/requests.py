@@ -182,9 +182,15 @@ def _is_model(value: Any) -> bool:
     return hasattr(type(value), "__pydantic_root_model__")
 
 
+class _BytesKey(str):  # noqa: SLOT000  # it is short-lived
+    """The text that validation reads as a key of type `bytes`."""
+
+
 def _key(key: Any) -> Any:
     try:
-        return json_key(key)
+        return _BytesKey(key.decode()) if type(key) is bytes else json_key(key)
+    except UnicodeDecodeError:
+        raise NoJsonForm("bytes as a key must be UTF-8") from None
     except ResultNotJson as error:
         raise NoJsonForm(error.reason) from None
 
@@ -341,12 +347,15 @@ def _field_of(name: str, field: Mapping[str, Any], definitions: list[Any], confi
         schema = {"type": "definitions", "schema": field["schema"], "definitions": definitions}
         check = SchemaValidator(schema, config).validate_python
     mode, is_text = config.get("val_json_bytes", "utf8"), config.get("ser_json_bytes") == "base64"
-    if "bytes" in kinds and is_text and mode != "utf8":  # the schema then has a string
-        encode = json_walker(convert_other=partial(_encoded, mode), convert_key=str, keep_nan=True)
+    if "bytes" in kinds and mode != "utf8":  # with `is_text`, the schema has a string for values
+        text = partial(_encoded, mode)
+        walker = partial(json_walker, convert_other=text, convert_key=text, keep_nan=True)
+        encode = walker(keep_bytes=not is_text)
     return _Field(_path_of(name, field, config), check, encode)
 
 
 def _encoded(mode: Any, value: Any) -> Any:
+    value = value.encode() if type(value) is _BytesKey else value
     return to_jsonable_python(value, bytes_mode=mode) if type(value) is bytes else value
 
 

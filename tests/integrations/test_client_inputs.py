@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import re
 import time
 from contextlib import asynccontextmanager
@@ -11,6 +12,7 @@ from decimal import Decimal
 from typing import Annotated, Any, Literal
 from uuid import UUID, uuid4
 
+import aiohttp
 import pytest
 from pydantic import (
     AfterValidator,
@@ -30,10 +32,12 @@ from pydantic import (
 )
 
 from holon_actors import Args, Engine, flow, flows, needs, resource
+from holon_actors.errors import ResultNotJson
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.integrations.grpc import GrpcCallError, GrpcClient, GrpcServer, descriptors
 from holon_actors.integrations.http import HttpCallError, HttpClient, HttpServer, openapi
 from holon_actors.serving import Code, MemoryStore
+from holon_actors.typed_values.files import UploadFile
 
 pytestmark = pytest.mark.system
 
@@ -110,6 +114,7 @@ class Encoded(BaseModel):
 class Hex(BaseModel):
     model_config = ConfigDict(val_json_bytes="hex")
     blocks: list[bytes]
+    counts: dict[bytes, int] = {}
 
 
 class Base64(Hex):
@@ -152,8 +157,8 @@ def receiver(hint, received):
         (Account, Account(LOGIN, SecretStr("1234"), {"a": PATCHES[0]}, 7)),
         (RootModel[list[Login]], RootModel[list[Login]]([LOGIN])),
         (Encoded, ENCODED),
-        (Hex, Hex(blocks=[b"\xff"])),
-        (Base64, Base64(blocks=[b"\xff"])),
+        (Hex, Hex(blocks=[b"\xff"], counts={b"abcd": 1})),
+        (Base64, Base64(blocks=[b"\xff"], counts={b"abcd": 1})),
         (Patch, changed_in_place()),
         (int, True),
         (list[int], [True, 2]),
@@ -520,3 +525,78 @@ async def test_a_retry_matches_the_key_of_an_earlier_client_that_sent_unset_fiel
             with pytest.raises((HttpCallError, GrpcCallError)) as raised:
                 await client.call("update", other, idempotency_key="k")
             assert (raised.value.code, len(runs)) == (Code.KEY_REUSED, 1)
+
+
+@both
+@pytest.mark.parametrize(
+    ("hint", "value"),
+    [
+        (Any, b"hi"),
+        (Any, b""),
+        (dict[str, Any], {"parts": [{"raw": b"hi", "text": "hi"}]}),
+        (str | bytes, b""),
+        (dict[bytes, int], {b"key": 1}),
+    ],
+)
+async def test_bytes_arrive_as_bytes(way, hint, value):
+    received = []
+    async with client_of(way, receiver(hint, received)) as client:
+        await client.call("receive", value)
+        with pytest.raises(ResultNotJson if way is HTTP else GrpcCallError, match="UTF-8"):
+            await client.call("receive", {b"\xff": 1})
+    assert received == [value]
+
+
+async def test_other_values_beside_bytes_stay_as_they_are():
+    received, value = [], [b"\xff", 2**70, -(2**70), 0.1, None, True]
+    async with client_of(HTTP, receiver(Any, received)) as client:
+        await client.call("receive", value)
+    assert received == [value]
+
+
+async def test_fields_with_bytes_are_not_taken_for_an_optional_upload():
+    @flow(http="POST /note")
+    def note(meta: dict[str, Any], file: UploadFile | None = None) -> str:
+        return repr((meta, file))
+
+    async with client_of(HTTP, note) as client:
+        assert await client.call("note", {"meta": {"raw": b"hi"}}) == "({'raw': b'hi'}, None)"
+
+
+async def post(server, key, body=b"1"):
+    headers = {"Idempotency-Key": key, "Content-Type": "application/json"}
+    async with aiohttp.request(
+        "POST", f"{server.address}/count", data=body, headers=headers
+    ) as got:
+        return await got.json()
+
+
+def counter(hint):
+    numbers = itertools.count(1)
+
+    def count(value):
+        return next(numbers)
+
+    count.__annotations__ = {"value": hint}
+    return flow(count)
+
+
+async def test_a_retry_with_bytes_matches_the_key_of_an_earlier_client_that_sent_json():
+    async with HttpServer(flows=[counter(bytes)]) as server, HttpClient(server.address) as client:
+        assert await post(server, '"k"', rb'"\u0061Gk="') == 1
+        assert await client.call("count", b"hi", idempotency_key="k") == 1
+
+
+async def test_a_quote_at_one_end_is_part_of_a_key():
+    async with HttpServer(flows=[counter(int)]) as server:
+        keys = ["a", 'a"', '"a', '"a"', '"a""', '"a']
+        assert [await post(server, key) for key in keys] == [1, 2, 3, 1, 2, 3]
+
+
+async def test_a_shared_store_drops_such_a_quote_as_earlier_releases_do_and_warns(caplog):
+    store = MemoryStore(time.monotonic)
+    async with HttpServer(flows=[counter(int)], idempotency_store=store) as server:
+        assert [await post(server, key) for key in ("a", '"a"')] == [1, 1]
+        assert not caplog.messages
+        assert await post(server, 'a"') == 1
+    assert 'a" counts as a' in caplog.text

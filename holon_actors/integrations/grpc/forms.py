@@ -5,7 +5,8 @@ Each type of message has a `Form`, which is made once and knows how to read and 
 Protocol buffers send None, an empty list and an empty dict as they send a field that was left out.
 So that a flow can tell them apart, `GrpcClient` repeats the field `_EMPTY_FIELDS` in a message of a
 request, with the number of each field that has such a value. No `.proto` file declares that field,
-and other programs ignore it. Another meaning would need another number.
+and other programs ignore it. Another meaning would need another number. In the same way, the field
+`_IS_BYTES` marks the text of a `Value` that stands for bytes.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ _DURATION = SchemaValidator({"type": "timedelta"})
 _BOOLEAN = SchemaValidator({"type": "bool"})
 
 _VALUE = "google.protobuf.Value"
-_EMPTY_FIELDS = 18_999
+_EMPTY_FIELDS, _IS_BYTES = 18_999, 18_998
 
 
 # Any JSON value as a message, `google.protobuf.Value`, and back.
@@ -48,7 +49,8 @@ def read_value(message: Any) -> Any:
             number = message.number_value
             return int(number) if number.is_integer() and abs(number) < 2**64 else number
         case "string_value":
-            return message.string_value
+            is_bytes = any(each.field_number == _IS_BYTES for each in UnknownFieldSet(message))
+            return message.string_value.encode() if is_bytes else message.string_value
         case "bool_value":
             return message.bool_value
         case "list_value":
@@ -78,6 +80,7 @@ def write_value(message: Any, value: Any) -> None:
                 write_value(message.list_value.values.add(), item)
         case bytes():
             message.string_value = _text_of(value)
+            message.MergeFromString(varint(_IS_BYTES << 3) + varint(1))
         case _:
             message.struct_value.SetInParent()
             for key, item in value.items():

@@ -24,6 +24,7 @@ from holon_actors.integrations.http.content import (
     JSON,
     JSON_STRING,
     SINGLE_FIELDS,
+    WITH_BYTES,
     Format,
     format_of,
     wanted_format,
@@ -107,11 +108,12 @@ async def read_files(request: Request, binding: Binding, files: ExitStack) -> An
         await request.pass_body(form.take)
         return form.fields(binding.form_schemas)
     name = binding.uploads[0]
-    has_fields = bool(content_type) and format_of(content_type) is JSON
+    reading = format_of(content_type) or JSON
+    has_fields = content_type == WITH_BYTES or (content_type and format_of(content_type) is JSON)
     if has_fields and name in binding.defaults and len(binding.in_body) > 1:
-        return value_of(await request.read(), content_type, JSON, binding)
-    if content_type == JSON_STRING:
-        return FormFields({name: value_of(await request.read(), content_type, JSON, binding)})
+        return value_of(await request.read(), content_type, reading, binding)
+    if content_type in (JSON_STRING, WITH_BYTES):
+        return FormFields({name: value_of(await request.read(), content_type, reading, binding)})
     filename = filename_in(request.headers.get("content-disposition", ""))
     upload = UploadFile(filename=filename or "", content_type=content_type or BINARY)
     files.callback(upload.close)
@@ -148,7 +150,9 @@ class FlowApp:
         timeout: float | None,
         timeout_max: float,
         job_events: JobEvents | None = None,
+        shares_keys: bool = False,
     ) -> None:
+        self._shares_keys = shares_keys
         self._job_events = job_events
         self._server = server
         self._routes = routes
@@ -233,13 +237,17 @@ class FlowApp:
             call.timeout = min(_seconds(asked), self._timeout_max_s if limit_s is None else limit_s)
         else:
             call.timeout = inf if limit_s is None and served.streams else limit_s
-        key = headers.get("idempotency-key")
-        if key is not None:
-            key = call.idempotency_key = key.strip().removeprefix('"').removesuffix('"')
+        if (sent := headers.get("idempotency-key")) is not None:
+            key = call.idempotency_key = sent.strip().removeprefix('"').removesuffix('"')
             if not (0 < len(key) <= _KEY_MAX and key.isprintable()):
                 raise ContentError(
                     f"Idempotency-Key must have 1 to {_KEY_MAX} printable characters"
                 )
+            has_one_quote = len(sent.strip()) == len(key) + 1
+            if has_one_quote and not (self._shares_keys or is_durable(served.flow)):
+                call.idempotency_key = sent.strip()
+            elif has_one_quote:  # 0.3.0 reads and writes the same records, and drops the quote
+                _log.warning("the Idempotency-Key %s counts as %s: put it in quotes", sent, key)
         if "traceparent" in headers or "baggage" in headers:
             call.trace = TraceContext.from_headers(call.origin.headers)
             call.baggage = call.origin.headers.get("baggage", "")

@@ -18,7 +18,8 @@ from holon_actors.flows.inputs import NO_INPUT, Args
 from holon_actors.flows.read_once import may_be_used
 from holon_actors.flows.route import METHODS
 from holon_actors.integrations.closing import ClosedByBlock
-from holon_actors.integrations.http.content import JSON_STRING, NOT_TEXT, SINGLE_FIELDS
+from holon_actors.integrations.content import packed_input
+from holon_actors.integrations.http.content import JSON_STRING, NOT_TEXT, SINGLE_FIELDS, WITH_BYTES
 from holon_actors.integrations.http.errors import (
     HttpCallError,
     HttpCallTimeout,
@@ -101,6 +102,9 @@ class _Request:
             self.body = served_json(operation.body_for_none()).encode()
         elif operation is not None and (file := operation.file_in(sent)) is not None:
             self.body, self.content_type = file, "application/octet-stream"
+        elif _has_bytes(sent) and not (operation is not None and operation.needs_json):
+            self.body, self.content_type = packed_input(sent), WITH_BYTES
+            self.accept = self.accept or "application/json"
         else:
             self.body = served_json(sent).encode()
             if isinstance(sent, str):
@@ -110,7 +114,7 @@ class _Request:
         """Return whether only the server's schema shows how to send these JSON values."""
         if self.method in _WITHOUT_BODY:
             return has_unset(sent) or not all(map(_is_plain_text, (sent or {}).values()))
-        return sent is None or has_unset(sent) or _may_be_file(sent)
+        return sent is None or has_unset(sent) or _has_bytes(sent)
 
     @property
     def left_s(self) -> float:
@@ -156,10 +160,9 @@ class _Request:
         return is_moved and redirect.status != 303 and bool(self.query) and not sent.url.query
 
 
-def _may_be_file(sent: Any) -> bool:
-    """Return whether an input is bytes, or has them as an argument."""
-    values = sent.values() if isinstance(sent, dict) else sent if isinstance(sent, list) else [sent]
-    return bytes in map(type, values)
+def _has_bytes(sent: Any) -> bool:
+    parts = sent.values() if isinstance(sent, dict) else sent
+    return any(map(_has_bytes, parts)) if isinstance(sent, dict | list) else type(sent) is bytes
 
 
 def _is_plain_text(value: Any) -> bool:

@@ -14,6 +14,7 @@ __all__ = ["JSON", "MSGPACK", "Format", "format_of", "text_value", "wanted_forma
 _FILE = Format(JSON.content_type, BYTES.read, JSON.write)
 # From `HttpClient`. For an upload, the string is the content, and its JSON is not.
 JSON_STRING = "application/json; value=string"
+WITH_BYTES = "application/msgpack; value=input"  # the same for an input that has bytes in it
 # A header that lists the query fields which are not lists: `?x=a` is also how ["a"] is written.
 SINGLE_FIELDS = "holon-single-fields-1"
 NOT_TEXT = "=json"  # after a name in that header: `?x=1` is the number, and not "1"

@@ -93,6 +93,7 @@ class Operation:
         self._is_form = [*kinds] == ["multipart/form-data"]
         self._needs_body = described.get("requestBody", {}).get("required", False)
         self._own = described.get(PARAMETERS_KEY)
+        self.needs_json = self._is_form and self._own is None  # 0.3.0 takes msgpack for the file
         self._whole: str | None = None  # the parameter that is the whole body
         if self._own is not None:
             self._whole = self._own["body"]

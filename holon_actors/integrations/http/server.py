@@ -435,6 +435,7 @@ class HttpServer(FlowServing):
             timeout=self._timeout_s,
             timeout_max=self._max_timeout_s,
             job_events=self._job_events,
+            shares_keys=self._store is not None,
         )
         return self._app
 
