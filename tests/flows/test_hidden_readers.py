@@ -12,11 +12,11 @@ from typing import Any
 import pytest
 
 from holon_actors import (
+    ConfigError,
     Engine,
     EngineOverloaded,
     ErrorRecovery,
     FlowInputError,
-    FlowOutputError,
     coerce_input,
     flow,
     flows,
@@ -272,14 +272,12 @@ async def each_letter_async(_):
         flows.filter,
         lambda f: flows.validate(f, "invalid"),
         lambda f: flows.when(f, flows.identity),
-        lambda f: flows.when(f, flows.sleep(0)),
         lambda f: flows.loop(flows.identity, f),
     ],
 )
-async def test_a_generator_that_nothing_would_read_is_rejected(around, generator):
-    async with Engine() as engine:
-        with pytest.raises(FlowOutputError, match="which nothing would read"):
-            await engine.execute(around(generator), [1])
+def test_a_generator_that_nothing_would_read_is_rejected(around, generator):
+    with pytest.raises(ConfigError, match="is a generator, whose code would never run"):
+        around(generator)
 
 
 async def test_a_shield_lets_a_generator_finish_its_item_and_closes_it():

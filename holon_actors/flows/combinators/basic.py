@@ -13,7 +13,7 @@ from typing import Any, ClassVar, overload
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
-from holon_actors.flows.combinators.streams import rejects_generator
+from holon_actors.flows.combinators.streams import without_items
 from holon_actors.flows.decorator import Several, to_flow
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, SyncFunction, build
@@ -64,7 +64,6 @@ def constant(value: A) -> SyncFlow[object, A]:
     return made
 
 
-@rejects_generator
 @dataclass(frozen=True, eq=False, repr=False)
 class TapBody(Body):
     """Runs a flow for its side effect and returns the input."""
@@ -117,10 +116,9 @@ def tap(f: Callable[..., Any]) -> Any:
     Raises:
         NotAFlow: `f` is not callable.
     """
-    return build(TapBody(to_flow(f)))
+    return build(TapBody(without_items(f, "tap")))
 
 
-@rejects_generator
 @dataclass(frozen=True, eq=False, repr=False)
 class ValidateBody(Body):
     """Returns the input if a predicate holds for it."""
@@ -191,7 +189,7 @@ def validate(predicate: Callable[..., Any], message: str) -> Any:
         FlowInputError: raised when the flow runs and the predicate is false.
     """
     require("validate(message)", message, isinstance(message, str), "a string")
-    return build(ValidateBody(to_flow(predicate), message))
+    return build(ValidateBody(without_items(predicate, "validate"), message))
 
 
 @dataclass(frozen=True, eq=False, repr=False)

@@ -12,7 +12,7 @@ from typing import Any, ClassVar, overload
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, C, F, FunctionOf
 from holon_actors.flows.combinators.basic import identity
-from holon_actors.flows.combinators.streams import rejects_generator
+from holon_actors.flows.combinators.streams import without_items
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
 from holon_actors.flows.inputs import single
@@ -21,7 +21,6 @@ from holon_actors.flows.stages import summary_of
 from holon_actors.typed_values.setting_checks import check_integer
 
 
-@rejects_generator
 @dataclass(frozen=True, eq=False, repr=False)
 class WhenBody(Body):
     """Runs one of two flows, depending on a predicate."""
@@ -107,7 +106,7 @@ def when(
     Raises:
         NotAFlow: an argument is not callable.
     """
-    return build(WhenBody(to_flow(predicate), to_flow(then), to_flow(otherwise)))
+    return build(WhenBody(without_items(predicate, "when"), to_flow(then), to_flow(otherwise)))
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -170,7 +169,6 @@ def repeat(f: Callable[..., Any], times: int) -> Any:
     return build(RepeatBody(to_flow(f), times)) if times else identity
 
 
-@rejects_generator
 @dataclass(frozen=True, eq=False, repr=False)
 class LoopBody(Body):
     """Runs a flow while a predicate holds, each time on the previous result."""
@@ -240,4 +238,4 @@ def loop(f: Callable[..., Any], while_: Callable[..., Any]) -> Any:
     Raises:
         NotAFlow: an argument is not callable.
     """
-    return build(LoopBody(to_flow(while_), to_flow(f)))
+    return build(LoopBody(without_items(while_, "loop"), to_flow(f)))

@@ -16,7 +16,7 @@ from typing import Any, ClassVar, overload
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
 from holon_actors.flows.combinators.group import FailureOrder, gather_all
-from holon_actors.flows.combinators.streams import rejects_generator
+from holon_actors.flows.combinators.streams import without_items
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
@@ -137,7 +137,6 @@ def map(f: Callable[..., Any], concurrency: int | None = None) -> Any:
     return build(MapBody(to_flow(f), concurrency))
 
 
-@rejects_generator
 @dataclass(frozen=True, eq=False, repr=False)
 class FilterBody(Body):
     """Returns the items for which a predicate holds."""
@@ -197,7 +196,7 @@ def filter(predicate: Callable[..., Any]) -> Any:
         NotAFlow: `predicate` is not callable.
         FlowInputError: raised when the flow runs on an input that is not iterable.
     """
-    return build(FilterBody(to_flow(predicate)))
+    return build(FilterBody(without_items(predicate, "filter")))
 
 
 @dataclass(frozen=True, eq=False, repr=False)

@@ -14,15 +14,17 @@ from inspect import GEN_CREATED, getgeneratorstate, isasyncgen, isgenerator
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any, TypeVar, cast
 
+from holon_actors.errors import ConfigError
 from holon_actors.flows._body import AsyncCall, Body, SyncCall, Wiring, lift
+from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowOutputError, add_note
+from holon_actors.flows.flow import Flow
 from holon_actors.flows.read_once import readers_of
 from holon_actors.flows.running import earlier_attempts
 from holon_actors.flows.shape import is_generator, outcome_chain
 
 B = TypeVar("B", bound=type[Body])
 _NOT_COVERED = "not handled: a plain function returns the stream; make that an async generator"
-_NEVER_READ = "its function is a generator, which nothing would read; make that a plain function"
 
 
 def covers_first_item(cls: B) -> B:
@@ -89,38 +91,12 @@ def covers_first_item(cls: B) -> B:
     return cls
 
 
-def rejects_generator(cls: B) -> B:
-    """Make a body fail if its first part is a generator function, whose code it would never run.
-    Only the call shows that, as a job runs such a step to its end.
-    """
-    plain_sync, plain_async = cls.sync, cls.asynchronous
-
-    def wired(body: Body, wiring: Wiring[Any], run: Callable[..., Any]) -> Wiring[Any]:
-        if not is_generator(body.parts[0].flow):
-            return wiring
-        first, *others = wiring.calls
-        return replace(wiring, calls=[partial(run, first, wiring.label), *others])
-
-    @wraps(plain_sync)
-    def sync(body: Body, wiring: Wiring[SyncCall]) -> SyncCall:
-        return plain_sync(body, wired(body, wiring, _result))
-
-    @wraps(plain_async)
-    def asynchronous(body: Body, wiring: Wiring[AsyncCall]) -> AsyncCall:
-        return plain_async(body, wired(body, wiring, _result_async))
-
-    cls.sync, cls.asynchronous = sync, asynchronous  # type: ignore[method-assign, assignment]
-    return cls
-
-
-def _result(call: SyncCall, label: str, value: Any) -> Any:
-    if isinstance(made := call(value), GeneratorType | AsyncGeneratorType):
-        raise FlowOutputError(label, _NEVER_READ)
+def without_items(f: Callable[..., Any], combinator: str) -> Flow[Any, Any]:
+    """Return the flow of a predicate or a side effect, whose items nothing would read."""
+    if is_generator(made := to_flow(f)):
+        reason = "is a generator, whose code would never run: make it a plain function"
+        raise ConfigError(f"{combinator}: flow {made.label!r} {reason}")
     return made
-
-
-async def _result_async(call: AsyncCall, label: str, value: Any) -> Any:
-    return _result(lambda made: made, label, await call(value))
 
 
 def _can_go_on(body: Body, value: Any) -> bool:
