@@ -38,6 +38,7 @@ from holon_actors.integrations.grpc import GrpcCallError, GrpcClient, GrpcServer
 from holon_actors.integrations.http import HttpCallError, HttpClient, HttpServer, openapi
 from holon_actors.serving import Code, MemoryStore
 from holon_actors.typed_values.files import UploadFile
+from holon_actors.typed_values.served_values import served_json
 
 pytestmark = pytest.mark.system
 
@@ -600,3 +601,26 @@ async def test_a_shared_store_drops_such_a_quote_as_earlier_releases_do_and_warn
         assert not caplog.messages
         assert await post(server, 'a"') == 1
     assert 'a" counts as a' in caplog.text
+
+
+class Attachment(BaseModel):
+    content: bytes
+
+
+@pytest.mark.parametrize(
+    ("hint", "value"), [(bytes, b""), (Any, b"abc"), (Attachment, Attachment(content=b"abc"))]
+)
+async def test_a_retry_matches_the_key_of_an_earlier_client_that_sent_bytes_as_json(hint, value):
+    runs = []
+
+    def attach(given):
+        runs.append(given)
+        return len(runs)
+
+    attach.__annotations__["given"] = hint
+    async with client_of(HTTP, flow(attach)) as client, aiohttp.ClientSession() as earlier:
+        headers = {"Content-Type": "application/json", "Idempotency-Key": "k"}
+        url = f"{client._url}/attach"
+        async with earlier.post(url, data=served_json(value), headers=headers) as response:
+            assert await response.json() == 1
+        assert await client.call("attach", value, idempotency_key="k") == 1

@@ -11,7 +11,7 @@ from errno import ECONNREFUSED
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 from urllib.parse import quote
 
-from holon_actors.errors import ConfigError, MissingExtra
+from holon_actors.errors import ConfigError, MissingExtra, ResultNotJson
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.inputs import NO_INPUT, Args
@@ -29,7 +29,7 @@ from holon_actors.integrations.http.problems import code_of
 from holon_actors.serving import Code
 from holon_actors.telemetry.tracer import hop
 from holon_actors.trace_context import current_trace
-from holon_actors.typed_values.requests import has_unset, json_input, with_all_fields
+from holon_actors.typed_values.requests import has_unset, json_input
 from holon_actors.typed_values.served_values import served_json
 from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.loop_states import LoopStates
@@ -109,6 +109,21 @@ class _Request:
             self.body = served_json(sent).encode()
             if isinstance(sent, str):
                 self.content_type = JSON_STRING
+
+    def take_as_earlier_release(self, data: Any) -> bool:
+        """Put an input in the body as a client of 0.3.0 did, whose key may match only that form.
+        Returns whether that is another body.
+        """
+        if self.body is None or type(data) is Args or may_be_used(data):
+            return False
+        try:
+            body = served_json(data).encode()
+        except ResultNotJson:
+            return False
+        if body == self.body:
+            return False
+        self.body, self.content_type = body, "application/json"
+        return True
 
     def depends_on_schema(self, sent: Any) -> bool:
         """Return whether only the server's schema shows how to send these JSON values."""
@@ -257,11 +272,10 @@ class HttpClient(ClosedByBlock):
         try:
             return await self._call(request)
         except HttpCallError as error:
-            may_match = error.code is Code.KEY_REUSED and again and type(data) is not Args
-            whole = with_all_fields(data) if may_match and not may_be_used(data) else None
-            if whole is None or not request.left_s:
+            may_match = error.code is Code.KEY_REUSED and again and request.left_s
+            if not (may_match and request.take_as_earlier_release(data)):
                 raise
-        return await self.call(path, whole, timeout=request.left_s, idempotency_key=idempotency_key)
+        return await self._call(request)
 
     async def _get(self, path: str, timeout_s: float, *, again: bool = True) -> Any:
         """Return a page of the server itself, which runs no flow."""
