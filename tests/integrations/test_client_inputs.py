@@ -624,3 +624,20 @@ async def test_a_retry_matches_the_key_of_an_earlier_client_that_sent_bytes_as_j
         async with earlier.post(url, data=served_json(value), headers=headers) as response:
             assert await response.json() == 1
         assert await client.call("attach", value, idempotency_key="k") == 1
+
+
+class Transfer(BaseModel):
+    euros: Annotated[float, PlainSerializer(round)] = 1
+    account: str = Field("own", exclude=True)
+
+
+@pytest.mark.parametrize("other", [Transfer(euros=1, account="other"), Transfer(euros=1.2)])
+async def test_a_key_is_reused_by_an_input_that_differs_only_in_what_its_json_loses(other):
+    def pay(transfer: Transfer):
+        return transfer.account
+
+    async with client_of(HTTP, flow(pay)) as client:
+        assert await client.call("pay", {"euros": 1}, idempotency_key="k") == "own"
+        with pytest.raises(HttpCallError) as raised:
+            await client.call("pay", other, idempotency_key="k")
+    assert raised.value.code is Code.KEY_REUSED

@@ -79,6 +79,7 @@ class _Request:
         self.query: list[tuple[str, str]] = []
         self.single_fields: list[str] = []
         self.body: bytes | None = None
+        self._sent: Any = None
         self.content_type = "application/json"
         self.timeout_s = timeout_s
         self.ends_at = asyncio.get_running_loop().time() + timeout_s
@@ -92,6 +93,7 @@ class _Request:
         """Put the JSON values of a plain input, or none, in the query or the body."""
         if sent is NO_INPUT:
             return
+        self._sent = sent
         if self.method in _WITHOUT_BODY:
             self.query = _query_of(self.path, sent or {}, operation)
             names = (n for n, each in (sent or {}).items() if not isinstance(each, list | None))
@@ -112,7 +114,7 @@ class _Request:
 
     def take_as_earlier_release(self, data: Any) -> bool:
         """Put an input in the body as a client of 0.3.0 did, whose key may match only that form.
-        Returns whether that is another body.
+        Returns False if it is the same, or if it loses a value and so may match another input.
         """
         if self.body is None or type(data) is Args or may_be_used(data):
             return False
@@ -120,7 +122,7 @@ class _Request:
             body = served_json(data).encode()
         except ResultNotJson:
             return False
-        if body == self.body:
+        if body == self.body or not _is_within(self._sent, json.loads(body)):
             return False
         self.body, self.content_type = body, "application/json"
         return True
@@ -178,6 +180,15 @@ class _Request:
 def _has_bytes(sent: Any) -> bool:
     parts = sent.values() if isinstance(sent, dict) else sent
     return any(map(_has_bytes, parts)) if isinstance(sent, dict | list) else type(sent) is bytes
+
+
+def _is_within(sent: Any, other: Any) -> bool:
+    """Return whether other JSON values have all that was sent, with any text for its bytes."""
+    if isinstance(sent, dict) and isinstance(other, dict):
+        return all(name in other and _is_within(each, other[name]) for name, each in sent.items())
+    if isinstance(sent, list) and isinstance(other, list):
+        return len(sent) == len(other) and all(map(_is_within, sent, other))
+    return type(sent) is bytes or bool(sent == other)
 
 
 def _is_plain_text(value: Any) -> bool:
