@@ -3,6 +3,7 @@
 import threading
 from dataclasses import InitVar, dataclass, field, make_dataclass
 from functools import cached_property
+from random import Random
 from typing import Annotated, Any, NamedTuple
 from uuid import UUID, uuid4
 
@@ -492,3 +493,26 @@ async def test_a_backlog_of_large_messages_is_read_in_small_pages(world, monkeyp
     await world.start(entities=[Shop])
     await ref.ask("wait")
     assert [each for each in sizes if each] == [4, 2, 2, 2, 2]
+
+
+@dataclass
+class Sensor:
+    def __post_init__(self):
+        self.noise = Random()
+
+
+@dataclass
+class Plant:
+    sensors: list[Sensor] = field(default_factory=list)
+
+
+@simulated
+async def test_a_random_generator_in_an_attribute_fails_no_turn(world):
+    class Operator(Entity[Plant]):
+        def receive(self, message, sender):
+            self.state.sensors.append(Sensor())
+            self.state.sensors[0].noise.gauss()
+            return len(self.state.sensors)
+
+    await world.start(entities=[Operator])
+    assert [await world.client.ref(Operator, "o").ask(None) for _ in range(2)] == [1, 2]

@@ -26,6 +26,7 @@ from functools import lru_cache, partial
 from hashlib import blake2b
 from inspect import isroutine
 from pathlib import PurePath
+from random import Random
 from types import CodeType, FunctionType, SimpleNamespace
 from typing import Any, get_origin
 from uuid import UUID
@@ -704,7 +705,7 @@ def _library_reducer(cls: type) -> Reducer | None:
 def _other(value: Any, depth_left: int) -> Any:
     if isroutine(value):
         return _named(value, depth_left)
-    if _has_names.get() and hasattr(value, "__dict__") and not isinstance(value, Iterator):
+    if _has_names.get() and hasattr(value, "__dict__") and not isinstance(value, Iterator | Random):
         return _mapping({n: each for n, each in vars(value).items() if n[:1] != "_"}, depth_left)
     name = f"{type(value).__module__}.{type(value).__qualname__}".removeprefix("builtins.")
     remedy = "pass data instead, and give a step its clients with needs()"
