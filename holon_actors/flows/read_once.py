@@ -17,14 +17,16 @@ from copy import copy
 from functools import lru_cache, partial
 from inspect import GEN_CREATED, getgeneratorstate, isgenerator
 from io import SEEK_END
-from itertools import compress, count, islice
+from itertools import chain, compress, count, islice, repeat
 from operator import getitem, setitem
 from threading import RLock
 from typing import Any
+from weakref import ref
 
 from holon_actors.flows.errors import FlowInputError, add_note
 from holon_actors.flows.inputs import CallArguments
 from holon_actors.flows.results import Ok
+from holon_actors.flows.stages import STAGE_THREAD
 
 ITEMS_MAX = 10_000
 BYTES_MAX = 32 * 2**20
@@ -57,6 +59,7 @@ _MISSED = (
 
 # Takes `is_last`. None refers to its `Readers`, as a cycle would keep a generator open.
 Maker = Callable[[bool], Any]
+Makers = dict[int, Maker | None]
 
 
 class _Source:
@@ -71,6 +74,7 @@ class _Source:
         self.why_lost = _LOST
         self.lock = RLock()
         self.turn: Any = None  # the lock of async readers
+        self._search = Readers(None, label, together=False)
 
     def is_lost(self, at: int, reader: object = None) -> bool:
         return at < self.count - len(self.kept) or (self.owner or reader) is not reader
@@ -88,11 +92,7 @@ class _Source:
 
     def again(self, item: Any) -> Any:
         """Return an item for a later reader. A used iterator or file in it fails if it is read."""
-        if _is_flat(item):
-            return item
-        readers = Readers(item, self.label, False)
-        seems_plain = readers.is_plain and not readers.has_file
-        if seems_plain and not (readers.skipped and _tables.has_hidden(readers, self.label)):
+        if not self._search.finds_in(item):
             return item
         readers = Readers(item, self.label, False, {id(item): None})
         readers.skipped = [item]
@@ -200,34 +200,57 @@ class _AsyncReader(_Reader):
 
 
 class _FileReader(_View):
-    """A file with a position of its own."""
+    """A file with a position of its own. The latest one of a `_Turns` has the real position."""
 
-    def __init__(self, file: Any, at: int, lock: RLock) -> None:
-        self._target, self._at, self._lock = file, at, lock
+    def __init__(self, file: Any, at: int | None, lock: RLock, turns: Any = None) -> None:
+        self._target, self._at, self._lock, self._turns = file, at, lock, turns and ref(turns)
 
     def __getattr__(self, name: str) -> Any:
         found = getattr(self._target, name)
         return partial(self._call, found) if callable(found) else found
 
     def __reduce_ex__(self, protocol: Any) -> Any:
-        self._target.seek(self._at)
+        self._target.seek(self.tell())
         return copy, (self._target,)
 
     def _call(self, method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
         with self._lock:
-            if self._target.tell() != self._at:
+            if self._at is None:
+                return method(*args, **kwargs)
+            if (real := self._target.tell()) != self._at:
                 self._target.seek(self._at)
-            result = method(*args, **kwargs)
-            self._at = self._target.tell()
-            return result
+            try:
+                return method(*args, **kwargs)
+            finally:
+                self._at = self._target.tell()
+                if self._turns:
+                    self._target.seek(real)
 
     def __iter__(self) -> Any:
         return self
 
     def __next__(self) -> Any:
-        if line := self.readline():
+        if line := self._call(self._target.readline):
             return line
         raise StopIteration
+
+
+class _Turns:
+    """Makes one reader of a file after the other, while earlier ones may still read."""
+
+    def __init__(self, file: Any, at: int) -> None:
+        self._lock = file._lock if type(file) is _FileReader else RLock()
+        if type(file) is _FileReader and file._at is None and file._turns() is None:
+            file = file._target  # nothing can replace that reader, and each call would add one
+        self._file, self._at, self._latest = file, at, _FileReader(file, at, self._lock)
+
+    def __call__(self, _: bool) -> Any:
+        with self._lock, suppress(ValueError):  # the reader of a closed file gets this error itself
+            with suppress(OSError):  # a text file has no position while it is iterated
+                self._latest._at = self._file.tell()
+            self._file.seek(self._at)
+        self._latest = _FileReader(self._file, None, self._lock, self)
+        return self._latest
 
 
 @lru_cache(1024)
@@ -256,15 +279,17 @@ class Readers:
     """
 
     def __init__(
-        self, value: Any, label: str, together: bool, known: dict[int, Maker | None] | None = None
+        self, value: Any, label: str, together: bool, known: Makers | None = None, overlap: int = 0
     ) -> None:
         """With the makers that are `known` already, by id, all of the value is searched."""
         self._label, self._together, self._is_complete = label, together, known is not None
         self._starts: list[tuple[_Source, int]] = []
-        self._seen = known or {}
+        self._seen, self._overlap = known or {}, overlap
+        self._plain: dict[int, Any] = {}  # by id, the parts of an item, which others may share
+        self._searched_max = _SEARCHED_MIN
         self.skipped: list[Any] = []  # the parts that were not searched to their end
         self.searched = 0  # values in them that `hidden` has looked at
-        self.has_iterator = self.has_file = False
+        self.has_iterator = False
         try:
             made = self._maker(value, 0)
         except RecursionError:
@@ -279,7 +304,7 @@ class Readers:
 
     def last(self) -> Any:
         """Return the input of the last reader. A part that is lost fails when it is read."""
-        value = self.next(is_last=not self._together)
+        value = self.next(is_last=not (self._together or self._overlap))
         lost = {id(each): self._lost(each) for each in self.used()}
         return Readers(value, self._label, True, lost).next(is_last=True) if lost else value
 
@@ -291,17 +316,27 @@ class Readers:
             return False
         return True
 
-    def hidden(self) -> list[Any]:
-        """Return the iterators and files in the skipped parts."""
-        found, parts = [], self.skipped
-        seen: set[int] = set()
+    def finds_in(self, item: Any) -> bool:
+        """Return whether an item has an iterator or a file outside of the largest plain item."""
+        if _is_flat(item):
+            return False
+        seen: dict[int, Any] = {}
+        self.skipped, self.searched = [item], 0
+        self._plain.pop(id(item), None)  # it may have been refilled
+        if not (found := self.hidden(seen)) and self.searched > self._searched_max:
+            self._plain, self._searched_max = seen, self.searched
+        return bool(found)
+
+    def hidden(self, seen: dict[int, Any] | None = None) -> list[Any]:
+        """Return the iterators and files in the skipped parts. `seen` gets the containers."""
+        found, parts, seen = [], self.skipped, {} if seen is None else seen
         while parts:  # by level, for speed
             self.searched += len(parts)
             if not (classes := set(filter(_kind_of, set(map(type, parts))))):
                 break
             parts = [*compress(parts, map(classes.__contains__, map(type, parts)))]
             new = dict(zip(map(id, parts), parts, strict=True))
-            for key in seen.intersection(new):
+            for key in (new.keys() & seen.keys()) | (new.keys() & self._plain.keys()):
                 del new[key]
             seen.update(new)
             if read := {cls for cls in classes if _kind_of(cls) in ("iterator", "stream", "file")}:
@@ -331,7 +366,6 @@ class Readers:
                 made, self.has_iterator = self._of_iterator(value), True
             elif kind in ("file", "upload"):
                 made = self._of_file(value) if kind == "file" else self._of_upload(value)
-                self.has_file = True
             elif kind == "stream":
                 made = self._of_stream(value)
             else:
@@ -351,7 +385,7 @@ class Readers:
         return make
 
     def _of_iterator(self, items: Any) -> Maker | None:
-        if type(items) in _IN_MEMORY and not may_be_used(items.__reduce__()[1]):
+        if type(items) in _IN_MEMORY and not may_be_used(_ahead_of(items)):
             start, unused = copy(items), [items]
             return lambda _: unused.pop() if unused else copy(start)
         is_reader = issubclass(type(items), _Reader)
@@ -390,7 +424,7 @@ class Readers:
                 file.seek(at)
             return file
 
-        return make
+        return _Turns(file, at) if self._overlap and not is_shared else make
 
     def _of_upload(self, upload: Any) -> Maker | None:
         known = self._seen.get(id(upload.file)) if self._is_complete else None
@@ -418,7 +452,7 @@ class Readers:
                 return None
         makers: dict[Any, Maker] = {}
         given: dict[Any, Any] = {}
-        effort = 0
+        effort, together = 0, self._together
         for key, item in entries:
             if type(item) in _SCALARS:
                 effort += 1
@@ -431,7 +465,9 @@ class Readers:
                 break
         if not makers:
             return None
-        return partial(_filled, value, makers, None if self._together else given)
+        # The thread of a stage may look into its container late, so the next readers get copies.
+        turns = chain([given], repeat(None if self._overlap == STAGE_THREAD else given))
+        return lambda last: _filled(value, makers, None if together else next(turns), last)
 
 
 @lru_cache(1024)
@@ -439,6 +475,12 @@ def _warn_once(message: str, *values: str) -> None:
     import logging  # noqa: PLC0415
 
     logging.getLogger("holon_actors.flows").warning(message, *values)
+
+
+def _ahead_of(items: Any) -> Any:
+    """Return the list of an iterator; if partly read only a piece, as it may come for each item."""
+    _, (whole,), *at = items.__reduce__()
+    return whole[at[0] : at[0] + 100] if any(at) else whole
 
 
 def _is_rewindable(file: Any) -> bool:
@@ -569,7 +611,7 @@ def _is_flat(value: Any) -> bool:
 
 
 def readers_of(
-    value: Any, label: str, overlap: bool = False, together: bool = False, is_complete: bool = False
+    value: Any, label: str, overlap: int = 0, together: bool = False, is_complete: bool = False
 ) -> Readers | None:
     """Return the readers of a value, or None if it can be given to all as it is. Without `together`
     or `is_complete` they are attempts, which have to use `can_repeat` or `last`. With
@@ -577,16 +619,16 @@ def readers_of(
     """
     if type(value) in _SCALARS or _is_flat(value):
         return None
-    readers = Readers(value, label, together or overlap)
+    readers = Readers(value, label, together, None, overlap)
     if readers.skipped and (together or is_complete):
         if _tables.has_hidden(readers, label):
-            readers = Readers(value, label, together, {})
+            readers = Readers(value, label, together, {}, overlap)
         readers.skipped = []
     return None if readers.is_plain and not readers.skipped else readers
 
 
 def in_turn(
-    value: Any, label: str, overlap: bool = False, *, is_complete: bool = True
+    value: Any, label: str, overlap: int = 0, *, is_complete: bool = True
 ) -> tuple[Any, Callable[[], Any]]:
     """Return the input of a first reader, and what makes that of the second one after it."""
     readers = readers_of(value, label, overlap, is_complete=is_complete)

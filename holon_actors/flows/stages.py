@@ -50,6 +50,7 @@ class Settings(NamedTuple):
 
 
 NO_SETTINGS = Settings()
+OWN_THREAD, STAGE_THREAD = 1, 2  # a thread that an async function has started, or that of a stage
 _STOP = ("timeout", "race", "parallel", "split", "map", "filter")  # may stop their running parts
 
 
@@ -62,7 +63,7 @@ class Summary(NamedTuple):
     # Where all of it can run as one piece: "loop", "thread" or "process". None if parts of it
     # belong elsewhere, or if its combinators have to stay in the engine.
     place: str | None = None
-    abandons: bool = False  # a thread may still read the input after the flow has failed
+    abandons: int = 0  # who may read the input after a failure: 0, `OWN_THREAD` or `STAGE_THREAD`
 
     @property
     def leaves_the_loop(self) -> bool:
@@ -108,8 +109,9 @@ def _summarized(flow: Flow[Any, Any]) -> Summary:
         place = parts[0].place
         if not _can_move(flow, place, limits):
             place = None
-    kind, abandons = flow.body.kind, any(part.abandons for part in parts)
-    abandons |= (kind == "timeout" and flow.is_async) or (kind in _STOP and "thread" in isolations)
+    abandons = OWN_THREAD if flow.body.kind == "timeout" and flow.is_async else 0
+    abandons = STAGE_THREAD if flow.body.kind in _STOP and "thread" in isolations else abandons
+    abandons = max([abandons, *(part.abandons for part in parts)])
     return Summary(isolations, limits, tuple(dict.fromkeys(needed)), place, abandons)
 
 

@@ -1,6 +1,7 @@
 """Readers of an input that are easy to miss: validation, cache keys, and abandoned threads."""
 
 import asyncio
+import gc
 import io
 import os
 import threading
@@ -317,3 +318,78 @@ async def test_a_shield_passes_on_the_items_and_the_error_of_a_generator():
         await anext(items)
     async with Engine() as engine:
         assert [item async for item in engine.stream(flows.shield(each_letter_async), 1)] == ["a"]
+
+
+async def note_first_line(given):
+    given["line"] = given["file"].readline()
+
+
+async def test_a_flow_with_a_timeout_changes_the_dict_that_holds_its_file():
+    timed, given = flows.timeout(note_first_line, 30), {"file": io.StringIO("a\nb\n")}
+    assert await flows.tap(timed)(given) is given
+    assert given.pop("line") == "a\n"
+    await timed.retry()(given)
+    assert (given["line"], given["file"].read()) == ("a\n", "b\n")
+
+
+async def test_a_tap_in_a_thread_with_a_timeout_changes_the_dict_that_holds_its_file():
+    @flow(isolation="thread")
+    def note(given):
+        given["line"] = given["file"].readline()
+
+    async with Engine() as engine:
+        found = await engine.execute(flows.tap(note.timeout(30)), {"file": io.StringIO("a\n")})
+    assert (found["line"], found["file"].read()) == ("a\n", "a\n")
+
+
+async def test_a_dict_can_be_passed_again_and_again_after_its_file_was_rewound():
+    made, file = flows.timeout(note_first_line, 30).retry(), io.StringIO("a\nb\n")
+    given = {"file": file}
+    for _ in range(600):  # more than the stack would hold, if each call added a reader
+        file.seek(0)
+        await made(given)
+        assert given.pop("line") == "a\n"
+
+
+async def test_a_reader_within_a_failed_attempt_takes_nothing_from_the_next_one():
+    files = []
+
+    async def read(file):
+        files.append(file)
+        if len(files) == 1:
+            raise OSError(file.read(1))
+        return files[0].read(1), file.read(), files[0].read()
+
+    made = flows.timeout(read, 30).retry(0).retry(delay=0)
+    assert await made(io.StringIO("abc")) == ("b", "abc", "c")
+
+
+@pytest.fixture
+def searched(monkeypatch):
+    """The containers that searches have opened."""
+    opened, referents = [], gc.get_referents
+    monkeypatch.setattr(gc, "get_referents", lambda *all_: opened.extend(all_) or referents(*all_))
+    return opened
+
+
+@pytest.mark.parametrize(
+    "run",
+    [
+        flows.filter(bool),
+        lambda rows: flows.filter(bool)(row for row in rows),
+        lambda rows: flows.parallel([list, list])(row for row in rows),
+        flows.map(flows.memoize(len, key=lambda row: row[0])),
+    ],
+    ids=["filter", "filter of a stream", "branches", "key"],
+)
+def test_a_table_that_all_items_share_is_not_searched_for_each(run, searched):
+    table = [*range(3000)]
+    run([(number, table) for number in range(20)])
+    assert sum(each is table for each in searched) <= 1
+
+
+def test_a_list_is_not_searched_for_each_item_that_is_taken_from_its_iterator(searched):
+    table, take = [*range(3000)], flows.retry(lambda items: next(items))
+    items = iter(table)
+    assert [take(items) for _ in range(3)] == [0, 1, 2]
+    assert sum(each is table for each in searched) <= 1

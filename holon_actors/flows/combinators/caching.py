@@ -119,7 +119,8 @@ class MemoizeBody(Body):
         overrides = tuple(each.token for each in OVERRIDES) if OVERRIDES else ()
         readers = self.key and readers_of(value, label)
         key = self._key_of_input(readers.next() if readers else value, label)
-        return (current_caller.get(), overrides, key), readers.last() if readers else value
+        value = readers.next(is_last=True) if readers else value  # `last` would search all of it
+        return (current_caller.get(), overrides, key), value
 
     def _key_of_input(self, value: Any, label: str) -> Hashable:
         if self.key is not None:

@@ -21,7 +21,7 @@ from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
 from holon_actors.flows.inputs import single
-from holon_actors.flows.read_once import readers_of
+from holon_actors.flows.read_once import Readers, readers_of
 from holon_actors.flows.stages import summary_of
 from holon_actors.flows.stopping import raise_if_stopped
 from holon_actors.flows.wiring import extend_path
@@ -172,10 +172,11 @@ class FilterBody(Body):
         return run
 
 
-def _twice(value: Any, label: str, abandons: bool) -> Iterable[tuple[int, Any, Any]]:
+def _twice(value: Any, label: str, abandons: int) -> Iterable[tuple[int, Any, Any]]:
     """Yield each position and item, with what makes the item again if it can be read only once."""
+    search = Readers(None, label, together=False)
     for at, item in enumerate(items_of(value, label)):
-        readers = readers_of(item, label, abandons, is_complete=True)
+        readers = search.finds_in(item) and readers_of(item, label, abandons, is_complete=True)
         yield (at, readers.next(), readers.last) if readers else (at, item, None)
 
 

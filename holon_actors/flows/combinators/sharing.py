@@ -116,7 +116,7 @@ class StoredBody(Body):
                 allow_classes(self.flow)
             readers = self.key and readers_of(value, wiring.label)  # `key=` may read it
             shown, caller = key_of(readers.next() if readers else value), current_caller.get()
-            value = readers.last() if readers else value
+            value = readers.next(is_last=True) if readers else value
             # Each authenticated caller has results of its own.
             own = name if caller is None else f"{name} for {caller!r}"
             unshared: list[Any] = []

@@ -93,7 +93,8 @@ def covers_first_item(cls: B) -> B:
 
 def without_items(f: Callable[..., Any], combinator: str) -> Flow[Any, Any]:
     """Return the flow of a predicate or a side effect, whose items nothing would read."""
-    if is_generator(made := to_flow(f)):
+    made: Flow[Any, Any] = to_flow(f)
+    if is_generator(made):
         reason = "is a generator, whose code would never run: make it a plain function"
         raise ConfigError(f"{combinator}: flow {made.label!r} {reason}")
     return made
