@@ -286,7 +286,7 @@ class Readers:
         self._starts: list[tuple[_Source, int]] = []
         self._seen, self._overlap = known or {}, overlap
         self._plain: dict[int, Any] = {}  # by id, the parts of an item, which others may share
-        self._searched_max = _SEARCHED_MIN
+        self._searched_max, self._budget = _SEARCHED_MIN, _BUDGET  # see `finds_in`
         self.skipped: list[Any] = []  # the parts that were not searched to their end
         self.searched = 0  # values in them that `hidden` has looked at
         self.has_iterator = False
@@ -317,13 +317,17 @@ class Readers:
         return True
 
     def finds_in(self, item: Any) -> bool:
-        """Return whether an item has an iterator or a file outside of the largest plain item."""
+        """Return whether an item has an iterator or a file. As items may share a table, the parts
+        of the largest plain one are skipped once the budget is spent, see `_Tables`.
+        """
         if _is_flat(item):
             return False
         seen: dict[int, Any] = {}
         self.skipped, self.searched = [item], 0
         self._plain.pop(id(item), None)  # it may have been refilled
-        if not (found := self.hidden(seen)) and self.searched > self._searched_max:
+        found = self.hidden(seen)
+        self._budget -= self.searched
+        if not found and self._budget < 0 and self.searched > self._searched_max:
             self._plain, self._searched_max = seen, self.searched
         return bool(found)
 
@@ -336,7 +340,9 @@ class Readers:
                 break
             parts = [*compress(parts, map(classes.__contains__, map(type, parts)))]
             new = dict(zip(map(id, parts), parts, strict=True))
-            for key in (new.keys() & seen.keys()) | (new.keys() & self._plain.keys()):
+            if repeated := new.keys() & self._plain.keys():
+                _warn_once(_REPEATED, self._label, "container")
+            for key in repeated | (new.keys() & seen.keys()):
                 del new[key]
             seen.update(new)
             if read := {cls for cls in classes if _kind_of(cls) in ("iterator", "stream", "file")}:
@@ -385,7 +391,7 @@ class Readers:
         return make
 
     def _of_iterator(self, items: Any) -> Maker | None:
-        if type(items) in _IN_MEMORY and not may_be_used(_ahead_of(items)):
+        if type(items) in _IN_MEMORY and not _yields_read_once(items, self._label):
             start, unused = copy(items), [items]
             return lambda _: unused.pop() if unused else copy(start)
         is_reader = issubclass(type(items), _Reader)
@@ -477,10 +483,11 @@ def _warn_once(message: str, *values: str) -> None:
     logging.getLogger("holon_actors.flows").warning(message, *values)
 
 
-def _ahead_of(items: Any) -> Any:
-    """Return the list of an iterator; if partly read only a piece, as it may come for each item."""
-    _, (whole,), *at = items.__reduce__()
-    return whole[at[0] : at[0] + 100] if any(at) else whole
+def _yields_read_once(items: Any, label: str) -> bool:
+    """Return whether the list of an iterator has an iterator or a file."""
+    readers = Readers(None, label, together=False)
+    readers.skipped = [*items.__reduce__()[1]]
+    return _tables.has_hidden(readers, label)
 
 
 def _is_rewindable(file: Any) -> bool:
@@ -546,7 +553,7 @@ class _Tables:
     def __init__(self) -> None:
         self._seen_once: deque[int] = deque(maxlen=_TABLES_MAX)
         self._known: dict[int, _Table] = {}  # by id
-        self._spent: set[int] = set()  # the ids of those without a budget at the last collection
+        self._spent: dict[int, int] = {}  # lengths by id: no budget at the last collection
 
     def has_hidden(self, readers: Readers, label: str) -> bool:
         """Return whether the skipped parts of a value have an iterator or a file."""
@@ -588,12 +595,13 @@ class _Tables:
             elif len(self._known) < _TABLES_MAX:
                 if self._on_collection not in gc.callbacks:
                     gc.callbacks.append(self._on_collection)
-                self._known[key] = _Table(part, 0 if key in self._spent else _BUDGET)
+                is_spent = self._spent.pop(key, None) == len(part)
+                self._known[key] = _Table(part, 0 if is_spent else _BUDGET)
 
     def _on_collection(self, phase: str, info: dict[str, int]) -> None:
         if info["generation"] == 2 and phase == "start":
             known, self._known = self._known, {}
-            self._spent = {key for key, table in known.items() if table.budget <= 0}
+            self._spent = {key: table.length for key, table in known.items() if table.budget <= 0}
 
 
 _tables = _Tables()

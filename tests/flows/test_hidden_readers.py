@@ -22,6 +22,7 @@ from holon_actors import (
     flow,
     flows,
 )
+from holon_actors.flows import read_once
 
 
 def letters():
@@ -366,7 +367,9 @@ async def test_a_reader_within_a_failed_attempt_takes_nothing_from_the_next_one(
 
 @pytest.fixture
 def searched(monkeypatch):
-    """The containers that searches have opened."""
+    """The containers that searches have opened, with a budget for three tables."""
+    read_once._warn_once.cache_clear()
+    monkeypatch.setattr(read_once, "_BUDGET", 9_000)
     opened, referents = [], gc.get_referents
     monkeypatch.setattr(gc, "get_referents", lambda *all_: opened.extend(all_) or referents(*all_))
     return opened
@@ -382,14 +385,36 @@ def searched(monkeypatch):
     ],
     ids=["filter", "filter of a stream", "branches", "key"],
 )
-def test_a_table_that_all_items_share_is_not_searched_for_each(run, searched):
+def test_a_table_that_all_items_share_is_not_searched_for_each(run, searched, caplog):
     table = [*range(3000)]
-    run([(number, table) for number in range(20)])
-    assert sum(each is table for each in searched) <= 1
+    run([(number, table) for number in range(40)])
+    assert sum(each is table for each in searched) <= 10
+    assert "no longer searched each time" in caplog.text
+
+
+@pytest.mark.parametrize(
+    "read_first",
+    [
+        lambda read: lambda row: flows.memoize(read, key=lambda given: len(read(given)))(row),
+        lambda read: lambda row: read(*flows.filter(read)([row])),
+    ],
+    ids=["key", "filter"],
+)
+def test_an_iterator_behind_much_data_stays_whole(read_first):
+    assert read_first(lambda row: [*row[-1]])([*range(3000), letters()]) == [*"abc"]
+
+
+def test_an_iterator_late_in_a_partly_read_list_fails_for_its_second_reader():
+    def read(rows):
+        return [[*row] for row in rows]
+
+    next(rows := iter([*[()] * 200, letters()]))
+    with pytest.raises(FlowInputError, match="can be read only once"):
+        (flows.tap(read) | read)(rows)
 
 
 def test_a_list_is_not_searched_for_each_item_that_is_taken_from_its_iterator(searched):
     table, take = [*range(3000)], flows.retry(lambda items: next(items))
     items = iter(table)
-    assert [take(items) for _ in range(3)] == [0, 1, 2]
-    assert sum(each is table for each in searched) <= 1
+    assert [take(items) for _ in range(40)] == [*range(40)]
+    assert sum(each is table for each in searched) <= 10

@@ -164,10 +164,13 @@ def searched(monkeypatch):
     monkeypatch.setattr(
         Readers, "hidden", lambda r: lengths.extend(map(len, r.skipped)) or hidden(r)
     )
-    gc.collect()
+    monkeypatch.setattr(read_once, "_tables", tables := read_once._Tables())
+    read_once._warn_once.cache_clear()
     gc.disable()
     yield lengths
     gc.enable()
+    if tables._on_collection in gc.callbacks:
+        gc.callbacks.remove(tables._on_collection)
 
 
 def test_much_data_is_not_searched_by_an_attempt_that_succeeds(searched):
@@ -178,12 +181,7 @@ def test_much_data_is_not_searched_by_an_attempt_that_succeeds(searched):
 
 @pytest.fixture
 def small_budget(monkeypatch):
-    read_once._warn_once.cache_clear()
     monkeypatch.setattr(read_once, "_BUDGET", 10_000)
-    monkeypatch.setattr(read_once, "_tables", tables := read_once._Tables())
-    yield
-    if tables._on_collection in gc.callbacks:
-        gc.callbacks.remove(tables._on_collection)
 
 
 def used_table(make, times):

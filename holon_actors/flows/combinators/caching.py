@@ -117,10 +117,9 @@ class MemoizeBody(Body):
         authenticated caller has results of its own, and so has each override of a resource.
         """
         overrides = tuple(each.token for each in OVERRIDES) if OVERRIDES else ()
-        readers = self.key and readers_of(value, label)
+        readers = self.key and readers_of(value, label, is_complete=True)
         key = self._key_of_input(readers.next() if readers else value, label)
-        value = readers.next(is_last=True) if readers else value  # `last` would search all of it
-        return (current_caller.get(), overrides, key), value
+        return (current_caller.get(), overrides, key), readers.last() if readers else value
 
     def _key_of_input(self, value: Any, label: str) -> Hashable:
         if self.key is not None:

@@ -114,9 +114,9 @@ class StoredBody(Body):
         async def run(value: Any) -> Any:
             if allow_classes is not None:
                 allow_classes(self.flow)
-            readers = self.key and readers_of(value, wiring.label)  # `key=` may read it
+            readers = self.key and readers_of(value, wiring.label, is_complete=True)
             shown, caller = key_of(readers.next() if readers else value), current_caller.get()
-            value = readers.next(is_last=True) if readers else value
+            value = readers.last() if readers else value  # `key=` may have read it
             # Each authenticated caller has results of its own.
             own = name if caller is None else f"{name} for {caller!r}"
             unshared: list[Any] = []
