@@ -38,7 +38,7 @@ _SCALARS = frozenset({int, str, bool, float, bytes, type(None)})
 _IN_MEMORY = frozenset({type(iter([])), type(iter(())), type(iter(range(0)))})
 _READS = ("read", "fetch", "recv", "send", "asend", "iter_", "get_chunk")  # bypass the kept items
 _OF_ITEMS = ("posix", "fileinput", "encodings.", "pandas.")  # modules without cursors
-_COMMANDS = ("execute", "send", "subscribe", "unsubscribe")
+_COMMANDS = ("send", "subscribe", "unsubscribe")
 _AS_IT_IS = "%s: a %s can be read only once, but another reader gets it as it is; pass a list"
 _LOST = (
     "the input can be read only once, and an earlier reader has used it up (at most"
@@ -267,7 +267,7 @@ def _kind_of(cls: Any) -> str | None:
             return "iterator"
         if not any(hasattr(cls, name) for name in ("execute", "__enter__", "__aenter__")):
             return "iterator"
-        # A cursor or a subscription is passed on to be used, and not for its items.
+        # A connection or a subscription is passed on to be used, and not for its items.
         return None if any(hasattr(cls, name) for name in _COMMANDS) else "stream"
     has_fields = hasattr(cls, "__dataclass_fields__") or hasattr(cls, "__pydantic_fields__")
     return "fields" if has_fields or cls in (CallArguments, Ok) else None
@@ -341,7 +341,7 @@ class Readers:
             parts = [*compress(parts, map(classes.__contains__, map(type, parts)))]
             new = dict(zip(map(id, parts), parts, strict=True))
             if repeated := new.keys() & self._plain.keys():
-                _warn_once(_REPEATED, self._label, "container")
+                warn_once(_REPEATED, self._label, "container")
             for key in repeated | (new.keys() & seen.keys()):
                 del new[key]
             seen.update(new)
@@ -379,13 +379,15 @@ class Readers:
             self._seen[id(value)] = made
         return self._seen[id(value)]
 
-    def _of_stream(self, items: Any) -> Maker:
-        """An iterator that has to be entered or closed may not work behind a `_Reader`."""
+    def _of_stream(self, items: Any) -> Maker | None:
+        """A cursor, or an iterator that has to be closed, may not work behind a `_Reader`."""
+        if hasattr(type(items), "execute") and getattr(items, "description", None) is None:
+            return None  # it has no rows
         label, readers = self._label, count()
 
         def make(_: bool) -> Any:
             if next(readers):
-                _warn_once(_AS_IT_IS, label, type(items).__name__)
+                warn_once(_AS_IT_IS, label, type(items).__name__)
             return items
 
         return make
@@ -477,17 +479,23 @@ class Readers:
 
 
 @lru_cache(1024)
-def _warn_once(message: str, *values: str) -> None:
+def warn_once(message: str, *values: str) -> None:
+    """Log a warning, unless the same one was logged before."""
     import logging  # noqa: PLC0415
 
     logging.getLogger("holon_actors.flows").warning(message, *values)
 
 
+def _search_of(parts: list[Any], label: str) -> Readers:
+    """Return readers that only search some values, see `hidden`."""
+    readers = Readers(None, label, together=False)
+    readers.skipped = parts
+    return readers
+
+
 def _yields_read_once(items: Any, label: str) -> bool:
     """Return whether the list of an iterator has an iterator or a file."""
-    readers = Readers(None, label, together=False)
-    readers.skipped = [*items.__reduce__()[1]]
-    return _tables.has_hidden(readers, label)
+    return _tables.has_hidden(_search_of([*items.__reduce__()[1]], label), label)
 
 
 def _is_rewindable(file: Any) -> bool:
@@ -570,10 +578,9 @@ class _Tables:
         if table.budget <= 0:
             table.budget += _BUDGET_PER_USE
             table.was_skipped = True
-            _warn_once(_REPEATED, label, type(table.part).__name__)
+            warn_once(_REPEATED, label, type(table.part).__name__)
             return False
-        readers = Readers(None, label, together=False)
-        readers.skipped = [table.part]
+        readers = _search_of([table.part], label)
         if found := readers.hidden():
             self._known.pop(id(table.part), None)
             if table.was_skipped and not all(map(_is_at_start, found)):
@@ -647,9 +654,7 @@ def in_turn(
 
 def may_be_used(value: Any) -> bool:
     """Return whether a value that a reader got as it is may have lost items, or may still."""
-    readers = Readers(None, "", together=False)
-    readers.skipped = [value]
-    return bool(readers.hidden())
+    return bool(_search_of([value], "").hidden())
 
 
 def inputs_for(count: int, value: Any, label: str) -> list[Any]:

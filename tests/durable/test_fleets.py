@@ -164,6 +164,16 @@ async def test_new_jobs_do_not_wait_for_the_last_version_while_it_shuts_down(wor
 LIMITS = [{"global_concurrency": 4}, {"global_rate": "20/s"}]  # as quick, for jobs of 0.2 s
 
 
+def with_limited_step(world, limit):
+    step = world.step("step", seconds=0.2, **limit)
+
+    @flow(name="outer", durable=True)
+    async def outer(number: int) -> None:
+        await step(number)
+
+    return outer
+
+
 def owners_of_jobs(world, nodes):
     return [node for node in nodes if world.engines[node]._runner.runs]
 
@@ -232,13 +242,7 @@ async def test_a_job_is_not_left_to_an_engine_that_is_full_of_steps_with_its_lim
 @pytest.mark.parametrize("limit", LIMITS)
 @simulated
 async def test_another_engine_waits_for_the_limit_of_a_step_when_the_only_one_dies(world, limit):
-    step = world.step("step", seconds=0.2, **limit)
-
-    @flow(name="outer", durable=True)
-    async def outer(number: int) -> None:
-        await step(number)
-
-    nodes = await start_fleet(world, outer, size=4, lease="4s")
+    nodes = await start_fleet(world, with_limited_step(world, limit), size=4, lease="4s")
     await world.client.submit_many("outer", range(100))
     await asyncio.sleep(2.5)
     for owner in owners_of_jobs(world, nodes):
@@ -251,13 +255,7 @@ async def test_another_engine_waits_for_the_limit_of_a_step_when_the_only_one_di
 @pytest.mark.parametrize("limit", LIMITS)
 @simulated
 async def test_an_engine_claims_a_job_to_learn_its_limit_only_if_no_other_waits(world, limit):
-    step = world.step("step", seconds=0.2, **limit)
-
-    @flow(name="outer", durable=True)
-    async def outer(number: int) -> None:
-        await step(number)
-
-    nodes = await start_fleet(world, outer, lease="4s")
+    nodes = await start_fleet(world, with_limited_step(world, limit), lease="4s")
     await world.client.submit_many("outer", range(200))
     await asyncio.sleep(4)
     informed = [node for node in nodes if world.engines[node]._runner.steps.limits.by_name]

@@ -4,9 +4,10 @@ import asyncio
 import gc
 import io
 import os
+import sqlite3
 import threading
 from collections.abc import Iterable, Iterator
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, closing
 from itertools import groupby
 from typing import Any
 
@@ -368,7 +369,7 @@ async def test_a_reader_within_a_failed_attempt_takes_nothing_from_the_next_one(
 @pytest.fixture
 def searched(monkeypatch):
     """The containers that searches have opened, with a budget for three tables."""
-    read_once._warn_once.cache_clear()
+    read_once.warn_once.cache_clear()
     monkeypatch.setattr(read_once, "_BUDGET", 9_000)
     opened, referents = [], gc.get_referents
     monkeypatch.setattr(gc, "get_referents", lambda *all_: opened.extend(all_) or referents(*all_))
@@ -418,3 +419,25 @@ def test_a_list_is_not_searched_for_each_item_that_is_taken_from_its_iterator(se
     items = iter(table)
     assert [take(items) for _ in range(40)] == [*range(40)]
     assert sum(each is table for each in searched) <= 10
+
+
+@pytest.mark.parametrize("shared", [flows.memoize, lambda f: flows.debounce(f, 0.001)])
+async def test_a_file_that_callers_share_is_logged_unless_it_is_an_output(shared, caplog):
+    async def opened(text):
+        return io.StringIO(text)
+
+    read_once.warn_once.cache_clear()
+    made = shared(opened)
+    await asyncio.gather(made(""), made(""))
+    assert not caplog.messages
+    await asyncio.gather(made("abc"), made("abc"))
+    assert "share a result of type StringIO" in caplog.text
+
+
+def test_the_second_reader_of_a_cursor_with_rows_is_logged(caplog):
+    read_once.warn_once.cache_clear()
+    with closing(sqlite3.connect(":memory:")) as connection:
+        flows.tap(id)(connection.cursor())
+        assert not caplog.messages
+        flows.tap(id)(connection.execute("SELECT 1"))
+    assert "a Cursor can be read only once" in caplog.text

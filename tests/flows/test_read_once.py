@@ -165,7 +165,7 @@ def searched(monkeypatch):
         Readers, "hidden", lambda r: lengths.extend(map(len, r.skipped)) or hidden(r)
     )
     monkeypatch.setattr(read_once, "_tables", tables := read_once._Tables())
-    read_once._warn_once.cache_clear()
+    read_once.warn_once.cache_clear()
     gc.disable()
     yield lengths
     gc.enable()
