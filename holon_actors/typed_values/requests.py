@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, fields, is_dataclass
-from datetime import datetime, time, timedelta
+from datetime import timedelta
 from enum import Enum
 from functools import cache, lru_cache, partial
 from typing import Any
@@ -70,16 +70,6 @@ def with_unset_where(is_needed: Callable[[Any, Any], bool], sent: Any) -> Any:
     return sent
 
 
-def with_all_fields(value: Any) -> Any:
-    """Return `request_value(value)` with its unset fields, or None if it has none. Clients of 0.3.0
-    sent those, so a key of theirs matches only this form.
-    """
-    with suppress(ResultNotJson):  # there is no input
-        if has_unset(sent := request_value(value, keep_nan=True)):
-            return with_unset_where(lambda *_: True, sent)
-    return None
-
-
 def request_value(value: Any, *, keep_nan: bool = False) -> Any:
     """Return an input as JSON values and bytes. Raises `ResultNotJson` that names the place."""
     try:
@@ -129,8 +119,6 @@ class _Writer:
             return self._object(value, walk)
         if is_in_model and isinstance(value, timedelta):
             return to_jsonable_python(value)  # a strict model takes no seconds
-        if is_in_model and type(value) in (datetime, time) and not value.utcoffset():
-            return to_jsonable_python(value)  # with "Z", or a key of 0.3.0 would not match
         return _parts_or_scalar(value)
 
     def _object(self, value: Any, walk: Check) -> Any:

@@ -520,7 +520,8 @@ async def test_a_retry_matches_the_key_of_an_earlier_client_that_sent_unset_fiel
 
     async with client_of(way, update) as client:
         patch = Dated(email="ada@example.org", at=datetime(2030, 1, 1, tzinfo=UTC))
-        assert await client.call("update", patch.model_dump(mode="json"), idempotency_key="k") == 1
+        earlier = patch.model_dump(mode="json" if way is HTTP else "python")  # "Z" or "+00:00"
+        assert await client.call("update", earlier, idempotency_key="k") == 1
         assert await client.call("update", patch, idempotency_key="k") == 1
         for other in (Dated(at=patch.at), Args(Dated(at=patch.at))):
             with pytest.raises((HttpCallError, GrpcCallError)) as raised:
@@ -641,3 +642,15 @@ async def test_a_key_is_reused_by_an_input_that_differs_only_in_what_its_json_lo
         with pytest.raises(HttpCallError) as raised:
             await client.call("pay", other, idempotency_key="k")
     assert raised.value.code is Code.KEY_REUSED
+
+
+async def test_a_retry_over_grpc_matches_the_key_of_an_earlier_client_that_sent_text_for_bytes():
+    @flow
+    def attach(given: Any) -> str:
+        return repr(given)
+
+    async with client_of(GRPC, attach) as client:
+        assert await client.call("attach", {"a": "abc"}, idempotency_key="k") == "{'a': 'abc'}"
+        assert await client.call("attach", {"a": b"abc"}, idempotency_key="k") == "{'a': 'abc'}"
+        with pytest.raises(GrpcCallError, match="idempotency key"):
+            await client.call("attach", {"a": b"abd"}, idempotency_key="k")

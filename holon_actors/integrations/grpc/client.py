@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Mapping
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.errors import MissingExtra
+from holon_actors.errors import MissingExtra, ResultNotJson
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.inputs import NO_INPUT, Args
 from holon_actors.flows.read_once import may_be_used
@@ -17,7 +18,7 @@ from holon_actors.integrations.grpc.proto_file import SERVICE
 from holon_actors.serving import Code, StreamNeeded
 from holon_actors.telemetry.tracer import hop
 from holon_actors.trace_context import current_trace
-from holon_actors.typed_values.requests import with_all_fields
+from holon_actors.typed_values.requests import has_unset, request_value, with_unset_where
 from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.loop_states import LoopStates
 
@@ -90,9 +91,9 @@ class GrpcClient(ClosedByBlock):
             return await self._call(flow, data, idempotency_key, timeout, ends)
         except GrpcCallError as error:
             may_match = error.code is Code.KEY_REUSED and type(data) is not Args
-            if not may_match or may_be_used(data) or (whole := with_all_fields(data)) is None:
+            if not may_match or may_be_used(data) or (earlier := _as_earlier(data)) is None:
                 raise
-        return await self._call(flow, whole, idempotency_key, timeout, ends)
+        return await self._call(flow, earlier, idempotency_key, timeout, ends)
 
     async def _call(self, flow: str, data: Any, key: str | None, limit: float, ends: float) -> Any:
         with self._service.errors_of(flow):
@@ -151,3 +152,25 @@ class GrpcClient(ClosedByBlock):
     async def close(self) -> None:
         """Close the connection."""
         await self._service.channel.close()
+
+
+def _as_earlier(data: Any) -> Any:
+    """Return an input as a client of 0.3.0 sent it, whose key matches only that form: with its
+    unset fields, and with text for bytes. Returns None if it has neither.
+    """
+    with suppress(ResultNotJson):  # there is no input
+        sent = request_value(data, keep_nan=True)
+        earlier = _with_text(with_unset_where(lambda *_: True, sent))
+        if has_unset(sent) or earlier != sent:
+            return earlier
+    return None
+
+
+def _with_text(sent: Any) -> Any:
+    if isinstance(sent, dict):
+        return {name: _with_text(each) for name, each in sent.items()}
+    if isinstance(sent, list):
+        return [*map(_with_text, sent)]
+    with suppress(UnicodeDecodeError):  # only a field of type bytes takes those
+        return sent.decode() if type(sent) is bytes else sent
+    return sent

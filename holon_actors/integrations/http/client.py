@@ -188,6 +188,8 @@ def _is_within(sent: Any, other: Any) -> bool:
         return all(name in other and _is_within(each, other[name]) for name, each in sent.items())
     if isinstance(sent, list) and isinstance(other, list):
         return len(sent) == len(other) and all(map(_is_within, sent, other))
+    if isinstance(sent, str) and sent.endswith("+00:00") and other == f"{sent[:-6]}Z":
+        return True  # as pydantic writes UTC
     return type(sent) is bytes or bool(sent == other)
 
 
