@@ -42,6 +42,12 @@ class NoJsonForm(Exception):
         self._failed = (outer,)
 
 
+def _with_all_keys(made: dict[Any, Any], given: dict[Any, Any]) -> dict[Any, Any]:
+    if len(made) < len(given):
+        raise NoJsonForm("two keys are the same as strings, so one would be lost")
+    return made
+
+
 def json_walker(
     *,
     convert_other: Convert,
@@ -49,6 +55,7 @@ def json_walker(
     keep_nan: bool = False,
     keep_bytes: bool = False,
     sequence_subclasses: bool = False,
+    distinct_keys: bool = False,
 ) -> Convert:
     """Return a function that converts a value and all its parts. Classes are compared exactly, so
     a subclass of `dict` or `str` is another class.
@@ -62,6 +69,7 @@ def json_walker(
         keep_bytes: bytes stay. Otherwise `convert_other` gets them.
         sequence_subclasses: subclasses of `list` and `tuple`, such as named tuples, become lists.
             Otherwise `convert_other` gets them.
+        distinct_keys: keys that become one string, such as 1 and "1", are an error.
     """
     kept: set[type] = {str, int, bool, type(None)}
     if keep_nan:
@@ -89,12 +97,13 @@ def json_walker(
                 if kind is not dict and kind is not list:
                     return parts
             if kind is dict:
-                return {
+                made = {
                     key if type(key) is str or convert_key is None else convert_key(key): (
                         item if type(item) in kept else walk(item)
                     )
                     for key, item in parts.items()
                 }
+                return _with_all_keys(made, parts) if distinct_keys else made
             return [
                 item
                 if type(item) in kept or (type(item) is float and isfinite(item))

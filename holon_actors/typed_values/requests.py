@@ -22,7 +22,7 @@ from pydantic_core import PydanticSerializationError, SchemaValidator, to_jsonab
 from holon_actors.errors import ResultNotJson
 from holon_actors.typed_values.adapters import adapter_of
 from holon_actors.typed_values.json_walker import NoJsonForm, json_walker
-from holon_actors.typed_values.served_values import json_key
+from holon_actors.typed_values.served_values import BytesKey, json_key
 from holon_actors.typed_values.to_json import in_order, plain
 from holon_actors.util.core_schemas import with_parts
 from holon_actors.util.lazy_items import has_lazy_fields, with_lists
@@ -49,6 +49,13 @@ def has_unset(sent: Any) -> bool:
         return True
     parts = sent.values() if isinstance(sent, dict) else sent
     return isinstance(sent, dict | list) and any(map(has_unset, parts))
+
+
+def has_bytes(sent: Any) -> bool:
+    """Return whether there are bytes in what `request_value` has returned, also as keys."""
+    if isinstance(sent, dict):
+        return BytesKey in map(type, sent) or any(map(has_bytes, sent.values()))
+    return any(map(has_bytes, sent)) if isinstance(sent, list) else type(sent) is bytes
 
 
 def with_unset_where(is_needed: Callable[[Any, Any], bool], sent: Any) -> Any:
@@ -103,7 +110,9 @@ class _Writer:
     """Converts inputs, with one choice of the options of `request_value`."""
 
     def __init__(self, keep_nan: bool) -> None:
-        walker = partial(json_walker, convert_key=_key, keep_nan=keep_nan, keep_bytes=True)
+        walker = partial(
+            json_walker, convert_key=_key, keep_nan=keep_nan, keep_bytes=True, distinct_keys=True
+        )
         self.walk = walker(convert_other=partial(self._other, False))
         self._walk_in_model = walker(convert_other=partial(self._other, True))
 
@@ -170,13 +179,9 @@ def _is_model(value: Any) -> bool:
     return hasattr(type(value), "__pydantic_root_model__")
 
 
-class _BytesKey(str):  # noqa: SLOT000  # it is short-lived
-    """The text that validation reads as a key of type `bytes`."""
-
-
 def _key(key: Any) -> Any:
     try:
-        return _BytesKey(key.decode()) if type(key) is bytes else json_key(key)
+        return BytesKey(key.decode()) if type(key) is bytes else json_key(key)
     except UnicodeDecodeError:
         raise NoJsonForm("bytes as a key must be UTF-8") from None
     except ResultNotJson as error:
@@ -343,7 +348,7 @@ def _field_of(name: str, field: Mapping[str, Any], definitions: list[Any], confi
 
 
 def _encoded(mode: Any, value: Any) -> Any:
-    value = value.encode() if type(value) is _BytesKey else value
+    value = value.encode() if type(value) is BytesKey else value
     return to_jsonable_python(value, bytes_mode=mode) if type(value) is bytes else value
 
 

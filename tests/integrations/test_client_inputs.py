@@ -538,6 +538,8 @@ async def test_a_retry_matches_the_key_of_an_earlier_client_that_sent_unset_fiel
         (dict[str, Any], {"parts": [{"raw": b"hi", "text": "hi"}]}),
         (str | bytes, b""),
         (dict[bytes, int], {b"key": 1}),
+        (dict[str | bytes, int], {b"key": 1, "text": 2}),
+        (Any, [{b"key": {b"": "a", "text": b"b"}}]),
     ],
 )
 async def test_bytes_arrive_as_bytes(way, hint, value):
@@ -547,6 +549,43 @@ async def test_bytes_arrive_as_bytes(way, hint, value):
         with pytest.raises(ResultNotJson if way is HTTP else GrpcCallError, match="UTF-8"):
             await client.call("receive", {b"\xff": 1})
     assert received == [value]
+
+
+@both
+@pytest.mark.parametrize("value", [{1: "a", "1": "b"}, [{b"k": 1, "k": 2}]])
+async def test_keys_that_would_become_one_are_rejected(way, value):
+    async with client_of(way, receiver(Any, [])) as client:
+        with pytest.raises(ResultNotJson if way is HTTP else GrpcCallError, match="two keys"):
+            await client.call("receive", value)
+
+
+@pytest.mark.parametrize(
+    ("route", "hint", "value", "arrives"),
+    [
+        *((route, bytes, b"k", True) for route in ("GET /find", "GET /find/{given}")),
+        *((route, Any, b"k", False) for route in ("GET /find", "GET /find/{given}")),
+        ("GET /find", str | bytes | None, b"k", False),
+        ("GET /find", bytes | None, b"k", True),
+        ("GET /find", list[bytes], [b"k"], True),
+        ("GET /find", list[Any], [b"k"], False),
+        ("GET /find", tuple[bytes, Any], (b"k", "k"), True),
+        ("GET /find", dict[bytes, bytes], {b"k": b"k"}, True),
+        ("GET /find", dict[str, Any], {"k": b"k"}, False),
+        ("GET /find", dict, {b"k": 1}, False),
+    ],
+)
+async def test_bytes_in_a_query_or_a_path_arrive_or_are_rejected(route, hint, value, arrives):
+    def find(given):
+        return repr(given)
+
+    find.__annotations__["given"] = hint
+    async with client_of(HTTP, flow(find, http=route)) as client:
+        for data in (Args(value), {"given": value}):
+            if arrives:
+                assert await client.call(route, data) == repr(value)
+            else:
+                with pytest.raises(HttpCallError, match="bytes need the type hint"):
+                    await client.call(route, data)
 
 
 async def test_other_values_beside_bytes_stay_as_they_are():

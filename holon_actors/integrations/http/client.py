@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 from urllib.parse import quote
 
 from holon_actors.errors import ConfigError, MissingExtra, ResultNotJson
+from holon_actors.flows._input_search import warn_once
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.inputs import NO_INPUT, Args
@@ -19,7 +20,13 @@ from holon_actors.flows.read_once import may_be_used
 from holon_actors.flows.route import METHODS
 from holon_actors.integrations.closing import ClosedByBlock
 from holon_actors.integrations.content import packed_input
-from holon_actors.integrations.http.content import JSON_STRING, NOT_TEXT, SINGLE_FIELDS, WITH_BYTES
+from holon_actors.integrations.http.content import (
+    JSON_STRING,
+    NOT_TEXT,
+    SINGLE_FIELDS,
+    WITH_BYTES,
+    with_text,
+)
 from holon_actors.integrations.http.errors import (
     HttpCallError,
     HttpCallTimeout,
@@ -29,7 +36,7 @@ from holon_actors.integrations.http.problems import code_of
 from holon_actors.serving import Code
 from holon_actors.telemetry.tracer import hop
 from holon_actors.trace_context import current_trace
-from holon_actors.typed_values.requests import has_unset, json_input
+from holon_actors.typed_values.requests import has_bytes, has_unset, json_input
 from holon_actors.typed_values.served_values import served_json
 from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.loop_states import LoopStates
@@ -52,6 +59,7 @@ _PAUSE_S = 0.2  # where the server names none
 _POLL_MAX_S = 1.0
 _WAIT_MAX_S = 20  # for a job in one request: proxies end those that are silent for long
 _DOCUMENT_S = 10.0  # for how long the server's schema is kept: a deployment may change it
+_AS_TEXT = "%s: the bytes in %r are sent as text, as the server has no schema for them"
 _AGAIN = (Code.OVERLOADED, Code.DRAINING, Code.KEY_IN_USE)  # the call has not started, or goes on
 
 
@@ -104,7 +112,7 @@ class _Request:
             self.body = served_json(operation.body_for_none()).encode()
         elif operation is not None and (file := operation.file_in(sent)) is not None:
             self.body, self.content_type = file, "application/octet-stream"
-        elif _has_bytes(sent) and not (operation is not None and operation.needs_json):
+        elif has_bytes(sent) and not (operation is not None and operation.needs_json):
             self.body, self.content_type = packed_input(sent), WITH_BYTES
             self.accept = self.accept or "application/json"
         else:
@@ -131,7 +139,7 @@ class _Request:
         """Return whether only the server's schema shows how to send these JSON values."""
         if self.method in _WITHOUT_BODY:
             return has_unset(sent) or not all(map(_is_plain_text, (sent or {}).values()))
-        return sent is None or has_unset(sent) or _has_bytes(sent)
+        return sent is None or has_unset(sent) or has_bytes(sent)
 
     @property
     def left_s(self) -> float:
@@ -177,11 +185,6 @@ class _Request:
         return is_moved and redirect.status != 303 and bool(self.query) and not sent.url.query
 
 
-def _has_bytes(sent: Any) -> bool:
-    parts = sent.values() if isinstance(sent, dict) else sent
-    return any(map(_has_bytes, parts)) if isinstance(sent, dict | list) else type(sent) is bytes
-
-
 def _is_within(sent: Any, other: Any) -> bool:
     """Return whether other JSON values have all that was sent, with any text for its bytes."""
     if isinstance(sent, dict) and isinstance(other, dict):
@@ -207,10 +210,9 @@ def _is_plain_text(value: Any) -> bool:
 def _query_of(path: str, fields: Any, operation: Operation | None) -> list[tuple[str, str]]:
     query = []
     for name, sent in fields.items():
-        try:  # the server encodes the text of a query as UTF-8, and decodes no base64
-            value = json.loads(json.dumps(sent, default=bytes.decode))
-        except UnicodeDecodeError:
-            raise FlowInputError(path, name, "bytes in a query must be UTF-8") from None
+        if operation is None and has_bytes(sent):
+            warn_once(_AS_TEXT, path, name)
+        value = operation.without_bytes(name, sent) if operation else with_text(path, name, sent)
         if operation is not None and not _is_plain_text(value):
             query += operation.query_for(name, value)
             continue

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any
 
+from holon_actors.flows.errors import FlowInputError
 from holon_actors.integrations.content import BYTES, JSON, MSGPACK, ContentError, Format, plain_json
 
 __all__ = ["JSON", "MSGPACK", "Format", "format_of", "text_value", "wanted_format"]
@@ -75,3 +77,11 @@ def text_value(text: str, schema: Mapping[str, Any]) -> Any:
         raise
     except (ValueError, RecursionError):
         return text
+
+
+def with_text(path: str, name: str, value: Any) -> Any:
+    """Return JSON values with text for bytes, as a server encodes the text of a query as UTF-8."""
+    try:
+        return json.loads(json.dumps(value, default=bytes.decode))
+    except UnicodeDecodeError:
+        raise FlowInputError(path, name, "bytes in a query or a path must be UTF-8") from None

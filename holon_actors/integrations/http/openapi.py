@@ -15,7 +15,7 @@ from pydantic_core import to_jsonable_python
 from holon_actors.flows.result_type import result_hint
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.http.binding import Binding
-from holon_actors.integrations.http.operations import PARAMETERS_KEY
+from holon_actors.integrations.http.operations import ALSO_BYTES, PARAMETERS_KEY
 from holon_actors.integrations.http.routes import Endpoint
 from holon_actors.jobs import STATUSES
 from holon_actors.serving.parameters import parameters_as_list
@@ -236,7 +236,9 @@ def _parameter(binding: Binding, name: str, place: str) -> Schema:
     """Describe a field of the path or the query. With a `schema` alone, clients would send each
     field of an object as a parameter of its own.
     """
-    schema = _parameter_schema(binding, name) or ({"type": "string"} if place == "path" else {})
+    schema = _parameter_schema(binding, name)
+    if not schema and place == "path":
+        schema = {"type": "string", ALSO_BYTES: True}
     is_required = place == "path" or name in binding.parameters.required
     found: Schema = {"name": name, "in": place, "required": is_required}
     if "description" in schema:
@@ -327,6 +329,12 @@ class _InputSchema(GenerateJsonSchema):
         """Describe bytes as a string: its UTF-8 encoding is their value."""
         made = super().bytes_schema(schema)
         return {key: value for key, value in made.items() if (key, value) != ("format", "binary")}
+
+    def union_schema(self, schema: Any) -> Schema:
+        """Mark a choice between a string and bytes."""
+        kinds = {(each[0] if type(each) is tuple else each)["type"] for each in schema["choices"]}
+        marks = {ALSO_BYTES: True} if kinds >= {"str", "bytes"} else {}
+        return super().union_schema(schema) | marks
 
     def timedelta_schema(self, schema: Any) -> Schema:
         """Allow seconds, too."""

@@ -11,11 +11,13 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
+from itertools import chain, repeat
 from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
 
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.inputs import NO_INPUT, Args, Parameters
+from holon_actors.integrations.http.content import with_text
 from holon_actors.integrations.http.forms import is_file, read_path, read_query, resolved
 from holon_actors.integrations.http.messages import ContentError
 from holon_actors.serving.parameters import (
@@ -25,9 +27,11 @@ from holon_actors.serving.parameters import (
     unlisted,
 )
 from holon_actors.serving.request_models import models_in, needs_unset
-from holon_actors.typed_values.requests import json_input, with_unset_where
+from holon_actors.typed_values.requests import has_bytes, json_input, with_unset_where
 
 PARAMETERS_KEY = "x-holon-parameters-1"
+# Marks the schema of a string that stays one, although the flow would also take bytes in its place.
+ALSO_BYTES = "x-holon-also-bytes-1"
 
 _FIELD = re.compile(r"\{(\w+)(?::path)?\}")
 _UNNAMED = "body"  # for the parameter that is the whole body, if the document does not name it
@@ -149,6 +153,33 @@ class Operation:
         if not _takes_none((self._members() | self._schemas).get(name, {})):
             raise FlowInputError(self._path, name, "NaN is sent as None, which is invalid")
 
+    def without_bytes(self, name: str, value: Any) -> Any:
+        """Return `with_text`. Raises `FlowInputError` if the flow may get that text as it is."""
+        if self._loses_bytes(value, (self._members() | self._schemas).get(name, {})):
+            reason = "a query or a path holds only text, so bytes need the type hint `bytes`"
+            raise FlowInputError(self._path, name, reason)
+        return with_text(self._path, name, value)
+
+    def _loses_bytes(self, value: Any, schema: Any) -> bool:
+        if not has_bytes(value):
+            return False
+        if not isinstance(schema, dict) or ALSO_BYTES in schema:
+            return True
+        schema = resolved(schema, self._definitions)
+        wanted = "array" if type(value) is list else "string" if type(value) is bytes else "object"
+        kinds = [k for k in schema.get("anyOf", [schema]) if k.get("type", wanted) == wanted]
+        if not kinds or "type" not in (kind := kinds[0]) or ALSO_BYTES in kind:
+            return bool(kinds)
+        if isinstance(value, list):
+            schemas = chain(kind.get("prefixItems", ()), repeat(kind.get("items")))
+            return any(map(self._loses_bytes, value, schemas))
+        if isinstance(value, dict):
+            known, others = kind.get("properties", {}), kind.get("additionalProperties")
+            has_lost_key = others is True and has_bytes(dict.fromkeys(value))
+            schemas = chain(known.get(key, others) for key in value)
+            return has_lost_key or any(map(self._loses_bytes, value.values(), schemas))
+        return False
+
     def _members(self) -> dict[str, Any]:
         """Return the schemas of the fields of a model that is the only parameter."""
         only = next(iter(self._schemas.values())) if len(self._schemas) == 1 else {}
@@ -215,14 +246,14 @@ class Operation:
         return "".join(quote(part, safe="" if at % 2 else "/") for at, part in enumerate(parts))
 
     def _path_text(self, name: str, value: Any) -> str:
-        text = _text_of(value)
+        text = _text_of(value := self.without_bytes(name, value))
         read = _reading(lambda: read_path({name: text}, self._schemas))
         if text in ("", ".", "..") or not self._is_read_as(read, name, value):
             raise FlowInputError(self._path, name, _MESSAGE.format("path"))
         return text
 
     def _query(self, name: str, value: Any) -> list[tuple[str, str]]:
-        texts = self._texts(name, value)
+        texts = self._texts(name, self.without_bytes(name, value))
         if texts is None:
             raise FlowInputError(self._path, name, _MESSAGE.format("query"))
         return [(name, text) for text in texts]
@@ -230,7 +261,7 @@ class Operation:
     def _texts(self, name: str, value: Any) -> list[str] | None:
         """Return the values of a query field that the server reads as `value`, if any."""
         items = [_text_of(each) for each in value] if isinstance(value, list) else []
-        for texts in ([""] if value is None else items, [_text_of(value)], [_json_of(value)]):
+        for texts in ([""] if value is None else items, [_text_of(value)], [json.dumps(value)]):
             query = urlencode([(name, text) for text in texts])
             read = _reading(lambda: read_query(query, self._schemas))  # noqa: B023
             if self._is_read_as(read, name, value):
@@ -242,8 +273,6 @@ class Operation:
         if name not in read:
             return False
         schema = self._schemas.get(name, {})
-        if isinstance(value, bytes):
-            return bool(read[name] == value.decode(errors="surrogateescape"))
         is_converted = "type" in schema and schema["type"] != "string" and value is not None
         return bool(read[name] == value) or (is_converted and read[name] in _forms_of(value))
 
@@ -275,10 +304,4 @@ def _forms_of(value: Any) -> list[Any]:
 
 
 def _text_of(value: Any) -> str:
-    if isinstance(value, bytes):
-        return value.decode(errors="replace")
-    return value if isinstance(value, str) else _json_of(value)
-
-
-def _json_of(value: Any) -> str:
-    return json.dumps(value, default=_text_of)
+    return value if isinstance(value, str) else json.dumps(value)

@@ -1,0 +1,241 @@
+"""Stand-ins for an iterator or a file, each of which reads it from a position of its own."""
+
+from __future__ import annotations
+
+import sys
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from copy import copy
+from functools import partial
+from threading import RLock
+from typing import Any, Protocol
+from weakref import ref
+
+from holon_actors.flows.errors import FlowInputError
+
+ITEMS_MAX = 10_000
+BYTES_MAX = 32 * 2**20
+_READS = ("read", "fetch", "recv", "send", "asend", "iter_", "get_chunk")  # bypass the kept items
+_LOST = (
+    "the input can be read only once, and an earlier reader has used it up (at most"
+    f" {ITEMS_MAX:,} items or {BYTES_MAX >> 20} MiB are kept); pass a list"
+)
+_REFILLED = (
+    "the input can be read only once, and it has changed an item after an earlier reader got it;"
+    " yield a new object for each item"
+)
+
+
+class ItemChecks(Protocol):
+    """Looks into the items of a `Source`."""
+
+    def content_of(self, item: Any) -> object:
+        """Return something that differs once the item has changed."""
+
+    def again(self, item: Any) -> Any:
+        """Return an item for a later reader."""
+
+
+class Source:
+    """An iterator, and the latest items that its readers have taken from it."""
+
+    def __init__(self, items: Any, label: str, checks: ItemChecks) -> None:
+        self.items, self.label, self.checks = items, label, checks
+        self.kept: deque[tuple[Any, int]] = deque()  # with their sizes
+        self.count = self.size = 0
+        self.end: BaseException | None = None  # what each reader gets after the last item
+        self.owner: object = None  # the reader that has bypassed `kept`
+        self.why_lost = _LOST
+        self.lock = RLock()
+        self.turn: Any = None  # the lock of async readers
+
+    def is_lost(self, at: int, reader: object = None) -> bool:
+        """Return whether a reader cannot get the item at a position."""
+        return at < self.count - len(self.kept) or (self.owner or reader) is not reader
+
+    def latest_content(self) -> object:
+        """Return the content of the latest item, or None. One that is refilled shows early."""
+        is_watched = self.kept and (self.count <= ITEMS_MAX or self.why_lost is _REFILLED)
+        return self.checks.content_of(self.kept[-1][0]) if is_watched else None
+
+    def keep(self, item: Any, before: object) -> None:
+        """Keep a new item. `before` is the `latest_content` from before it was made."""
+        kept, size = self.kept, sys.getsizeof(item, 0)
+        is_same = kept and kept[-1][0] is item and type(item).__hash__ is None
+        if is_same or (before is not None and before != self.latest_content()):
+            self._forget()
+        kept.append((item, size))
+        self.count += 1
+        self.size += size
+        while len(kept) > ITEMS_MAX or (self.size > BYTES_MAX and len(kept) > 1):
+            self.size -= kept.popleft()[1]
+
+    def stop(self, error: BaseException, before: object) -> None:
+        """Note what the iterator has raised in place of an item."""
+        if before is not None and before != self.latest_content():
+            self._forget()
+        is_interrupted = not isinstance(error, Exception)
+        self.end = FlowInputError(self.label, None, _LOST) if is_interrupted else error
+
+    def _forget(self) -> None:
+        self.kept.clear()
+        self.size, self.why_lost = 0, _REFILLED
+
+
+class _View:
+    """Stands for an object that others read too, and therefore does not close it."""
+
+    _target: Any
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:
+        return self._target.__class__  # type: ignore[no-any-return]
+
+    def __bool__(self) -> bool:
+        return True
+
+    def __enter__(self) -> Any:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        pass
+
+    def close(self) -> None:
+        pass
+
+    async def aclose(self) -> None:
+        pass
+
+
+class Reader(_View):
+    """Reads a `Source` from a position."""
+
+    def __init__(self, source: Source, at: int) -> None:
+        self._source, self._at, self._target = source, at, source.items
+
+    def __getattr__(self, name: str) -> Any:
+        found = getattr(self._target, name)
+        if name.startswith(_READS) and name != "readable" and callable(found):
+            self._check(self._at == self._source.count)
+            self._source.owner = self
+        return found
+
+    def __reduce_ex__(self, protocol: Any) -> Any:
+        self._check(self._at == self._source.count)
+        return copy, (self._target,)
+
+    def _check(self, holds: bool = True) -> None:
+        if not holds or self._source.is_lost(self._at, self):
+            raise FlowInputError(self._source.label, None, self._source.why_lost)
+
+    def _is_ahead(self) -> bool:
+        self._check()
+        return self._at == self._source.count and self._source.end is None
+
+    def _take(self, *, is_new: bool = False) -> Any:
+        source = self._source
+        if self._at == source.count:
+            assert source.end is not None
+            raise source.end
+        self._at += 1
+        item = source.kept[self._at - 1 - source.count][0]
+        return item if is_new else source.checks.again(item)
+
+
+class SyncReader(Reader):
+    """The reader of an iterator."""
+
+    def __iter__(self) -> Any:
+        return self
+
+    def __next__(self) -> Any:
+        source = self._source
+        with source.lock:
+            if is_new := self._is_ahead():
+                before = source.latest_content()
+                try:
+                    source.keep(next(source.items), before)
+                except BaseException as error:
+                    source.stop(error, before)
+                    raise
+            return self._take(is_new=is_new)
+
+
+class AsyncReader(Reader):
+    """The reader of an async iterator."""
+
+    def __aiter__(self) -> Any:
+        return self
+
+    async def __anext__(self) -> Any:
+        source = self._source
+        if source.turn is None:
+            from asyncio import Lock  # noqa: PLC0415
+
+            source.turn = Lock()
+        if not self._is_ahead():
+            return self._take()
+        async with source.turn:
+            if is_new := self._is_ahead():
+                before = source.latest_content()
+                try:
+                    source.keep(await anext(source.items), before)
+                except BaseException as error:
+                    source.stop(error, before)
+                    raise
+            return self._take(is_new=is_new)
+
+
+class FileReader(_View):
+    """A file with a position of its own. The latest one of a `Turns` has the real position."""
+
+    def __init__(self, file: Any, at: int | None, lock: RLock, turns: Any = None) -> None:
+        self._target, self._at, self._lock, self._turns = file, at, lock, turns and ref(turns)
+
+    def __getattr__(self, name: str) -> Any:
+        found = getattr(self._target, name)
+        return partial(self._call, found) if callable(found) else found
+
+    def __reduce_ex__(self, protocol: Any) -> Any:
+        self._target.seek(self.tell())
+        return copy, (self._target,)
+
+    def _call(self, method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+        with self._lock:
+            if self._at is None:
+                return method(*args, **kwargs)
+            if (real := self._target.tell()) != self._at:
+                self._target.seek(self._at)
+            try:
+                return method(*args, **kwargs)
+            finally:
+                self._at = self._target.tell()
+                if self._turns:
+                    self._target.seek(real)
+
+    def __iter__(self) -> Any:
+        return self
+
+    def __next__(self) -> Any:
+        if line := self._call(self._target.readline):
+            return line
+        raise StopIteration
+
+
+class Turns:
+    """Makes one reader of a file after the other, while earlier ones may still read."""
+
+    def __init__(self, file: Any, at: int) -> None:
+        self._lock = file._lock if type(file) is FileReader else RLock()
+        if type(file) is FileReader and file._at is None and file._turns() is None:
+            file = file._target  # nothing can replace that reader, and each call would add one
+        self._file, self._at, self._latest = file, at, FileReader(file, at, self._lock)
+
+    def __call__(self, _: bool) -> Any:
+        with self._lock, suppress(ValueError):  # the reader of a closed file gets this error itself
+            with suppress(OSError):  # a text file has no position while it is iterated
+                self._latest._at = self._file.tell()
+            self._file.seek(self._at)
+        self._latest = FileReader(self._file, None, self._lock, self)
+        return self._latest
