@@ -6,8 +6,9 @@ from collections import OrderedDict
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from holon_actors.flows._input_search import warn_once
 from holon_actors.flows.inputs import CallArguments
-from holon_actors.flows.read_once import readers_of, warn_once
+from holon_actors.flows.read_once import readers_of
 from holon_actors.flows.results import Ok
 from holon_actors.typed_values.responses import Response
 

@@ -23,7 +23,7 @@ from holon_actors import (
     flow,
     flows,
 )
-from holon_actors.flows import read_once
+from holon_actors.flows import _input_search
 
 
 def letters():
@@ -369,8 +369,8 @@ async def test_a_reader_within_a_failed_attempt_takes_nothing_from_the_next_one(
 @pytest.fixture
 def searched(monkeypatch):
     """The containers that searches have opened, with a budget for three tables."""
-    read_once.warn_once.cache_clear()
-    monkeypatch.setattr(read_once, "_BUDGET", 9_000)
+    _input_search.warn_once.cache_clear()
+    monkeypatch.setattr(_input_search, "_BUDGET", 9_000)
     opened, referents = [], gc.get_referents
     monkeypatch.setattr(gc, "get_referents", lambda *all_: opened.extend(all_) or referents(*all_))
     return opened
@@ -426,7 +426,7 @@ async def test_a_file_that_callers_share_is_logged_unless_it_is_an_output(shared
     async def opened(text):
         return io.StringIO(text)
 
-    read_once.warn_once.cache_clear()
+    _input_search.warn_once.cache_clear()
     made = shared(opened)
     await asyncio.gather(made(""), made(""))
     assert not caplog.messages
@@ -435,7 +435,7 @@ async def test_a_file_that_callers_share_is_logged_unless_it_is_an_output(shared
 
 
 def test_the_second_reader_of_a_cursor_with_rows_is_logged(caplog):
-    read_once.warn_once.cache_clear()
+    _input_search.warn_once.cache_clear()
     with closing(sqlite3.connect(":memory:")) as connection:
         flows.tap(id)(connection.cursor())
         assert not caplog.messages

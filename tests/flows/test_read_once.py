@@ -16,9 +16,9 @@ import pytest
 from pydantic import BaseModel
 
 from holon_actors import ConfigError, Engine, FlowTimeout, flow, flows
-from holon_actors.flows import FlowInputError, read_once
+from holon_actors.flows import FlowInputError, _input_search, read_once
+from holon_actors.flows._input_views import ITEMS_MAX
 from holon_actors.flows.clock import using_clock
-from holon_actors.flows.read_once import ITEMS_MAX, Readers
 from holon_actors.runtime import ErrorRecovery
 from holon_actors.typed_values.files import FileResponse, UploadFile
 from tests.support.flow_clock import FakeClock
@@ -160,12 +160,15 @@ def test_large_plain_data_is_retried_and_shared_as_it_is():
 @pytest.fixture
 def searched(monkeypatch):
     """The lengths of the parts that are searched to their end."""
-    lengths, hidden = [], Readers.hidden
-    monkeypatch.setattr(
-        Readers, "hidden", lambda r: lengths.extend(map(len, r.skipped)) or hidden(r)
-    )
-    monkeypatch.setattr(read_once, "_tables", tables := read_once._Tables())
-    read_once.warn_once.cache_clear()
+    lengths, inputs_in = [], _input_search.Search.inputs_in
+
+    def noted(search, parts, label):
+        lengths.extend(len(each) for each in parts if isinstance(each, list | dict))
+        return inputs_in(search, parts, label)
+
+    monkeypatch.setattr(_input_search.Search, "inputs_in", noted)
+    monkeypatch.setattr(read_once, "tables", tables := _input_search._Tables())
+    _input_search.warn_once.cache_clear()
     gc.disable()
     yield lengths
     gc.enable()
@@ -181,7 +184,7 @@ def test_much_data_is_not_searched_by_an_attempt_that_succeeds(searched):
 
 @pytest.fixture
 def small_budget(monkeypatch):
-    monkeypatch.setattr(read_once, "_BUDGET", 10_000)
+    monkeypatch.setattr(_input_search, "_BUDGET", 10_000)
 
 
 def used_table(make, times):

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
+from itertools import starmap
 from typing import Any, ClassVar, overload
 
 from holon_actors.errors import ConfigError
@@ -18,7 +19,7 @@ from holon_actors.flows.combinators.streams import covers_first_item
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowOutputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
-from holon_actors.flows.read_once import inputs_for
+from holon_actors.flows.read_once import for_branches
 from holon_actors.flows.results import Ok
 
 Names = tuple[str, ...]
@@ -63,7 +64,8 @@ class ParallelBody(Body):
         collect = self._collect
 
         async def run(value: Any) -> Any:
-            return collect(await gather_parts(wiring.blocking, _with_inputs(wiring, value)))
+            work = _with_inputs(wiring, value, is_async=True)
+            return collect(await gather_parts(wiring.blocking, work))
 
         return run
 
@@ -123,8 +125,9 @@ def parallel(flows: Iterable[Callable[..., Any]] | None = None, /, **named: Any)
     return build(ParallelBody(_branches("parallel", flows)))
 
 
-def _with_inputs(wiring: Wiring[Any], value: Any) -> list[tuple[Any, Any]]:
-    return list(zip(wiring.calls, inputs_for(len(wiring.calls), value, wiring.label), strict=True))
+def _with_inputs(wiring: Wiring[Any], value: Any, is_async: bool = False) -> list[tuple[Any, Any]]:
+    calls = for_branches(wiring.calls, value, wiring.label, is_async=is_async)
+    return [(call, value) for call in calls]
 
 
 def _branches(where: str, flows: Any) -> tuple[Flow[Any, Any], ...]:
@@ -168,7 +171,7 @@ class RaceBody(Body):
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
 
         async def run(value: Any) -> Any:
-            work = _with_inputs(wiring, value)
+            work = _with_inputs(wiring, value, is_async=True)
             outcome = await first_success([call(given) for call, given in work])
             if isinstance(outcome, Ok):
                 return outcome.value
@@ -230,7 +233,8 @@ class SplitBody(Body):
         """True, so that each branch gets its own thread or process."""
         return True
 
-    def _inputs(self, pieces: Any) -> Sequence[Any]:
+    def _work(self, calls: Sequence[Any], pieces: Any) -> list[tuple[Any, Any]]:
+        """Return the call of each branch with its input."""
         wanted, name = len(self.branches), self.splitter.label
         if not isinstance(pieces, list | tuple):
             kind = type(pieces).__name__
@@ -240,17 +244,19 @@ class SplitBody(Body):
                 name, f"the splitter returned {len(pieces)} inputs for {wanted} branches"
             )
         if len({*map(id, pieces)}) < wanted:  # branches have the same input
-            return [each[at] for at, each in enumerate(inputs_for(wanted, pieces, name))]
-        return pieces
+            calls = [partial(_with_piece, call, at) for at, call in enumerate(calls)]
+            calls = for_branches(calls, pieces, name, is_async=self.is_async)
+            return [(call, pieces) for call in calls]
+        return list(zip(calls, pieces, strict=True))
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         divide, *calls = wiring.calls
 
         def run(value: Any) -> Any:
-            pieces = self._inputs(divide(value))
+            work = self._work(calls, divide(value))
             if wiring.together is not None:
-                return wiring.together(enumerate(map(partial, calls, pieces), 1))
-            return [call(piece) for call, piece in zip(calls, pieces, strict=True)]
+                return wiring.together(enumerate(starmap(partial, work), 1))
+            return [call(piece) for call, piece in work]
 
         return run
 
@@ -259,10 +265,13 @@ class SplitBody(Body):
         blocking = frozenset(part - 1 for part in wiring.blocking if part)
 
         async def run(value: Any) -> Any:
-            pieces = self._inputs(await divide(value))
-            return await gather_parts(blocking, list(zip(calls, pieces, strict=True)))
+            return await gather_parts(blocking, self._work(calls, await divide(value)))
 
         return run
+
+
+def _with_piece(call: Callable[[Any], Any], at: int, pieces: Sequence[Any]) -> Any:
+    return call(pieces[at])
 
 
 @overload

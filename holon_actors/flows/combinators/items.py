@@ -14,6 +14,7 @@ from functools import partial
 from typing import Any, ClassVar, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
+from holon_actors.flows._input_search import Search
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
 from holon_actors.flows.combinators.group import FailureOrder, gather_all
 from holon_actors.flows.combinators.streams import without_items
@@ -21,7 +22,7 @@ from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
 from holon_actors.flows.inputs import single
-from holon_actors.flows.read_once import Readers, readers_of
+from holon_actors.flows.read_once import readers_of
 from holon_actors.flows.stages import summary_of
 from holon_actors.flows.stopping import raise_if_stopped
 from holon_actors.flows.wiring import extend_path
@@ -174,9 +175,10 @@ class FilterBody(Body):
 
 def _twice(value: Any, label: str, abandons: int) -> Iterable[tuple[int, Any, Any]]:
     """Yield each position and item, with what makes the item again if it can be read only once."""
-    search = Readers(None, label, together=False)
+    search = Search()
     for at, item in enumerate(items_of(value, label)):
-        readers = search.finds_in(item) and readers_of(item, label, abandons, is_complete=True)
+        has_input = search.finds_in(item, label)
+        readers = has_input and readers_of(item, label, abandons, is_complete=True)
         yield (at, readers.next(), readers.last) if readers else (at, item, None)
 
 

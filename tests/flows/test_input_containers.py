@@ -1,0 +1,231 @@
+"""Iterators and files in all kinds of containers, and items that their iterator changes."""
+
+import asyncio
+import io
+import itertools
+from argparse import Namespace
+from collections import ChainMap, UserDict, UserList, deque
+from dataclasses import dataclass
+from types import MappingProxyType, SimpleNamespace
+from typing import Any
+
+import pytest
+from pydantic import BaseModel
+
+from holon_actors import Engine, ErrorRecovery, FlowInputError, flow, flows
+from holon_actors.flows import _input_search
+from tests.flows.test_read_once import COMPOSITIONS, LINES, awaited, failing_once, lines
+
+
+class Batch:
+    def __init__(self, rows):
+        self.rows, self.name = rows, "batch"
+
+    def title(self):
+        return self.name.title()
+
+
+class Slotted:
+    __slots__ = ("rows", "unset")
+
+    def __init__(self, rows):
+        self.rows = rows
+
+
+class Rows:
+    def __init__(self, rows):
+        self._rows = rows
+
+    def __iter__(self):
+        yield from self._rows
+
+    @property
+    def rows(self):
+        return self._rows
+
+
+class Open(BaseModel, extra="allow"):
+    pass
+
+
+def first(container):
+    return next(iter(container))
+
+
+def reader_of(inside):
+    return lambda value: [*inside(value)]
+
+
+CONTAINERS = {
+    "deque": (lambda rows: deque([1, rows], maxlen=2), lambda value: value[1]),
+    "set": (lambda rows: {rows}, first),
+    "frozenset": (lambda rows: frozenset({rows}), first),
+    "values": (lambda rows: {"a": rows}.values(), first),
+    "items": (lambda rows: {"a": rows}.items(), lambda value: first(value)[1]),
+    "proxy": (lambda rows: MappingProxyType({"a": rows}), lambda value: value["a"]),
+    "UserDict": (lambda rows: UserDict(a=rows), lambda value: value["a"]),
+    "UserList": (lambda rows: UserList([rows]), first),
+    "ChainMap": (lambda rows: ChainMap({}, {"a": rows}), lambda value: value["a"]),
+    "namespace": (lambda rows: SimpleNamespace(rows=rows), lambda value: value.rows),
+    "arguments": (lambda rows: Namespace(rows=rows), lambda value: value.rows),
+    "extra field": (lambda rows: Open(rows=rows), lambda value: value.rows),
+    "object": (Batch, lambda value: value.rows),
+    "objects": (lambda rows: Batch([Slotted(rows)]), lambda value: value.rows[0].rows),
+    "iterable": (Rows, iter),
+    "property": (Rows, lambda value: value.rows),
+}
+
+
+@pytest.mark.parametrize("name", COMPOSITIONS)
+@pytest.mark.parametrize("make", [lines, lambda: iter(LINES), lambda: io.BytesIO(b"".join(LINES))])
+async def test_each_reader_gets_all_of_an_input_in_any_container(name, make):
+    recovery = ErrorRecovery(delay=0) if name == "engine" else None
+    async with Engine(error_recovery=recovery) as engine:
+        for kind, (around, inside) in CONTAINERS.items():
+            made = COMPOSITIONS[name](reader_of(inside), awaited)
+            assert await engine.execute(made, around(make())) == LINES, kind
+
+
+@pytest.mark.parametrize("around", [deque, lambda parts: [*map(Batch, parts)], set])
+def test_an_iterator_behind_much_data_in_such_a_container_reaches_each_branch(around):
+    def read(parts):
+        found = (getattr(each, "rows", each) for each in parts)
+        return [[*each] for each in found if type(each) is not int]
+
+    assert flows.parallel([read, read])(around([*range(3000), lines()])) == [[LINES]] * 2
+
+
+def test_an_iterator_that_a_container_has_twice_stays_one():
+    pairs = flows.retry(failing_once(lambda both: [*zip(*both, strict=True)]), delay=0)
+    assert pairs([(each for each in "abcd")] * 2) == [("a", "b"), ("c", "d")]
+
+
+class Parser:
+    def __init__(self, text):
+        self.file = io.StringIO(text)
+
+    def line(self):
+        return self.file.readline().strip()
+
+
+@pytest.fixture(autouse=True)
+def _no_earlier_warnings():
+    _input_search.warn_once.cache_clear()
+
+
+def test_an_object_keeps_its_place_in_a_file_that_its_methods_use_with_a_warning(caplog):
+    parser = Parser("header\nrow\n")
+    assert flows.tap(id)(parser) is parser
+    assert not caplog.messages
+    assert (flows.tap(Parser.line) | Parser.line)(parser) == "row"
+    assert "a StringIO in a Parser can be read only once" in caplog.text
+
+
+def test_keys_that_are_iterators_are_shared_with_a_warning(caplog):
+    names = {lines(): "first"}
+    assert flows.parallel([id, id])(names) == [id(names)] * 2
+    assert "a generator in a dict can be read only once" in caplog.text
+
+
+def test_branches_share_the_counter_of_an_object(caplog):
+    def number(batch):
+        return next(batch.rows)
+
+    assert flows.parallel([number, number])(Batch(itertools.count())) == [0, 1]
+    assert not caplog.messages
+
+
+@dataclass
+class Order:
+    rows: Any
+    count: int = 0
+    last: Any = None
+
+
+@pytest.mark.parametrize("as_", [lambda function: function, awaited], ids=["sync", "async"])
+@pytest.mark.parametrize("make", [Order, Batch, lambda rows: {"rows": rows, "old": 1}])
+async def test_what_branches_change_beside_an_iterator_reaches_the_caller(make, as_):
+    def fields(value):
+        return value if type(value) is dict else vars(value)
+
+    def count(value):
+        fields(value).pop("old", None)
+        fields(value)["count"] = len([*fields(value)["rows"]])
+
+    def last(value):
+        fields(value)["last"] = [*fields(value)["rows"]][fields(value)["count"] - 1]
+
+    given = make(rows := lines())
+    await (flows.sleep(0) | flows.parallel([as_(count), last]))(given)
+    assert fields(given).items() >= {"rows": rows, "count": 3, "last": LINES[-1]}.items()
+    assert "old" not in fields(given)
+
+
+@pytest.mark.parametrize(("make", "add"), [(list, "append"), (deque, "append"), (set, "add")])
+async def test_branches_that_run_at_the_same_time_each_add_to_their_input(make, add):
+    def adding(number):
+        async def run(parts):
+            await asyncio.sleep(0)
+            getattr(parts, add)(number)
+
+        return run
+
+    given = make([rows := lines()])
+    await flows.parallel([adding(1), adding(2)])(given)
+    assert given == make([rows, 1, 2])
+
+
+def refilled(make, refill, around):
+    target = make()
+    for number in range(2):
+        refill(target, number)
+        yield around(target)
+
+
+def cleared():
+    yield (batch := [1])
+    batch.clear()
+
+
+def set_first(target, number):
+    target[0] = number
+
+
+@pytest.mark.parametrize(
+    "make",
+    [
+        lambda: refilled(dict, set_first, lambda row: (0, row)),
+        lambda: refilled(list, list.append, lambda rows: {"in": [Order(rows)]}),
+        lambda: refilled(lambda: bytearray(1), set_first, memoryview),
+        lambda: refilled(lambda: Batch(0), lambda to, n: setattr(to, "name", n), lambda to: to),
+        cleared,
+    ],
+    ids=["dict in a tuple", "nested list", "buffer", "object", "after the last item"],
+)
+def test_an_item_that_its_iterator_has_changed_is_not_given_again(make):
+    with pytest.raises(FlowInputError, match="yield a new object"):
+        flows.parallel([list, list])(make())
+    with pytest.raises(ConnectionError, match="yield a new object"):
+        flows.retry(failing_once(list), delay=0)(make())
+
+
+def test_items_that_share_a_constant_or_that_a_reader_changes_are_given_again():
+    def mark(pairs):
+        return [row.setdefault("seen", settings["by"]) for row, settings in pairs]
+
+    settings = {"by": "first"}
+    assert flows.parallel([mark, mark])(({}, settings) for _ in range(3)) == [["first"] * 3] * 2
+
+
+@pytest.mark.parametrize("make", [SimpleNamespace, dict])
+@pytest.mark.parametrize("around", [flows.filter, lambda f: flows.map(flows.tap(f))])
+def test_a_graph_is_not_searched_for_each_of_its_nodes(monkeypatch, caplog, make, around):
+    levels, parts_of = [], _input_search._parts_of
+    monkeypatch.setattr(_input_search, "_BUDGET", 10_000)
+    monkeypatch.setattr(_input_search, "_parts_of", lambda *p: levels.append(1) or parts_of(*p))
+    nodes = [make()]
+    for _ in range(500):
+        nodes.append(make(previous=nodes[-1]))
+    assert len(around(flow(lambda node: True))(nodes[::-1])) == len(nodes)
+    assert len(levels) < 20 * len(nodes)
+    assert "no longer searched each time" in caplog.text
