@@ -1,5 +1,6 @@
 """What an entity stores, and what it is handed later, is what its handlers saw."""
 
+import logging
 import threading
 from dataclasses import InitVar, dataclass, field, make_dataclass
 from functools import cached_property
@@ -516,3 +517,102 @@ async def test_a_random_generator_in_an_attribute_fails_no_turn(world):
 
     await world.start(entities=[Operator])
     assert [await world.client.ref(Operator, "o").ask(None) for _ in range(2)] == [1, 2]
+
+
+@pytest.fixture
+def warned(monkeypatch):
+    """The warnings of entities, which a simulation would keep to itself."""
+    texts, log = [], logging.getLogger("holon_actors.durable")
+    monkeypatch.setattr(log, "warning", lambda text, *args, **_: texts.append(text % args))
+    return texts
+
+
+@dataclass
+class Cart:
+    items: list[int] = field(default_factory=list)
+
+    def __post_init__(self):
+        self.total, self.token, self._visits = sum(self.items), uuid4(), 0
+        self.fees, self._seen = [Fee(len(self.items))], {*self.items}
+
+
+class Till(Entity[Cart]):
+    def receive(self, message, sender):
+        cart = self.state
+        match message:
+            case int():
+                cart.items.append(message)
+                cart._seen.add(message)
+            case "update":
+                cart.total = sum(cart.items)
+            case "visit":
+                cart._visits += 1
+            case "fail":
+                cart.items.append(100)
+                raise OSError
+        return cart.total, cart.token
+
+
+@simulated
+async def test_an_outdated_attribute_is_loaded_as_the_handlers_saw_it(world, warned):
+    node, till = await world.start(entities=[Till]), world.client.ref(Till, "t")
+    await till.ask(2)
+    total, token = await till.ask(3)
+    with pytest.raises(OSError):  # noqa: PT011
+        await till.ask("fail")
+    assert (await till.ask("read"))[0] == total == 0
+    await world.stop(node)
+    node = await world.start(entities=[Till])
+    total, new_token = await till.ask("read")
+    assert (total, new_token != token) == (0, True)
+    assert (await till.ask("update"))[0] == 5
+    await world.stop(node)
+    await world.start(entities=[Till])
+    assert (await till.ask("read"))[0] == 5
+    assert sorted(text.split("'")[1] for text in warned) == ["fees", "total"]
+
+
+def test_earlier_releases_and_upgrades_derive_an_outdated_attribute_again():
+    of, loaded = kind(Cart), kind(Cart).new_state()
+    earlier, before = of.dump(*loaded), of.attributes.digests(loaded.state)
+    loaded.state.items.append(2)
+    data, _ = of.checked(NAME, loaded, plain := of.dump(*loaded), earlier, before)
+    assert (unpack(data)[0], unpack(data)[3:]) == ("items", unpack(plain))
+    assert states.plain_state(data) == {"items": [2]}
+    assert of.dump(*of.load(NAME, data, 1)) == data
+    assert (read(of, data).total, read(kind(Cart, lambda old: old), data).total) == (0, 2)
+
+
+class Session(BaseModel):
+    _visits: int = 0
+
+
+@pytest.mark.parametrize("state", [Cart, Session, Bare])
+@simulated
+async def test_the_change_of_a_private_attribute_is_logged_once(world, warned, state):
+    class Door(Entity[state]):
+        def receive(self, message, sender):
+            self.state._visits = getattr(self.state, "_visits", 0) + message
+            return self.state._visits
+
+    await world.start(entities=[Door])
+    assert [await world.client.ref(Door, "d").ask(1) for _ in range(3)] == [1, 2, 3]
+    assert ["'_visits'" in text for text in warned] == [True]
+
+
+@simulated
+async def test_a_turn_fails_if_it_changes_a_list_of_a_nested_class(world):
+    @dataclass
+    class Shelves:
+        baskets: list[Basket] = field(default_factory=list)
+
+    class Store(Entity[Shelves]):
+        def receive(self, message, sender):
+            self.state.baskets.append(Basket())
+            self.state.baskets[-1].tags.extend(message)
+            return len(self.state.baskets)
+
+    await world.start(entities=[Store])
+    with pytest.raises(CodecError, match=r"attribute 'tags'.*Basket"):
+        await world.client.ref(Store, "a").ask(["new"])
+    assert await world.client.ref(Store, "b").ask([]) == 1

@@ -8,7 +8,8 @@ is read as hidden too.
 
 If the state refers to an object more than once, three further items come first: the name of the
 first field, "shared/1", and the paths of such objects. Earlier releases drop them, as the field's
-own items follow under the same name.
+own items follow under the same name. In the same way, "outdated/1" comes with the values of the
+attributes that a load would derive differently, see `attributes`.
 
 A field is validated only if its hint or an upgrade has changed it, so the code that wrote a
 state can read it. A stored field is never dropped: an unknown one at the top is written back as it
@@ -18,13 +19,13 @@ is, and one further down makes the state unreadable.
 from __future__ import annotations
 
 import dataclasses
-import logging
 import re
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from enum import Enum
 from functools import cache
+from math import inf
 from types import FunctionType, ModuleType, UnionType
 from typing import Annotated, Any, NamedTuple, Optional, TypeVar, Union, cast, get_args, get_origin
 from zlib import crc32
@@ -33,8 +34,9 @@ from holon_transports.codec.registry import hinted_classes
 from holon_transports.codec.stored import is_found_by_name, record_of, stored_name
 from holon_transports.errors import CodecError, UnknownEnumMember
 
-from holon_actors.durable.codec import globals_named, names_in, value_digest, values, wire_digest
+from holon_actors.durable.codec import globals_named, values
 from holon_actors.durable.entities import shared_objects
+from holon_actors.durable.entities.attributes import Attributes, Digests, Loads, attributes_of
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.refs import allow_reply
 from holon_actors.durable.entities.shared_objects import DICTS, objects_in, public_attributes
@@ -42,7 +44,7 @@ from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name, pack, unpack
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
-from holon_actors.flows._callables import generator_kind
+from holon_actors.flows._callables import generator_kind, names_in
 from holon_actors.flows.resources import Resource, needs_of
 from holon_actors.typed_values.adapters import check_of
 from holon_actors.typed_values.hints import hints_of, resolved_hints, signature_of
@@ -56,6 +58,7 @@ STATE_BYTES_MAX = 1024 * 1024
 _INCIDENTAL = re.compile(r"(?<![\w.])[A-Za-z_][\w.<>]*\.(?=\w)| at 0x[0-9a-f]+")
 _INLINE = frozenset({str, float, bool, type(None)})
 _SHARED = "shared/1"
+_OUTDATED = "outdated/1"  # among the unknown fields of a `Loaded`, it is no field
 _COPIES = (
     "the state refers to an object twice, and is loaded with two copies, so a change to one misses"
     " the other: store it once and refer to it by a key"
@@ -64,7 +67,6 @@ _UNSET = object()
 _NO_HINT = 0  # the checksum of a field that its next reader has to validate
 
 Fields = dict[str, tuple[float, Any]]  # by name: the checksum and the stored value
-Digests = dict[tuple[int, str], tuple[Any, bytes | None]]  # (id, attribute): (object, digest)
 
 
 class Loaded(NamedTuple):
@@ -113,11 +115,9 @@ class EntityType:
                 self._checksums[name] = float(self._checksums[name])
         self._classes = {name: hinted_classes([hint]) for name, hint in self._hints.items()}
         self._checks: dict[str, Callable[[Any], Any]] = {}
-        self._attributes = {*self._hints}  # and those that a constructor has derived from them
-        self.derived = _unhinted_containers(self._state_class)  # and the public ones of those
-        self.has_nested_attributes = False  # public ones that are no fields, in a dumped state
-        self._has_warned = False  # of copies
-        self._note_attributes(self.new_state().state)
+        hinted = {self._state_class, *hinted_classes([*self._hints.values()])}
+        self.attributes = Attributes(self.name, self._hints, hinted)
+        self.attributes.note(self.new_state().state)
         for hook in ("started", "receive", "stopped"):
             if generator_kind(getattr(cls, hook)) is not None:
                 raise ConfigError(f"{where}: {hook} must not have a `yield`, or it would not run")
@@ -140,8 +140,8 @@ class EntityType:
             wanted = self._state_class.__name__
             given = type(state).__name__
             raise CodecError(f"the state of entity {self.name} must be a {wanted}, not a {given}")
-        if not self._attributes.issuperset(getattr(state, "__dict__", ())):
-            self._check_attributes(state)
+        if not self.attributes.known.issuperset(getattr(state, "__dict__", ())):
+            self.attributes.check_added(state)
         items: list[Any] = []
         extra = getattr(state, "__pydantic_extra__", None) or {}
         fields = {**extra}  # those that may hold objects
@@ -158,81 +158,73 @@ class EntityType:
         except CodecError as error:
             raise type(error)(f"the state of entity {self.name}, field {name}: {error}") from error
         for name, field in unknown.items():
-            items += () if name in extra else (name, *field)
+            items += () if name in extra or name == _OUTDATED else (name, *field)
         data = pack(*items)
         if len(data) > max_bytes:
             raise values.ValueTooLarge(
                 f"the state of entity {self.name} has {len(data):,} bytes, and the limit is 1 MB"
             )
         objects = objects_in([*fields.values()]) if fields else {}
-        self.has_nested_attributes |= bool(objects and public_attributes(objects))
-        if objects and (shared := shared_objects.shared_paths(fields, objects)):
+        self.attributes.has_nested |= bool(objects and public_attributes(objects))
+        shared = objects and shared_objects.shared_paths(fields, objects)
+        return self._with_notes(data, items, unknown, shared) if shared or unknown else data
+
+    def _with_notes(self, data: bytes, items: list[Any], unknown: Fields, shared: Any) -> bytes:
+        """Return a row with its outdated attributes and shared objects, if there is room."""
+        if _OUTDATED in unknown:
+            longer = [items[0], _OUTDATED, unknown[_OUTDATED][1], *items]
+            if len(with_values := pack(*longer)) <= STATE_BYTES_MAX:
+                data, items = with_values, longer
+        if shared:
             with suppress(values.ValueTooLarge):
                 with_paths = pack(items[0], _SHARED, values.dump(shared), *items)
                 if len(with_paths) <= STATE_BYTES_MAX:
                     return with_paths
-            self._warn_of_copies()
+            self.attributes.warn_once(_COPIES)
         return data
 
-    def _warn_of_copies(self) -> None:
-        if not self._has_warned:
-            self._has_warned = True
-            logging.getLogger("holon_actors.durable").warning("entity %s: %s", self.name, _COPIES)
-
-    def _check_attributes(self, state: Any) -> None:
-        for name in sorted(_attributes_of(state).keys() - self._attributes):
-            is_cached = hasattr(getattr(type(state), name, None), "__get__")  # a cached property
-            if not name.startswith("_") and not is_cached:
-                raise self._not_a_field(state, name)
-
-    def _not_a_field(self, owner: Any, name: str) -> CodecError:
-        return CodecError(
-            f"the state of entity {self.name} has an attribute {name!r}, which cannot be stored: it"
-            f" is not a field of {type(owner).__name__}, with a type hint"
-        )
-
-    def _note_attributes(self, state: Any) -> None:
-        added = _attributes_of(state).keys() - self._attributes
-        self._attributes |= added
-        self.derived |= {name for name in added if not name.startswith("_")}
-
-    def digests_of_derived(self, state: Any) -> Digests:
-        """Return the digests of the public attributes that are no fields, at any depth."""
-        places = [(state, name) for name in sorted(self.derived)]
-        if self.has_nested_attributes:
-            parts = [getattr(state, name, None) for name in (*self._hints, "__pydantic_extra__")]
-            places += public_attributes(objects_in(parts))
-        found = [(owner, name, getattr(owner, name, None)) for owner, name in places]
-        distinct = {id(value): value for *_, value in found}  # many may refer to their parent
-        digests = {key: _digest_of(value, wire_digest) for key, value in distinct.items()}
-        return {(id(owner), name): (owner, digests[id(value)]) for owner, name, value in found}
-
-    def check_derived(self, entity: Name, state: Any, data: bytes, before: Digests) -> Digests:
-        """Return those digests after a turn. Raises `CodecError` if it has changed an attribute to
-        a value that loading `data` would not derive again.
+    def checked(
+        self, entity: Name, now: Loaded, data: bytes, earlier: bytes, before: Digests
+    ) -> tuple[bytes, Digests]:
+        """Return what to store after a turn that has led from `earlier` to the dump in `data`, and
+        the digests of the state's attributes. Raises `CodecError` if one would be lost.
         """
-        after = self.digests_of_derived(state)
-        if changed := [key for key in after if after[key][1] != before.get(key, (None, b""))[1]]:
-            loaded = self.load(entity, data, self.version).state
-            again = self.digests_of_derived(loaded)
-            derived = {(_digest_of(owner), key[1], own) for key, (owner, own) in again.items()}
-            for key in changed:
-                (owner, own), name = after[key], key[1]
-                is_of_class = owner is state and name not in _attributes_of(loaded)
-                if (is_of_class and key in before) or (_digest_of(owner), name, own) not in derived:
-                    raise self._not_a_field(owner, name)
-        return after
+        state, unknown = now
+        loads = Loads(
+            lambda: self._from_fields(entity, data, self.version, exact=False)[0].state,
+            lambda: self.load(entity, earlier, self.version).state,
+        )
+        after, names = self.attributes.check(state, before, loads, has_new_fields=data != earlier)
+        if names is None or not (names or _OUTDATED in unknown):
+            return data, after
+        unknown.pop(_OUTDATED, None)
+        if names:
+            outdated = {name: getattr(state, name) for name in sorted(names)}
+            unknown[_OUTDATED] = _NO_HINT, values.dump(outdated)
+        return self.dump(state, unknown, max_bytes=inf), after
 
     def load(self, entity: Name, data: bytes, version: int, *, exact: bool = False) -> Loaded:
         """Return a stored state, upgraded to this version. Raises `StateUnreadable`, with `exact`
         also if a shared object becomes copies.
         """
+        loaded, outdated = self._from_fields(entity, data, version, exact=exact)
+        if outdated is not None and version == self.version:  # an upgrade derives them again
+            loaded.unknown[_OUTDATED] = _NO_HINT, outdated
+            for name, value in values.load(outdated).items():
+                if name in attributes_of(loaded.state) and name not in self._hints:
+                    object.__setattr__(loaded.state, name, value)
+        return loaded
+
+    def _from_fields(
+        self, entity: Name, data: bytes, version: int, *, exact: bool
+    ) -> tuple[Loaded, bytes | None]:
+        """Return a state as its constructor derives it, and its stored outdated attributes."""
         if version > self.version:
             reason = f"it has version {version}, and this code has version {self.version}"
             raise StateUnreadable(*entity, None, reason)
         try:
-            old, shared = _contents_of(data)
-            fields = old
+            old, notes = _contents_of(data)
+            fields, shared = old, notes.get(_SHARED)
             if version < self.version:
                 fields = self._upgraded(entity, fields, version)
         except CodecError as error:
@@ -259,16 +251,16 @@ class EntityType:
         if shared and not _join_all(known, shared, names):
             if exact:
                 raise StateUnreadable(*entity, None, _COPIES)
-            self._warn_of_copies()
+            self.attributes.warn_once(_COPIES)
         extra = {name: known.pop(name) for name in [*known] if name not in self._hints}
         try:
             state = record_of(self._state_class).with_fields(known)
         except Exception as error:
             raise StateUnreadable(*entity, None, _reason_of(error)) from error
-        self._note_attributes(state)
+        self.attributes.note(state)
         if extra:
             state.__pydantic_extra__.update(extra)
-        return Loaded(state, fields)
+        return Loaded(state, fields), notes.get(_OUTDATED)
 
     def _upgraded(self, entity: Name, fields: Fields, first: int) -> Fields:
         """Run the upgrades. A value that they leave as it is keeps its classes and its checksum,
@@ -426,26 +418,17 @@ def _is_hidden(checksum: float) -> bool:
     return type(checksum) is float or checksum < 0
 
 
-def _contents_of(data: bytes) -> tuple[Fields, bytes]:
-    """Return the fields of a stored state, and the paths of its shared objects if it has any."""
+def _contents_of(data: bytes) -> tuple[Fields, dict[str, bytes]]:
+    """Return the fields of a stored state, and what comes before them by its name."""
     try:
         items = unpack(data)
         fields = dict(zip(items[::3], zip(items[1::3], items[2::3], strict=True), strict=True))
-        return fields, items[2] if items and items[1] == _SHARED else b""
+        notes = zip(items[1:6:3], items[2:6:3], strict=True)
+        return fields, {name: stored for name, stored in notes if type(name) is str}
     except ConfigError as error:
         raise CodecError(str(error)) from error
     except (ValueError, TypeError) as error:
         raise CodecError("the stored bytes are damaged") from error
-
-
-def _attributes_of(state: Any) -> dict[str, Any]:
-    return getattr(state, "__dict__", {})
-
-
-def _digest_of(value: Any, digest: Callable[[Any], bytes] = value_digest) -> bytes | None:
-    with suppress(CodecError):
-        return digest(value)
-    return None
 
 
 def _field_of(state: Any, name: str) -> Any:
@@ -498,7 +481,7 @@ def _with_untouched(found: Any, before: Any, after: Any) -> Any:
         for key in before.keys() & after.keys():
             if isinstance(found, dict) and key in found:
                 found[key] = _with_untouched(found[key], before[key], after[key])
-            elif key in _attributes_of(found) or key in getattr(found, "__slots__", ()):
+            elif key in attributes_of(found) or key in getattr(found, "__slots__", ()):
                 kept = _with_untouched(getattr(found, key), before[key], after[key])
                 object.__setattr__(found, key, kept)
         return found
@@ -506,16 +489,6 @@ def _with_untouched(found: Any, before: Any, after: Any) -> Any:
         return [*map(_with_untouched, found, before, after), *found[len(before) :]]
     is_scalar = type(found) is type(before) and isinstance(found, str | bytes | int | float)
     return before if is_scalar and before == after else found
-
-
-def _unhinted_containers(cls: type) -> set[str]:
-    """Return the public lists, dicts and sets of a class that lack a hint, and so are no fields."""
-    hinted = {*resolved_hints(cls), *getattr(cls, "__dataclass_fields__", ())}
-    bases = cls.__mro__ if dataclasses.is_dataclass(cls) else ()
-    found = {
-        n for base in bases for n, each in vars(base).items() if isinstance(each, list | dict | set)
-    }
-    return {name for name in found - hinted if not name.startswith("_")}
 
 
 def _has_fewer_classes(value: Any, stored: bytes) -> bool:
@@ -531,7 +504,7 @@ def _with_dict_classes(found: Any, stored: Any) -> Any:
     if type(found) is list and type(stored) is list and len(found) == len(stored):
         return [*map(_with_dict_classes, found, stored)]
     if type(stored) is dict and type(found) not in DICTS:
-        for name in stored.keys() & _attributes_of(found).keys():
+        for name in stored.keys() & attributes_of(found).keys():
             vars(found)[name] = _with_dict_classes(vars(found)[name], stored[name])
     if type(found) not in DICTS or type(stored) not in DICTS:
         return found

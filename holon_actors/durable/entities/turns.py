@@ -28,12 +28,12 @@ from holon_actors.actors import HandlerCancelled, HandlerExited
 from holon_actors.actors.kernel._tasks import steps_in
 from holon_actors.durable.codec import values
 from holon_actors.durable.connection import StoreConnection, current_engine
+from holon_actors.durable.entities.attributes import Digests
 from holon_actors.durable.entities.effects import Effects, current_turn
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.refs import EntityEngine, allow_reply, bound_ref
 from holon_actors.durable.entities.states import (
     STATE_BYTES_MAX,
-    Digests,
     EntityType,
     Fields,
     Loaded,
@@ -194,7 +194,7 @@ class Turns:
                 instance, "started", await self._host.resources_of(self._kind, "started")
             )
             await self._host.resources_of(self._kind, "receive")  # opens them
-            self._derived = self._kind.digests_of_derived(instance.state)
+            self._derived = self._kind.attributes.digests(instance.state)
         except BaseException as error:  # noqa: BLE001
             return self._error_of(error, "started")
         self._instance, self._retired = instance, None
@@ -258,7 +258,7 @@ class Turns:
         """Give an instance the state after the last turn that succeeded."""
         instance.state = self._kind.load(self._name, self.state, self._kind.version).state
         self._expected = self._kind.dump(instance.state, self._unknown, max_bytes=inf)
-        self._derived = self._kind.digests_of_derived(instance.state)
+        self._derived = self._kind.attributes.digests(instance.state)
 
     # --- a turn ---
 
@@ -376,9 +376,10 @@ class Turns:
         # New code can load a state that exceeds the limit, which then must not grow.
         limit = max(len(self._expected), STATE_BYTES_MAX)
         before, after = self.state, self._kind.dump(instance.state, self._unknown, max_bytes=limit)
-        if self._kind.derived or self._kind.has_nested_attributes:
-            self._derived = self._kind.check_derived(
-                self._name, instance.state, after, self._derived
+        if self._kind.attributes.are_watched:
+            now = Loaded(instance.state, self._unknown)
+            after, self._derived = self._kind.checked(
+                self._name, now, after, self._expected, self._derived
             )
         self.state = self._expected = after
         return Handled(data, None if self.state == before else self.state, effects)
