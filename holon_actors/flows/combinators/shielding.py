@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, overload
 from holon_actors.flows._body import AsyncCall, Wiring
 from holon_actors.flows.combinators._types import A, B
 from holon_actors.flows.combinators.group import HoldingExits, original_of
-from holon_actors.flows.combinators.streams import resumed_async
+from holon_actors.flows.combinators.streams import Streams, resumed_async
 from holon_actors.flows.combinators.waiting import AroundBody, called_as_its_part
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, P, SyncFunction
@@ -33,7 +33,7 @@ class ShieldBody(AroundBody):
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         import asyncio  # noqa: PLC0415
 
-        (call,) = wiring.calls
+        (call,), streams = wiring.calls, Streams(self.flow)
 
         async def protected(value: Any) -> Any:
             stops.set(())
@@ -41,8 +41,7 @@ class ShieldBody(AroundBody):
 
         async def run(value: Any) -> Any:
             made = await _result_of(asyncio.create_task(HoldingExits(protected(value))))
-            is_stream = type(made) is AsyncGeneratorType and made is not value
-            return _uninterrupted(made) if is_stream else made
+            return made if made is value else streams.changed(made, _shielded)
 
         return run
 
@@ -63,6 +62,10 @@ async def _result_of(work: Task[Any]) -> Any:
     if cancellation is not None:
         raise cancellation
     return work.result()
+
+
+def _shielded(made: Any) -> Any:
+    return _uninterrupted(made) if type(made) is AsyncGeneratorType else made
 
 
 async def _uninterrupted(made: AsyncGenerator[Any, Any]) -> AsyncGenerator[Any, Any]:

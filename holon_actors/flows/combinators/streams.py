@@ -1,16 +1,22 @@
 """Makes a combinator around a generator cover its iteration.
 
 An attempt lasts until the generator's first item. After that, the stream is never started again.
+
+Several generators in the result of a `map`, `parallel` or `split` are not started: they may share a
+cursor or a pool, and only work in the order in which they are read. So their errors are not
+recovered from, and say so.
 """
 
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable, Generator, Iterable, Iterator
-from contextlib import aclosing, closing
+from contextlib import aclosing, closing, contextmanager
 from contextvars import copy_context
 from dataclasses import replace
 from functools import partial, wraps
 from inspect import GEN_CREATED, getgeneratorstate, isasyncgen, isgenerator
+from itertools import chain, dropwhile, islice, starmap, takewhile
+from operator import is_
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any, TypeVar, cast
 
@@ -20,11 +26,21 @@ from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowOutputError, add_note
 from holon_actors.flows.flow import Flow
 from holon_actors.flows.read_once import readers_of
+from holon_actors.flows.requirements import stages_of
+from holon_actors.flows.results import Ok
 from holon_actors.flows.running import earlier_attempts
 from holon_actors.flows.shape import is_generator, outcome_chain
 
 B = TypeVar("B", bound=type[Body])
 _NOT_COVERED = "not handled: a plain function returns the stream; make that an async generator"
+_ONE_OF_SEVERAL = (
+    "not handled by {0}: the generator is in the result of a map, parallel or split, and was read"
+    " after that had returned; put {0} around the generator itself"
+)
+_WRAPPING = ("map", "parallel", "split", "result")
+_PASSING_ON = ("tap", "validate", "filter", "sleep")
+_ADAPTERS = frozenset({map, filter, zip, enumerate, chain, islice, starmap, takewhile, dropwhile})
+_GENERATORS = frozenset({GeneratorType, AsyncGeneratorType})
 
 
 def covers_first_item(cls: B) -> B:
@@ -33,14 +49,11 @@ def covers_first_item(cls: B) -> B:
 
     @wraps(plain_async)
     def asynchronous(body: Body, wiring: Wiring[AsyncCall]) -> AsyncCall:
-        calls = [
-            partial(_started_async, call, blocks=at in wiring.blocking and _is_in_thread(part.flow))
-            for at, (part, call) in enumerate(zip(body.parts, wiring.calls, strict=True))
-        ]
-        return plain_async(body, replace(wiring, calls=calls))
+        return plain_async(body, _with_started_parts(body, wiring))
 
     @wraps(plain_sync)
     def sync(body: Body, wiring: Wiring[SyncCall]) -> SyncCall:
+        wiring = _with_nested_streams(body, wiring, is_async=False)
         (first, *others), label = wiring.calls, wiring.label
 
         def later(made: Any, value: Any) -> Any:
@@ -54,7 +67,7 @@ def covers_first_item(cls: B) -> B:
             # A sync attempt cannot wait for an item, so recovery goes on when the stream is read.
             if type(made := first(value)) is not AsyncGeneratorType:
                 return _with_first(made)
-            return later(made, value) if _can_go_on(body, value) else _noted(made)
+            return later(made, value) if _can_go_on(body, value) else _noted(_NOT_COVERED, made)
 
         if body.kind == "result" or not is_generator(body.parts[0].flow):
             # Only the call shows whether there is a stream to return, so it starts at once.
@@ -91,12 +104,87 @@ def covers_first_item(cls: B) -> B:
     return cls
 
 
+def _with_started_parts(body: Body, wiring: Wiring[AsyncCall]) -> Wiring[AsyncCall]:
+    parts = zip(body.parts, _with_nested_streams(body, wiring, is_async=True).calls, strict=True)
+    calls = [
+        partial(_started_async, call, blocks=at in wiring.blocking and _is_in_thread(part.flow))
+        for at, (part, call) in enumerate(parts)
+    ]
+    return replace(wiring, calls=calls)
+
+
+class Streams:
+    """Finds the generators that the stages of a flow have left in its result."""
+
+    def __init__(self, flow: Flow[Any, Any]) -> None:
+        self.depth = _depth_of(flow)
+        self.has_generator = any(map(is_generator, stages_of(flow)))
+        self.has_attempts = any(stage.body.starts_generators for stage in stages_of(flow))
+
+    def adapted(self, made: Any) -> Any:
+        """Return a generator for an iterator such as `zip(...)`, which may be reading one."""
+        return (each for each in made) if self.has_generator and type(made) in _ADAPTERS else made
+
+    def changed(self, made: Any, change: Callable[[Any], Any], depth: int = 0) -> Any:
+        """Return a result with `change(generator)` in place of each generator."""
+        cls = type(made := self.adapted(made))
+        if cls in _GENERATORS:
+            return change(made)
+        if depth == self.depth or cls not in (list, dict, Ok):
+            return made
+        parts = [made.value] if cls is Ok else made.values() if cls is dict else made
+        if depth + 1 == self.depth and (_GENERATORS | _ADAPTERS).isdisjoint(map(type, parts)):
+            return made
+        new = [self.changed(part, change, depth + 1) for part in parts]
+        if all(map(is_, new, parts)):
+            return made
+        return Ok(*new) if cls is Ok else dict(zip(made, new, strict=True)) if cls is dict else new
+
+
+def _last_parts(flow: Flow[Any, Any]) -> list[Flow[Any, Any]]:
+    """Return the parts whose results may be that of a flow, or in it."""
+    kind, parts = flow.body.kind, [part.flow for part in flow.body.parts]
+    if kind == "pipe":
+        return [each for each in parts if each.body.kind not in _PASSING_ON][-1:]
+    return [] if kind == "batch" else parts
+
+
+def _depth_of(flow: Flow[Any, Any]) -> int:
+    """Return the number of lists, dicts and `Ok`s that combinators put around a result."""
+    found: int | None = flow.__dict__.get("_result_depth")
+    if found is None:
+        found = max(map(_depth_of, _last_parts(flow)), default=0)
+        found = flow.__dict__["_result_depth"] = found + (flow.body.kind in _WRAPPING)
+    return found
+
+
+def _with_nested_streams(body: Body, wiring: Wiring[Any], *, is_async: bool) -> Wiring[Any]:
+    """Return a wiring whose first part has notes for the errors that the body cannot handle."""
+    (first, *others), streams = wiring.calls, Streams(body.parts[0].flow)
+    noted = partial(_noted, _ONE_OF_SEVERAL.format(body.kind))
+
+    def prepared(made: Any) -> Any:
+        made = streams.adapted(made)
+        return made if type(made) in (*_GENERATORS, Ok) else streams.changed(made, noted)
+
+    async def run_async(value: Any) -> Any:
+        return prepared(await first(value))
+
+    if not (streams.depth or streams.has_generator):
+        return wiring
+    run = run_async if is_async else lambda value: prepared(first(value))
+    return replace(wiring, calls=[run, *others])
+
+
 def without_items(f: Callable[..., Any], combinator: str) -> Flow[Any, Any]:
     """Return the flow of a predicate or a side effect, whose items nothing would read."""
     made: Flow[Any, Any] = to_flow(f)
-    if is_generator(made):
-        reason = "is a generator, whose code would never run: make it a plain function"
-        raise ConfigError(f"{combinator}: flow {made.label!r} {reason}")
+    pending = {made}
+    while pending:
+        if is_generator(part := pending.pop()):
+            reason = "is a generator, whose code would never run: make it a plain function"
+            raise ConfigError(f"{combinator}: flow {part.label!r} {reason}")
+        pending.update(_last_parts(part))
     return made
 
 
@@ -107,15 +195,24 @@ def _can_go_on(body: Body, value: Any) -> bool:
     return body.kind == "on_error" or readers_of(value, "", is_complete=True) is None
 
 
-def _noted(made: Any) -> Any:
-    async def start() -> Any:
+def _noted(note: str, made: Any) -> Any:
+    """Return a generator whose error before its first item has a note."""
+
+    @contextmanager
+    def noting() -> Iterator[None]:
         try:
-            return await _started_async(lift(lambda _: made), None)
+            yield
         except Exception as error:
-            add_note(error, _NOT_COVERED)
+            add_note(error, note)
             raise
 
-    return _later_async(start, "")
+    async def start() -> Any:
+        with noting():
+            return await _started_async(lift(lambda _: made), None)
+
+    if isasyncgen(made):
+        return _later_async(start, "")
+    return _later(noting()(partial(_with_first, made)), "") if _is_new(made) else made
 
 
 def _is_in_thread(flow: Any) -> bool:

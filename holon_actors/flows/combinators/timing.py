@@ -8,11 +8,12 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Callable, Generator
 from contextlib import aclosing, closing, suppress
 from dataclasses import dataclass
-from functools import partial
-from types import AsyncGeneratorType, GeneratorType
+from functools import cached_property, partial
+from types import GeneratorType
 from typing import TYPE_CHECKING, Any, ClassVar, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
+from holon_actors.flows._input_kinds import SCALARS
 from holon_actors.flows.clock import current_clock, time_limits
 from holon_actors.flows.combinators._types import (
     A,
@@ -23,13 +24,11 @@ from holon_actors.flows.combinators._types import (
     FunctionOf,
     P,
 )
-from holon_actors.flows.combinators.streams import resumed, resumed_async
+from holon_actors.flows.combinators.streams import Streams, resumed, resumed_async
 from holon_actors.flows.decorator import Several, to_flow
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import FlowTimeout
 from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, SyncFlow, SyncFunction, build
-from holon_actors.flows.requirements import stages_of
-from holon_actors.flows.results import Ok
 from holon_actors.flows.stages import StageCancelled
 from holon_actors.flows.stopping import Stop, main_task
 
@@ -60,13 +59,18 @@ class TimeoutBody(Body):
     def details(self) -> dict[str, Any]:
         return {"seconds": self.limit_s}
 
+    @cached_property
+    def _streams(self) -> Streams:
+        return Streams(self.flow)
+
     def _limited(self, made: Any, used_s: float) -> Any:
-        """Return a generator with the rest of the time. Its reader's time does not count."""
-        if type(made) is Ok and self.flow.body.kind == "result":
-            return Ok(self._limited(made.value, used_s))
-        if type(made) is AsyncGeneratorType:
-            return self._items_async(made, self.limit_s - used_s)
-        return self._items(made, self.limit_s - used_s) if type(made) is GeneratorType else made
+        """Give each generator in a result the rest of the time, without that of its reader."""
+        if type(made) in SCALARS:
+            return made
+        return self._streams.changed(made, partial(self._within_rest, self.limit_s - used_s))
+
+    def _within_rest(self, left_s: float, made: Any) -> Any:
+        return (self._items if type(made) is GeneratorType else self._items_async)(made, left_s)
 
     def with_items(self, call: SyncCall, value: Any) -> Any:
         """Make a call that keeps the limit by itself, and limit the generator that it returns."""
@@ -76,7 +80,7 @@ class TimeoutBody(Body):
 
     def _items(self, made: Any, left_s: float) -> Generator[Any, Any, Any]:
         now, sent, step = current_clock().monotonic, None, partial(resumed, made)
-        has_attempts = any(stage.body.starts_generators for stage in stages_of(self.flow))
+        has_attempts = self._streams.has_attempts
         with closing(made):
             while True:
                 started = now()
