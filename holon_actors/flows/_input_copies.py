@@ -5,15 +5,19 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Mapping
 from copy import copy
-from operator import is_
 from typing import Any, NamedTuple
 
 from holon_actors.flows._input_kinds import attributes_of, entries_of
+from holon_actors.flows._input_search import warn_once
 
 # Takes `is_last`. None refers to its `Readers`, as a cycle would keep a generator open.
 Maker = Callable[[bool], Any]
 
 _ABSENT = object()
+_CONFLICT = (
+    "%s: several branches have changed %s in their copies of a %s that has an iterator or a file,"
+    " and the last change counts; pass that beside it"
+)
 
 
 class Container:
@@ -38,14 +42,13 @@ class Container:
         present = {id(part): self._makers.get(id(part)) for part in entries.values()}
         new = {key: (each[1](is_last), each[1]) for key, each in present.items() if each}
         changes = {key: new[id(part)][0] for key, part in entries.items() if id(part) in new}
-        if all(entries[key] is part for key, part in changes.items()):
+        if self._in_place != 0 and all(entries[key] is part for key, part in changes.items()):
             return value
         if isinstance(value, tuple | frozenset):
             base: Any = tuple if isinstance(value, tuple) else frozenset
             return base.__new__(type(value), (entries | changes).values())
         if self._in_place == 0:
-            originals = {id(part): (part, entries[key]) for key, part in changes.items()}
-            self._copies.append(Copy(value, made := copy(value), entries, originals))
+            self._copies.append(Copy(value, made := copy(value), entries, changes))
         else:
             made, self._in_place = value, self._in_place and self._in_place - 1
             self._makers = {id(each[0]): each for each in new.values()}
@@ -59,28 +62,39 @@ class Copy(NamedTuple):
     value: Any
     made: Any
     entries: dict[Any, Any]  # of the value, when it was copied
-    originals: dict[int, tuple[Any, Any]]  # by its id, each new part and the one that it replaces
+    readers: dict[Any, Any]  # the entries that were replaced
 
-    def write_back(self) -> None:
-        """Make the changes in the original that the reader has made in the copy."""
-        value, before, now = self.value, self.entries, _snapshot(self.made)
-        now = {key: self.originals.get(id(part), (part, part))[1] for key, part in now.items()}
-        changes = {key: part for key, part in now.items() if before.get(key, _ABSENT) is not part}
+    def write_back(self, label: str) -> None:
+        """Make the changes in the original that the reader has made in the copy. What it has done
+        to its readers is left out, as others still need theirs.
+        """
+        value, before, now = self.value, self.entries | self.readers, _snapshot(self.made)
         if isinstance(value, set):
             value -= {*before.values()} - {*now.values()}
             value |= {*now.values()} - {*before.values()}
-        elif isinstance(value, list | deque):
-            if len(now) >= len(before) and all(map(is_, before.values(), now.values())):
-                value.extend(changes.values())
-            elif len(now) == len(before) <= len(value):
-                _update(value, before, changes)
-            else:
-                value.clear()
-                value.extend(now.values())
-        else:
-            _update(value, before, changes)
-            for key in before.keys() - now.keys() & _snapshot(value).keys():
-                (type(value).__delitem__ if isinstance(value, dict) else delattr)(value, key)
+            return
+        keys = [at for at in before | now if before.get(at, _ABSENT) is not now.get(at, _ABSENT)]
+        is_sequence = isinstance(value, list | deque)
+        if is_sequence and not self.readers.keys().isdisjoint(keys):
+            return  # its positions have shifted
+        current = _snapshot(value) if keys else {}
+        for key in (key for key in keys if key not in self.readers):
+            if is_sequence and key not in before:
+                value.append(now[key])
+                continue
+            if current.get(key, _ABSENT) is not before.get(key, _ABSENT):
+                warn_once(_CONFLICT, label, repr(key), type(value).__name__)
+            if key in now and (key in current or not is_sequence):
+                _update(value, before, {key: now[key]})
+            elif key in current:
+                _remove(value, len(now) if is_sequence else key)
+
+
+def _remove(container: Any, key: Any) -> None:
+    if isinstance(container, list | dict | deque):
+        del container[key]
+    else:
+        object.__delattr__(container, key)
 
 
 def _snapshot(value: Any) -> dict[Any, Any]:

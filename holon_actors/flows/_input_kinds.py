@@ -1,14 +1,15 @@
 """Tells what a value is to a second reader: plain data, something that can be read only once, or a
 container that may hold such a thing.
 
-Any object is a container of its attributes, except for those that its own methods use. The object
-keeps track of these itself, as a parser does of its file, so nothing may rewind or replace them.
+Of an ordinary object only the attributes themselves count, as it may refer to much else. It
+*manages* those that are private or that its methods use, as a parser does its file: nothing may
+rewind or replace them.
 """
 
 from __future__ import annotations
 
 import sys
-from collections import deque
+from collections import ChainMap, UserDict, UserList, deque
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import suppress
 from enum import Enum
@@ -32,11 +33,12 @@ DICT_VIEWS: dict[type, Callable[[Any], Any]] = {
     MappingProxyType: MappingProxyType,
 }
 _ENDLESS = (count, cycle, repeat)  # in an attribute, they are a source of ids and not an input
+_LOOKED_MAX = 20
 _OF_ITEMS = ("posix", "fileinput", "encodings.", "pandas.")  # modules without cursors
 _COMMANDS = ("send", "subscribe", "unsubscribe")
-_WITH_INPUTS = {"argparse", "collections", "subprocess", "types"}  # of the standard library
+_WITH_INPUTS = {"argparse", "subprocess", "types"}  # of the standard library
 _WITHOUT_INPUTS = {*sys.stdlib_module_names, "holon_actors", "holon_transports"} - _WITH_INPUTS
-_LIKE_PUBLIC = ("__call__", "__enter__", "__exit__", "__aenter__", "__aexit__")
+_OF_RECORDS = ("__init__", "__repr__", "__str__", "__eq__", "__ne__", "__hash__", "__annotate")
 _NOT_COPIED = {"__del__", "__new__", "__getattr__", "__getattribute__", "__copy__", "__deepcopy__"}
 _NOT_COPIED |= {"__reduce__", "__reduce_ex__", "__getstate__", "__setstate__"}
 
@@ -59,7 +61,7 @@ def kind_of(cls: Any) -> str | None:
         # A connection or a subscription is passed on to be used, and not for its items.
         return None if any(hasattr(cls, name) for name in _COMMANDS) else "stream"
     has_fields = hasattr(cls, "__dataclass_fields__") or hasattr(cls, "__pydantic_fields__")
-    if has_fields or cls in (CallArguments, Ok):
+    if has_fields or issubclass(cls, (CallArguments, Ok, UserDict, UserList, ChainMap)):
         return "fields"
     is_plain = str(cls.__module__).partition(".")[0] in _WITHOUT_INPUTS
     if is_plain or issubclass(cls, type | Enum | BaseException | str | int | float):
@@ -69,12 +71,12 @@ def kind_of(cls: Any) -> str | None:
 
 class _Layout(NamedTuple):
     slots: dict[str, Any]
-    managed: frozenset[str] | None  # the names that methods use; None if it cannot be copied
+    managed: frozenset[str] | None  # methods and the names they use; None if it cannot be copied
 
 
 @lru_cache(1024)
 def _layout_of(cls: Any) -> _Layout:
-    bases = [base for base in cls.__mro__[:-1] if base.__module__ not in ("collections", "types")]
+    bases = [base for base in cls.__mro__[:-1] if base.__module__ not in ("argparse", "types")]
     slots = {
         name: each
         for base in bases
@@ -86,9 +88,8 @@ def _layout_of(cls: Any) -> _Layout:
         if name in _NOT_COPIED:
             return _Layout(slots, None)
         method = member.fget if type(member) is property else member
-        if type(method) is FunctionType and (not name.startswith("__") or name in _LIKE_PUBLIC):
-            names = {*names_in(getattr(unwrap(method), "__code__", method.__code__))}
-            managed.update(names if len(names) > 1 else ())  # with one name, it only hands it out
+        if type(method) is FunctionType and not name.startswith(_OF_RECORDS):
+            managed.update([name], names_in(getattr(unwrap(method), "__code__", method.__code__)))
     return _Layout(slots, frozenset(managed))
 
 
@@ -102,31 +103,50 @@ def attributes_of(value: Any) -> dict[str, Any]:
     return found
 
 
-def entries_of(value: Any) -> Iterable[tuple[Any, Any]]:
+def entries_of(value: Any, most: int | None = None) -> Iterable[tuple[Any, Any]]:
     """Return the parts of a container that may be replaced, with their keys or positions."""
     cls: Any = type(value)
     if (kind := kind_of(cls)) == "items":
-        return value.items() if isinstance(value, dict) else enumerate(value)
+        # A copy, as another thread may change it.
+        parts = [*islice(value.items() if issubclass(cls, dict) else value, most)]
+        return parts if issubclass(cls, dict) else enumerate(parts)
     if kind == "fields":
         fields = attributes_of(value)
         fields.pop("__pydantic_private__", None)
         return fields.items()
-    if (managed := _layout_of(cls).managed) is None:
-        return ()
-    found = attributes_of(value).items()
-    return [each for each in found if each[0] not in managed and type(each[1]) not in _ENDLESS]
+    managed = _layout_of(cls).managed
+    return [
+        (name, part)
+        for name, part in (() if managed is None else attributes_of(value).items())
+        if _is_replaceable(part) and not (managed and (name in managed or name.startswith("_")))
+    ]
 
 
-def managed_inputs(value: Any) -> list[Any]:
-    """Return the iterators and files that an object's methods use, also in a list or a dict."""
-    cls: Any = type(value)
-    managed, found = _layout_of(cls).managed, list[Any]()
-    for name, part in attributes_of(value).items():
-        if type(part) in (list, tuple, deque, dict) and (managed is None or name in managed):
-            found += islice(part.values() if type(part) is dict else part, 10)
-        elif managed is None or name in managed:
-            found.append(part)
-    return [each for each in found if is_input(each) and type(each) not in _ENDLESS]
+def _is_replaceable(part: Any) -> bool:
+    cls: Any = type(part)
+    if (kind := kind_of(cls)) == "file":  # a pipe has to stay itself, or it could not be closed
+        return is_input(part) and _position_of(part) is not None
+    return kind in ("iterator", "upload") and cls not in _ENDLESS
+
+
+def has_methods(cls: Any) -> bool:
+    """Return whether an ordinary class is more than a record."""
+    return _layout_of(cls).managed != frozenset()
+
+
+def inputs_of(value: Any) -> list[Any]:
+    """Return the iterators and files in an object, among the first values of its containers and
+    records.
+    """
+    found = [*attributes_of(value).values()]
+    for part in islice(found, _LOOKED_MAX):
+        cls: Any = type(part)
+        if (kind := kind_of(cls)) == "items":
+            found += (each for _, each in entries_of(part, 10))
+        elif kind == "fields" or (kind == "object" and not has_methods(cls)):
+            found += attributes_of(part).values()
+    inputs = (each for each in found if type(each) not in SCALARS and type(each) not in _ENDLESS)
+    return [*filter(is_input, inputs)]
 
 
 def is_input(value: Any) -> bool:
@@ -137,20 +157,35 @@ def is_input(value: Any) -> bool:
     if kind != "file":
         return kind == "iterator"
     try:
-        return bool(value.readable() and (value.seekable() or not value.writable()))
+        is_open = not getattr(value, "closed", False)
+        return bool(is_open and value.readable() and (value.seekable() or not value.writable()))
     except ValueError:  # it is closed
         return False
     except (OSError, AttributeError):
-        return isinstance(value, Iterator)
+        return issubclass(cls, Iterator)
+    except RuntimeError:  # a proxy without its object
+        return False
 
 
 def is_at_start(items: Any) -> bool:
     """Return whether an iterator or a file is known to be unread."""
     if type(items) in IN_MEMORY:
         return bool(items.__reduce__()[2:] == (0,))
-    with suppress(AttributeError, OSError, ValueError):
+    with suppress(AttributeError, OSError, ValueError, RuntimeError):
         return getgeneratorstate(items) == GEN_CREATED if isgenerator(items) else not items.tell()
     return False
+
+
+def watched(items: Any) -> Callable[[], bool]:
+    """Return what tells whether an iterator or a file may have been read since now."""
+    at = _position_of(items)
+    return lambda: not is_at_start(items) if at is None else _position_of(items) != at
+
+
+def _position_of(file: Any) -> int | None:
+    with suppress(AttributeError, OSError, ValueError, RuntimeError):
+        return int(file.tell()) if hasattr(type(file), "__iter__") else None
+    return None
 
 
 def is_flat(value: Any) -> bool:
@@ -160,7 +195,11 @@ def is_flat(value: Any) -> bool:
         if len(value) > 1000 or (cls is dict and has_input_as_key(value)):
             return False
         parts = value.values() if cls is dict else value
-    elif (kind := kind_of(cls)) in ("fields", "object"):
+    elif (kind := kind_of(cls)) == "object":
+        return SCALARS.issuperset(map(type, attributes_of(value).values())) or not (
+            entries_of(value) or inputs_of(value)
+        )
+    elif kind == "fields":
         parts = attributes_of(value).values()
     else:
         return kind is None

@@ -10,12 +10,12 @@ from __future__ import annotations
 
 import gc
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from copy import copy
 from functools import partial
 from io import SEEK_END
-from itertools import count, islice
+from itertools import islice
 from threading import RLock
 from typing import Any
 from zlib import crc32
@@ -28,11 +28,13 @@ from holon_actors.flows._input_kinds import (
     attributes_of,
     entries_of,
     has_input_as_key,
+    has_methods,
+    inputs_of,
     is_at_start,
     is_flat,
     is_input,
     kind_of,
-    managed_inputs,
+    watched,
 )
 from holon_actors.flows._input_search import Search, tables, warn_once
 from holon_actors.flows._input_views import (
@@ -46,7 +48,7 @@ from holon_actors.flows._input_views import (
 from holon_actors.flows.errors import FlowInputError, add_note
 from holon_actors.flows.stages import STAGE_THREAD
 
-_CONTAINERS = ("items", "fields", "object")
+_CONTAINERS = ("items", "fields")
 _WATCHED_MAX = 100  # the parts of an item whose change is noticed
 _WATCHED_BYTES = 2**16
 _AS_IT_IS = "%s: %s can be read only once, but another reader gets it as it is; pass a list"
@@ -72,19 +74,29 @@ class Readers:
         self._seen, self._overlap = known or {}, overlap
         self.skipped: list[Any] = []  # the parts that were not searched to their end
         self.copies: list[Copy] = []  # of containers, for the latest reader
-        self.has_iterator = False
+        self._open: dict[int, bool] = {}  # by id, whether a container was met within itself
+        self._shared: list[tuple[Callable[[], bool], str]] = []  # whether it was read, and its name
+        self.has_iterator = self._has_reader = False
         try:
             made = self._maker(value, 0)
         except RecursionError:
             reason = "the input is nested too deeply to share an iterator or a file in it"
             raise FlowInputError(label, None, f"{reason}; pass a list") from None
-        self.is_plain = made is None
+        self.is_plain = made is None and not self._shared
         self._make = made or (lambda _: value)
 
     def next(self, *, is_last: bool = False) -> Any:
         """Return the input of another reader. With `is_last`, all others have finished."""
         self.copies.clear()
+        self.warn_of_shared()
         return self._make(is_last)
+
+    def warn_of_shared(self) -> None:
+        """Log the inputs that all readers get as they are, if an earlier one may have read them."""
+        for was_read, name in self._shared if self._has_reader else ():
+            if was_read():
+                warn_once(_AS_IT_IS, self._label, name)
+        self._has_reader = True
 
     def last(self) -> Any:
         """Return the input of the last reader. A part that is lost fails when it is read."""
@@ -120,36 +132,46 @@ class Readers:
         if depth > 6 and not self._is_complete:
             self.skipped.append(value)
             return None
-        if id(value) not in self._seen:
-            self._seen[id(value)] = None  # it may contain itself
+        if id(value) in self._open:
+            self._open[id(value)] = True
+        elif id(value) not in self._seen:
             if kind == "iterator":
                 made, self.has_iterator = self._of_iterator(value), True
             elif kind in ("file", "upload"):
                 made = self._of_file(value) if kind == "file" else self._of_upload(value)
             elif kind == "stream":  # a cursor, for example, may not work behind a `Reader`
-                made = self._as_it_is(value, [value]) if is_input(value) else None
+                made = self._share(value, filter(is_input, [value]))
             else:
-                made = self._of_container(value, depth) or self._of_owner(value, kind)
+                made = self._of_object(value) if kind == "object" else self._of_cyclic(value, depth)
             self._seen[id(value)] = made
-        return self._seen[id(value)]
+        return self._seen.get(id(value))
 
-    def _of_owner(self, value: Any, kind: str) -> Maker | None:
-        """An object may have inputs that cannot be replaced, and a dict may have them as keys."""
-        if isinstance(value, dict) and has_input_as_key(value):
-            return self._as_it_is(value, [next(iter(value))])
-        inputs = managed_inputs(value) if kind == "object" else None
-        return self._as_it_is(value, inputs) if inputs else None
+    def _share(self, value: Any, inputs: Iterable[Any]) -> Maker | None:
+        """Note the inputs in a value that all readers get as they are."""
+        for each in inputs:
+            place = "" if each is value else f" in a {type(value).__name__}"
+            self._shared.append((watched(each), f"a {type(each).__name__}{place}"))
+        return None
 
-    def _as_it_is(self, value: Any, inputs: list[Any]) -> Maker:
-        label, together, readers = self._label, self._together, count()
-        place = "" if inputs[0] is value else f" in a {type(value).__name__}"
+    def _of_object(self, value: Any) -> Maker | None:
+        """One with methods is not copied for a file, which its readers may well leave alone."""
+        entries, had_iterator = [*entries_of(value)], self.has_iterator
+        is_record = not has_methods(type(value))
+        if self._together and not is_record:
+            entries = [each for each in entries if kind_of(each[1].__class__) == "iterator"]
+        made = self._of_entries(value, entries, 0)
+        self.has_iterator = self.has_iterator if is_record else had_iterator
+        replaced = {id(part) for _, part in entries}
+        self._share(value, (each for each in inputs_of(value) if id(each) not in replaced))
+        return made
 
-        def make(_: bool) -> Any:
-            if next(readers) and (together or not all(map(is_at_start, inputs))):
-                warn_once(_AS_IT_IS, label, f"a {type(inputs[0]).__name__}{place}")
-            return value
-
-        return make
+    def _of_cyclic(self, value: Any, depth: int) -> Maker | None:
+        """A container may contain itself, and that reference does not lead to its copy."""
+        self._open[id(value)] = False
+        made = self._of_container(value, depth)
+        if self._open.pop(id(value)) and made and self._together:
+            self._share(value, Search().inputs_in([value], self._label))
+        return made
 
     def _of_iterator(self, items: Any) -> Maker | None:
         is_in_memory = type(items) in IN_MEMORY
@@ -212,20 +234,28 @@ class Readers:
         if (view := DICT_VIEWS.get(type(value))) is not None:
             whole = self._maker(gc.get_referents(value)[0], depth)
             return whole and (lambda is_last: view(whole(is_last)))
-        if not self._is_complete and isinstance(value, list | tuple | dict | deque | set):
-            items = value.values() if isinstance(value, dict) else value
-            if SCALARS.issuperset(map(type, islice(items, 1000))):
+        cls: Any = type(value)
+        if issubclass(cls, dict) and has_input_as_key(value):
+            self._share(value, islice(value, 1))
+        if not self._is_complete and issubclass(cls, list | tuple | dict | deque | set):
+            first = [*islice(value.values() if issubclass(cls, dict) else value, 1000)]
+            if SCALARS.issuperset(map(type, first)):
                 self.skipped += [value] if len(value) > 1000 else []
                 return None
+            if len(value) > 1000 and not self._of_entries(value, entries_of(value, 1001), depth):
+                return None  # and the rest is skipped
+        return self._of_entries(value, entries_of(value), depth)
+
+    def _of_entries(self, value: Any, entries: Iterable[Any], depth: int) -> Maker | None:
         makers: dict[int, tuple[Any, Maker]] = {}
         effort = 0
-        for _, item in entries_of(value):
+        for _, item in entries:
             if type(item) in SCALARS:
                 effort += 1
             elif (maker := self._maker(item, depth + 1)) is not None:
                 makers[id(item)] = item, maker
             else:
-                effort += 50 if isinstance(value, list) else 10
+                effort += 50 if issubclass(type(value), list) else 10
             if effort > 1000 and not makers and not self._is_complete:
                 self.skipped.append(value)
                 break
@@ -254,7 +284,7 @@ class _ItemChecks:
             elif (kind := kind_of(cls)) not in _CONTAINERS:
                 contents.append((id(part), _checksum_of(part), part))  # which keeps its id
             elif len(parts) < _WATCHED_MAX:
-                parts += (each for _, each in islice(entries_of(part), _WATCHED_MAX))
+                parts += (each for _, each in entries_of(part, _WATCHED_MAX))
                 contents.append(len(part) if kind == "items" else None)
         cls = type(item)
         own = attributes_of(item).values() if kind_of(cls) == "object" else ()
@@ -329,7 +359,8 @@ def for_branches(
         finally:
             with lock:
                 for each in copies:
-                    each.write_back()
+                    each.write_back(label)
+                readers.warn_of_shared()
 
     def run(call: Callable[[Any], Any], _: Any) -> Any:
         with own_input() as given:

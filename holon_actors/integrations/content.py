@@ -15,7 +15,7 @@ from holon_actors.typed_values.files import FileResponse
 from holon_actors.typed_values.json_values import ContentError, finite_float, mark_bytes, read_float
 from holon_actors.typed_values.responses import Response
 from holon_actors.typed_values.results import ResultEncoder
-from holon_actors.typed_values.served_values import BytesKey, with_bytes
+from holon_actors.typed_values.served_values import with_bytes
 
 __all__ = ["BYTES", "JSON", "MSGPACK", "UNTYPED", "ContentError", "Format", "plain_json"]
 
@@ -97,15 +97,7 @@ def _extension(code: int, data: bytes) -> Any:
 
 def packed_input(sent: Any) -> bytes:
     """Return JSON values and bytes as msgpack."""
-    sent = _with_bytes_keys(sent)
     return bytes(msgpack.packb(sent, default=lambda n: msgpack.ExtType(_LONG_INTEGER, b"%d" % n)))
-
-
-def _with_bytes_keys(sent: Any) -> Any:
-    if isinstance(sent, dict):
-        keys = (key.encode() if type(key) is BytesKey else key for key in sent)
-        return dict(zip(keys, map(_with_bytes_keys, sent.values()), strict=True))
-    return [*map(_with_bytes_keys, sent)] if isinstance(sent, list) else sent
 
 
 def _write_json(encoder: ResultEncoder, value: Any) -> bytes:

@@ -7,6 +7,7 @@ only where validation needs what it writes, as for `Base64Bytes`.
 
 from __future__ import annotations
 
+import logging
 import math
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
@@ -22,7 +23,7 @@ from pydantic_core import PydanticSerializationError, SchemaValidator, to_jsonab
 from holon_actors.errors import ResultNotJson
 from holon_actors.typed_values.adapters import adapter_of
 from holon_actors.typed_values.json_walker import NoJsonForm, json_walker
-from holon_actors.typed_values.served_values import BytesKey, json_key
+from holon_actors.typed_values.served_values import json_key
 from holon_actors.typed_values.to_json import in_order, plain
 from holon_actors.util.core_schemas import with_parts
 from holon_actors.util.lazy_items import has_lazy_fields, with_lists
@@ -52,10 +53,9 @@ def has_unset(sent: Any) -> bool:
 
 
 def has_bytes(sent: Any) -> bool:
-    """Return whether there are bytes in what `request_value` has returned, also as keys."""
-    if isinstance(sent, dict):
-        return BytesKey in map(type, sent) or any(map(has_bytes, sent.values()))
-    return any(map(has_bytes, sent)) if isinstance(sent, list) else type(sent) is bytes
+    """Return whether there are bytes in what `request_value` has returned."""
+    parts = sent.values() if isinstance(sent, dict) else sent
+    return any(map(has_bytes, parts)) if isinstance(sent, dict | list) else type(sent) is bytes
 
 
 def with_unset_where(is_needed: Callable[[Any, Any], bool], sent: Any) -> Any:
@@ -179,9 +179,22 @@ def _is_model(value: Any) -> bool:
     return hasattr(type(value), "__pydantic_root_model__")
 
 
+class _BytesKey(str):  # noqa: SLOT000  # it is short-lived
+    """The text that validation reads as a key of type `bytes`."""
+
+
+@cache
+def _warn_of_bytes_keys() -> None:
+    text = "keys are sent as text: bytes arrive as such only with a hint like dict[bytes, int]"
+    logging.getLogger("holon_actors").warning(text)
+
+
 def _key(key: Any) -> Any:
     try:
-        return BytesKey(key.decode()) if type(key) is bytes else json_key(key)
+        if type(key) is not bytes:
+            return json_key(key)
+        _warn_of_bytes_keys()
+        return _BytesKey(key.decode())
     except UnicodeDecodeError:
         raise NoJsonForm("bytes as a key must be UTF-8") from None
     except ResultNotJson as error:
@@ -348,7 +361,7 @@ def _field_of(name: str, field: Mapping[str, Any], definitions: list[Any], confi
 
 
 def _encoded(mode: Any, value: Any) -> Any:
-    value = value.encode() if type(value) is BytesKey else value
+    value = value.encode() if type(value) is _BytesKey else value
     return to_jsonable_python(value, bytes_mode=mode) if type(value) is bytes else value
 
 

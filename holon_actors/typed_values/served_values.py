@@ -84,13 +84,9 @@ def walk_served(walk: Callable[[Any], Any], value: Any) -> Any:
         raise
 
 
-class BytesKey(str):  # noqa: SLOT000  # it is short-lived
-    """The text of a key in an input that stands for bytes."""
-
-
 def json_key(key: Any) -> Any:
     """Return the key of a dict as a string. Raises `ResultNotJson`."""
-    return key if type(key) in (str, BytesKey) else next(iter(plain({key: None})))
+    return key if type(key) is str else next(iter(plain({key: None})))
 
 
 def _convert_other(value: Any) -> Any:

@@ -543,44 +543,33 @@ class Till(Entity[Cart]):
             case int():
                 cart.items.append(message)
                 cart._seen.add(message)
-            case "update":
-                cart.total = sum(cart.items)
-            case "visit":
-                cart._visits += 1
             case "fail":
-                cart.items.append(100)
                 raise OSError
-        return cart.total, cart.token
+        return cart.total
 
 
 @simulated
-async def test_an_outdated_attribute_is_loaded_as_the_handlers_saw_it(world, warned):
-    node, till = await world.start(entities=[Till]), world.client.ref(Till, "t")
-    await till.ask(2)
-    total, token = await till.ask(3)
+async def test_an_outdated_attribute_is_logged_and_derived_again(world, warned):
+    await world.start(entities=[Till])
+    till = world.client.ref(Till, "t")
+    for _ in range(40):  # other messages do not use up the comparisons
+        await till.ask("read")
+    assert not warned
+    assert [await till.ask(2), await till.ask(3)] == [0, 0]
+    assert sorted(text.split("'")[1] for text in warned) == ["fees", "total"]
     with pytest.raises(OSError):  # noqa: PT011
         await till.ask("fail")
-    assert (await till.ask("read"))[0] == total == 0
-    await world.stop(node)
-    node = await world.start(entities=[Till])
-    total, new_token = await till.ask("read")
-    assert (total, new_token != token) == (0, True)
-    assert (await till.ask("update"))[0] == 5
-    await world.stop(node)
-    await world.start(entities=[Till])
-    assert (await till.ask("read"))[0] == 5
-    assert sorted(text.split("'")[1] for text in warned) == ["fees", "total"]
+    assert await till.ask("read") == 5
 
 
-def test_earlier_releases_and_upgrades_derive_an_outdated_attribute_again():
-    of, loaded = kind(Cart), kind(Cart).new_state()
-    earlier, before = of.dump(*loaded), of.attributes.digests(loaded.state)
-    loaded.state.items.append(2)
-    data, _ = of.checked(NAME, loaded, plain := of.dump(*loaded), earlier, before)
-    assert (unpack(data)[0], unpack(data)[3:]) == ("items", unpack(plain))
-    assert states.plain_state(data) == {"items": [2]}
-    assert of.dump(*of.load(NAME, data, 1)) == data
-    assert (read(of, data).total, read(kind(Cart, lambda old: old), data).total) == (0, 2)
+@simulated
+async def test_a_constructor_does_not_run_again_for_each_turn(world, monkeypatch):
+    await world.start(entities=[Shop])
+    runs, derive = [], Basket.__post_init__
+    monkeypatch.setattr(Basket, "__post_init__", lambda basket: runs.append(1) or derive(basket))
+    for _ in range(100):
+        await world.client.ref(Shop, "s").ask("read")
+    assert len(runs) < 25
 
 
 class Session(BaseModel):
@@ -601,7 +590,7 @@ async def test_the_change_of_a_private_attribute_is_logged_once(world, warned, s
 
 
 @simulated
-async def test_a_turn_fails_if_it_changes_a_list_of_a_nested_class(world):
+async def test_the_change_of_a_list_of_a_nested_class_is_logged(world, warned):
     @dataclass
     class Shelves:
         baskets: list[Basket] = field(default_factory=list)
@@ -613,6 +602,6 @@ async def test_a_turn_fails_if_it_changes_a_list_of_a_nested_class(world):
             return len(self.state.baskets)
 
     await world.start(entities=[Store])
-    with pytest.raises(CodecError, match=r"attribute 'tags'.*Basket"):
-        await world.client.ref(Store, "a").ask(["new"])
-    assert await world.client.ref(Store, "b").ask([]) == 1
+    assert (await world.client.ref(Store, "a").ask([]), warned) == (1, [])
+    assert await world.client.ref(Store, "a").ask(["new"]) == 2
+    assert ["'tags' of Basket" in text for text in warned] == [True]

@@ -32,16 +32,13 @@ class Slotted:
         self.rows = rows
 
 
-class Rows:
+class Cached:
     def __init__(self, rows):
-        self._rows = rows
+        self.rows, self.seen = rows, []
 
     def __iter__(self):
-        yield from self._rows
-
-    @property
-    def rows(self):
-        return self._rows
+        self.seen += self.rows
+        return iter(self.seen)
 
 
 class Open(BaseModel, extra="allow"):
@@ -69,10 +66,7 @@ CONTAINERS = {
     "namespace": (lambda rows: SimpleNamespace(rows=rows), lambda value: value.rows),
     "arguments": (lambda rows: Namespace(rows=rows), lambda value: value.rows),
     "extra field": (lambda rows: Open(rows=rows), lambda value: value.rows),
-    "object": (Batch, lambda value: value.rows),
-    "objects": (lambda rows: Batch([Slotted(rows)]), lambda value: value.rows[0].rows),
-    "iterable": (Rows, iter),
-    "property": (Rows, lambda value: value.rows),
+    "slots": (Slotted, lambda value: value.rows),
 }
 
 
@@ -93,6 +87,12 @@ def test_an_iterator_behind_much_data_in_such_a_container_reaches_each_branch(ar
         return [[*each] for each in found if type(each) is not int]
 
     assert flows.parallel([read, read])(around([*range(3000), lines()])) == [[LINES]] * 2
+
+
+@pytest.mark.parametrize("name", sorted(COMPOSITIONS.keys() - {"engine"}))
+def test_each_reader_gets_all_of_an_attribute_that_no_method_uses(name):
+    made = COMPOSITIONS[name](lambda batch: [*batch.rows], lambda function: function)
+    assert made(Batch(lines())) == LINES
 
 
 def test_an_iterator_that_a_container_has_twice_stays_one():
@@ -121,10 +121,68 @@ def test_an_object_keeps_its_place_in_a_file_that_its_methods_use_with_a_warning
     assert "a StringIO in a Parser can be read only once" in caplog.text
 
 
-def test_keys_that_are_iterators_are_shared_with_a_warning(caplog):
-    names = {lines(): "first"}
-    assert flows.parallel([id, id])(names) == [id(names)] * 2
-    assert "a generator in a dict can be read only once" in caplog.text
+def within_itself(rows):
+    parent = {"rows": rows}
+    parent["child"] = {"parent": parent}
+    return parent
+
+
+@pytest.mark.parametrize(
+    ("around", "inside"),
+    [
+        (lambda rows: {rows: "name"}, first),
+        (lambda rows: Batch([Slotted(rows)]), lambda value: value.rows[0].rows),
+        (within_itself, lambda value: value["child"]["parent"]["rows"]),
+    ],
+)
+def test_an_iterator_that_cannot_be_replaced_is_shared_with_a_warning(caplog, around, inside):
+    flows.parallel([id, id])(around(lines()))
+    assert not caplog.messages
+    assert flows.parallel([reader_of(inside)] * 2)(around(lines())) == [LINES, []]
+    assert "can be read only once" in caplog.text
+
+
+def test_an_object_that_keeps_its_own_items_has_each_once():
+    assert flows.parallel([list, list])(Cached(lines())) == [LINES, LINES]
+
+
+def test_branches_share_an_object_with_methods_although_it_has_a_file(caplog):
+    batch = Batch(io.StringIO("unread"))
+    assert flows.parallel([id, id])(batch) == [id(batch)] * 2
+    assert not caplog.messages
+
+
+def test_a_lazy_proxy_is_not_evaluated():
+    class Lazy:
+        __class__ = property(lambda proxy: pytest.fail("evaluated"))
+
+        def __getattr__(self, name):
+            pytest.fail("evaluated")
+
+    given = {"user": (user := Lazy()), "rows": lines()}
+    user.setup = list
+    assert flows.parallel([lambda value: value["user"] is user] * 2)(given) == [True, True]
+
+
+@pytest.mark.parametrize("make", [lines, lambda: iter(LINES)])
+def test_a_branch_may_take_or_replace_its_iterator(make):
+    def take(value):
+        return [*value.pop("rows")]
+
+    def replace(value):
+        value["rows"] = (row for row in value["rows"])
+        return take(value)
+
+    assert flows.parallel([replace, take, take])({"rows": make()}) == [LINES] * 3
+
+
+async def test_branches_that_change_the_same_entry_at_the_same_time_are_logged(caplog):
+    async def add(value):
+        await asyncio.sleep(0)
+        value["cost"] += 1
+
+    await flows.parallel([add, add])({"rows": lines(), "cost": 0})
+    assert "several branches have changed 'cost'" in caplog.text
 
 
 def test_branches_share_the_counter_of_an_object(caplog):
@@ -217,7 +275,7 @@ def test_items_that_share_a_constant_or_that_a_reader_changes_are_given_again():
     assert flows.parallel([mark, mark])(({}, settings) for _ in range(3)) == [["first"] * 3] * 2
 
 
-@pytest.mark.parametrize("make", [SimpleNamespace, dict])
+@pytest.mark.parametrize("make", [lambda previous=None: Order(previous), dict])
 @pytest.mark.parametrize("around", [flows.filter, lambda f: flows.map(flows.tap(f))])
 def test_a_graph_is_not_searched_for_each_of_its_nodes(monkeypatch, caplog, make, around):
     levels, parts_of = [], _input_search._parts_of

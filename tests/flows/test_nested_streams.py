@@ -92,8 +92,9 @@ def test_generators_that_share_a_cursor_run_in_the_order_in_which_they_are_read(
     assert [[*each] for each in made("ab")] == [["a1", "a2"], ["b1", "b2"]]
 
 
-@each_way
-def test_a_tap_rejects_generators_that_nothing_would_read(around, inside):
+@pytest.mark.parametrize("name", ["map", "parallel", "split", "nested"])
+def test_a_tap_rejects_generators_that_nothing_would_read(name):
+    around, inside = AROUND[name]
     with pytest.raises(ConfigError, match="'slow' is a generator"):
         flows.tap(around(slow))
     with using_clock(FakeClock()):
@@ -110,3 +111,13 @@ def test_a_shield_lets_a_generator_in_a_result_finish_its_item(around, inside):
         return now() - started
 
     assert run_virtual(read()) == pytest.approx(40)
+
+
+def test_a_predicate_may_read_a_generator_of_its_own():
+    with using_clock(FakeClock()):
+        assert flows.filter(flow(slow) | flows.filter(bool))([1, 2]) == [2]
+
+
+def test_an_iterator_over_lists_stays_what_it_is():
+    with using_clock(FakeClock()):
+        assert type((flow(slow) | (lambda items: enumerate([*items]))).retry()(2)) is enumerate

@@ -38,6 +38,7 @@ from holon_actors.integrations.grpc import GrpcCallError, GrpcClient, GrpcServer
 from holon_actors.integrations.http import HttpCallError, HttpClient, HttpServer, openapi
 from holon_actors.serving import Code, MemoryStore
 from holon_actors.typed_values.files import UploadFile
+from holon_actors.typed_values.requests import _warn_of_bytes_keys
 from holon_actors.typed_values.served_values import served_json
 
 pytestmark = pytest.mark.system
@@ -538,8 +539,6 @@ async def test_a_retry_matches_the_key_of_an_earlier_client_that_sent_unset_fiel
         (dict[str, Any], {"parts": [{"raw": b"hi", "text": "hi"}]}),
         (str | bytes, b""),
         (dict[bytes, int], {b"key": 1}),
-        (dict[str | bytes, int], {b"key": 1, "text": 2}),
-        (Any, [{b"key": {b"": "a", "text": b"b"}}]),
     ],
 )
 async def test_bytes_arrive_as_bytes(way, hint, value):
@@ -571,7 +570,8 @@ async def test_keys_that_would_become_one_are_rejected(way, value):
         ("GET /find", tuple[bytes, Any], (b"k", "k"), True),
         ("GET /find", dict[bytes, bytes], {b"k": b"k"}, True),
         ("GET /find", dict[str, Any], {"k": b"k"}, False),
-        ("GET /find", dict, {b"k": 1}, False),
+        ("GET /find", dict[bytes, Any], {b"k": 1}, True),
+        ("GET /find", list[str] | list[bytes], [b"k"], False),
     ],
 )
 async def test_bytes_in_a_query_or_a_path_arrive_or_are_rejected(route, hint, value, arrives):
@@ -586,6 +586,16 @@ async def test_bytes_in_a_query_or_a_path_arrive_or_are_rejected(route, hint, va
             else:
                 with pytest.raises(HttpCallError, match="bytes need the type hint"):
                     await client.call(route, data)
+
+
+@both
+async def test_bytes_as_keys_are_sent_as_text_with_a_warning(way, caplog):
+    _warn_of_bytes_keys.cache_clear()
+    received = []
+    async with client_of(way, receiver(Any, received)) as client:
+        await client.call("receive", {b"key": 1})
+    assert received == [{"key": 1}]
+    assert "keys are sent as text" in caplog.text
 
 
 async def test_other_values_beside_bytes_stay_as_they_are():

@@ -1,22 +1,19 @@
 """Watches the attributes of a state, and of the objects in it, that are no fields.
 
-A load derives them again. So a turn fails if it changes a public one to a value that a load would
-not give. If a turn changes only the fields, and a load would derive another value from those, the
-attribute is *outdated*: the handlers go on seeing its old value, which is therefore stored.
-A private attribute is a cache, and its first change is only logged.
+A load derives them again, so a turn fails if it changes a public one to a value that a load would
+not give. What working programs do too is only logged: they keep caches in private attributes and in
+classes, and may never read an attribute that a change of the fields has outdated.
 """
 
 from __future__ import annotations
 
 import dataclasses
 import logging
-from collections import deque
+from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from operator import itemgetter
-from typing import Any, NamedTuple
+from typing import Any
 
-from holon_transports.codec.stored import is_data
 from holon_transports.errors import CodecError
 
 from holon_actors.durable.codec import value_digest, wire_digest
@@ -25,55 +22,44 @@ from holon_actors.typed_values.hints import resolved_hints
 
 Digests = dict[tuple[int, str], tuple[Any, bytes | None]]  # (id, attribute): (object, digest)
 
-_OUTDATED = (
-    "the attribute {!r} of {} no longer has the value that follows from the fields, and {}; update"
-    " it in the handler, or make it a property"
+_COMPARED_TURNS = 16  # for each class of messages; later ones at growing intervals
+_DIFFERS = (
+    "the attribute {!r} of {} is not stored, and a load would give it another value than the"
+    " handlers see; make it a field, or a property, or keep a cache in an attribute of the entity"
 )
-_PRIVATE = (
-    "the attribute {!r} of {} is private, so its change is not stored; make it a field, or keep a"
-    " cache in an attribute of the entity"
-)
-
-
-class Loads(NamedTuple):
-    """Load the state of an entity."""
-
-    now: Callable[[], Any]  # as the fields alone give it after a turn
-    earlier: Callable[[], Any]  # as it was stored before that turn
 
 
 class Attributes:
-    """The attributes that the states of one entity type have had besides their `fields`.
-    `classes` are those that the state and its hints name.
+    """The attributes that the states of one entity type have had besides their `fields`. `nested`
+    are the classes that the hints of those name.
     """
 
-    def __init__(self, entity_type: str, fields: Iterable[str], classes: Iterable[type]) -> None:
-        self._name = entity_type
+    def __init__(self, name: str, cls: type, fields: Iterable[str], nested: Iterable[type]) -> None:
+        self._name = name
         self._fields = (*fields, "__pydantic_extra__")
-        self.known = {*self._fields}  # and those that a constructor has derived
-        self.derived: set[str] = set()  # the public ones of those
+        self.known = {*self._fields}  # and the private ones, and those that a constructor derives
         self.has_nested = False  # public ones, in a dumped state
-        self._private: set[str] = set()  # of the state; those that no turn has changed yet
-        # Derived from something else, such as the time, or not to be stored.
-        self._ignored: set[tuple[type, str]] = set()
-        self._warnings: set[str] = set()
+        self._derived = _unhinted_containers(cls)  # and the public ones that are known
+        self._private: set[str] = set()
         self._of_classes = {  # all entities share these
-            (cls, name): _digest_of(getattr(cls, name), wire_digest)
-            for cls in classes
-            for name in _unhinted_containers(cls)
+            (each, own): _digest_of(getattr(each, own), wire_digest)
+            for each in nested
+            for own in _unhinted_containers(each)
         }
+        self._turns: Counter[type] = Counter()  # by the class of the message
+        self._warnings: set[str] = set()
 
     @property
     def are_watched(self) -> bool:
-        """True if there is something to `check` after a turn."""
-        return bool(self.derived or self.has_nested or self._of_classes or self._private)
+        """True if there is something to check after a turn."""
+        return bool(self._derived or self.has_nested or self._of_classes or self._private)
 
     def note(self, state: Any) -> None:
         """Note the attributes of a state that its constructor has made."""
         added = _own_attributes(state).keys() - self.known
         self.known |= added
         self._private |= {name for name in added if name.startswith("_")}
-        self.derived |= added - self._private
+        self._derived |= added - self._private
 
     def check_added(self, state: Any) -> None:
         """Raise `CodecError` if a state has a public attribute that no constructor has made."""
@@ -81,76 +67,58 @@ class Attributes:
             if hasattr(getattr(type(state), name, None), "__get__"):  # a cached property
                 continue
             if not name.startswith("_"):
-                raise self._not_a_field(type(state), name)
+                raise self._not_a_field(state, name)
             self.known.add(name)
             self._private.add(name)
 
-    def digests(self, state: Any) -> Digests:
-        """Return the digests of the public attributes at any depth, and of the private ones of the
-        state. Of those, which may be large, only a simple value or a length counts.
-        """
-        places = [(state, name) for name in sorted(self.derived)]
+    def digests(self, state: Any, others: Iterable[str] = ()) -> Digests:
+        """Return the digests of the public attributes at any depth, and of `others` at the top."""
+        places = [(state, name) for name in sorted({*self._derived, *others})]
         if self.has_nested:
             parts = [getattr(state, name, None) for name in self._fields]
             places += public_attributes(objects_in(parts))
         found = [(owner, name, getattr(owner, name, None)) for owner, name in places]
         distinct = {id(value): value for *_, value in found}  # many may refer to their parent
         digests = {key: _digest_of(value, wire_digest) for key, value in distinct.items()}
-        public = {(id(owner), name): (owner, digests[id(value)]) for owner, name, value in found}
-        own = _own_attributes(state) if self._private else {}
-        return public | {(id(state), n): (state, _summary_of(own.get(n))) for n in self._private}
+        return {(id(owner), name): (owner, digests[id(value)]) for owner, name, value in found}
 
-    def check(
-        self, state: Any, before: Digests, loads: Loads, *, has_new_fields: bool
-    ) -> tuple[Digests, set[str] | None]:
-        """Return the digests after a turn, and the names of the outdated attributes unless they are
-        the same as before. Raises `CodecError` if the turn has made a change that would be lost.
+    def check(self, state: Any, before: Digests, load: Callable[[], Any], handled: type) -> Digests:
+        """Return the `digests` after a turn. Raises `CodecError` if it has changed an attribute to
+        a value that `load` would not derive again.
         """
-        self._check_classes()
         after = self.digests(state)
-        changed = {key for key in after if after[key][1] != before.get(key, (None, b""))[1]}
-        if not (changed or has_new_fields):
-            return after, None
-        watched = changed | {key for key in after if self._may_be_outdated(state, after, key)}
-        if not watched:
-            return after, set()
-        again = self.digests(loaded := loads.now())
-        derived = {_place_of(again, key, loaded) for key in again}
-        lost = {key for key in watched if _place_of(after, key, state) not in derived}
-        for key in sorted(changed, key=itemgetter(1)):
-            if key[1] in self._private:
-                self._private.remove(key[1])
-                if key in lost:
-                    self.warn_once(_PRIVATE.format(key[1], type(state).__name__))
-            elif key in lost:
-                raise self._not_a_field(type(after[key][0]), key[1])
-        return after, self._outdated(state, {key: after[key] for key in lost - changed}, loads)
+        if changed := [key for key in after if after[key][1] != before.get(key, (None, b""))[1]]:
+            derived = self._places_in(loaded := load())
+            for key in changed:
+                (owner, own), name = after[key], key[1]
+                is_of_class = owner is state and name not in attributes_of(loaded)
+                if (is_of_class and key in before) or (_digest_of(owner), name, own) not in derived:
+                    raise self._not_a_field(owner, name)
+        self._turns[handled] = count = self._turns[handled] + 1
+        if count <= _COMPARED_TURNS or count.bit_count() == 1:  # a constructor may be slow
+            with suppress(Exception):  # of the user's classes; a warning must not fail the turn
+                self._warn_of_differences(state, load)
+        return after
 
-    def _may_be_outdated(self, state: Any, digests: Digests, key: tuple[int, str]) -> bool:
-        (owner, own), name = digests[key], key[1]
-        if own is None or name.startswith("_") or (type(owner), name) in self._ignored:
-            return False
-        return owner is state or not is_data(getattr(owner, name, None))  # or its owner stores it
+    def _places_in(self, state: Any, others: Iterable[str] = ()) -> set[tuple[object, ...]]:
+        """Return the attributes with their digests, in a form that an equal state has too."""
+        found = self.digests(state, others).items()
+        return {(_digest_of(owner), name, own) for (_, name), (owner, own) in found}
 
-    def _outdated(self, state: Any, lost: Digests, loads: Loads) -> set[str]:
-        """Return those attributes that a turn has not changed, and that have to be stored."""
-        found, earlier = set(), loads.earlier() if lost else None
-        for (_, name), (owner, own) in lost.items():
-            was_loaded = _digest_of(getattr(earlier, name, None), wire_digest) == own
-            if is_stored := owner is state and was_loaded and is_data(getattr(state, name)):
-                found.add(name)
-            else:
-                self._ignored.add((type(owner), name))
-            if was_loaded or owner is not state:
-                effect = "is stored as it is" if is_stored else "a load will change it"
-                self.warn_once(_OUTDATED.format(name, type(owner).__name__, effect))
-        return found
-
-    def _check_classes(self) -> None:
-        for (cls, name), before in self._of_classes.items():
-            self._of_classes[cls, name] = now = _digest_of(getattr(cls, name), wire_digest)
-            if now != before:
-                raise self._not_a_field(cls, name)
+    def _warn_of_differences(self, state: Any, load: Callable[[], Any]) -> None:
+        for (cls, name), first in self._of_classes.items():
+            if _digest_of(getattr(cls, name), wire_digest) != first:
+                self.warn_once(_DIFFERS.format(name, cls.__name__))
+        found, loaded = self.digests(state, self._private), self._places_in(load(), self._private)
+        differing = {
+            name: type(owner).__name__
+            for (_, name), (owner, own) in found.items()
+            if (_digest_of(owner), name, own) not in loaded
+        }
+        # One that is derived from the time, for example, differs between any two loads.
+        varying = loaded ^ self._places_in(load(), self._private) if differing else set()
+        for name in sorted(differing.keys() - {name for _, name, _ in varying}):
+            self.warn_once(_DIFFERS.format(name, differing[name]))
 
     def warn_once(self, text: str) -> None:
         """Log a warning about the entity type, unless it was logged before."""
@@ -158,17 +126,11 @@ class Attributes:
             self._warnings.add(text)
             logging.getLogger("holon_actors.durable").warning("entity %s: %s", self._name, text)
 
-    def _not_a_field(self, owner: type, name: str) -> CodecError:
+    def _not_a_field(self, owner: Any, name: str) -> CodecError:
         return CodecError(
-            f"the state of entity {self._name} has an attribute {name!r}, which cannot be"
-            f" stored: it is not a field of {owner.__name__}, with a type hint"
+            f"the state of entity {self._name} has an attribute {name!r}, which cannot be stored:"
+            f" it is not a field of {type(owner).__name__}, with a type hint"
         )
-
-
-def _place_of(digests: Digests, key: tuple[int, str], state: Any) -> tuple[object, ...]:
-    """Return an attribute with its digest, in a form that an equal state has too."""
-    owner, own = digests[key]
-    return owner is state or _digest_of(owner), key[1], own
 
 
 def attributes_of(state: Any) -> dict[str, Any]:
@@ -178,12 +140,6 @@ def attributes_of(state: Any) -> dict[str, Any]:
 
 def _own_attributes(state: Any) -> dict[str, Any]:
     return attributes_of(state) | (getattr(state, "__pydantic_private__", None) or {})
-
-
-def _summary_of(value: Any) -> bytes | None:
-    if isinstance(value, list | dict | set | deque):
-        return _digest_of(len(value))
-    return _digest_of(value) if is_data(value, 1) else None
 
 
 def _digest_of(value: Any, digest: Callable[[Any], bytes] = value_digest) -> bytes | None:

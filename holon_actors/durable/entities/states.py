@@ -8,8 +8,7 @@ is read as hidden too.
 
 If the state refers to an object more than once, three further items come first: the name of the
 first field, "shared/1", and the paths of such objects. Earlier releases drop them, as the field's
-own items follow under the same name. In the same way, "outdated/1" comes with the values of the
-attributes that a load would derive differently, see `attributes`.
+own items follow under the same name.
 
 A field is validated only if its hint or an upgrade has changed it, so the code that wrote a
 state can read it. A stored field is never dropped: an unknown one at the top is written back as it
@@ -25,7 +24,6 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from enum import Enum
 from functools import cache
-from math import inf
 from types import FunctionType, ModuleType, UnionType
 from typing import Annotated, Any, NamedTuple, Optional, TypeVar, Union, cast, get_args, get_origin
 from zlib import crc32
@@ -36,7 +34,7 @@ from holon_transports.errors import CodecError, UnknownEnumMember
 
 from holon_actors.durable.codec import globals_named, values
 from holon_actors.durable.entities import shared_objects
-from holon_actors.durable.entities.attributes import Attributes, Digests, Loads, attributes_of
+from holon_actors.durable.entities.attributes import Attributes, attributes_of
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.refs import allow_reply
 from holon_actors.durable.entities.shared_objects import DICTS, objects_in, public_attributes
@@ -58,7 +56,6 @@ STATE_BYTES_MAX = 1024 * 1024
 _INCIDENTAL = re.compile(r"(?<![\w.])[A-Za-z_][\w.<>]*\.(?=\w)| at 0x[0-9a-f]+")
 _INLINE = frozenset({str, float, bool, type(None)})
 _SHARED = "shared/1"
-_OUTDATED = "outdated/1"  # among the unknown fields of a `Loaded`, it is no field
 _COPIES = (
     "the state refers to an object twice, and is loaded with two copies, so a change to one misses"
     " the other: store it once and refer to it by a key"
@@ -115,8 +112,8 @@ class EntityType:
                 self._checksums[name] = float(self._checksums[name])
         self._classes = {name: hinted_classes([hint]) for name, hint in self._hints.items()}
         self._checks: dict[str, Callable[[Any], Any]] = {}
-        hinted = {self._state_class, *hinted_classes([*self._hints.values()])}
-        self.attributes = Attributes(self.name, self._hints, hinted)
+        nested = hinted_classes([*self._hints.values()])
+        self.attributes = Attributes(self.name, self._state_class, self._hints, nested)
         self.attributes.note(self.new_state().state)
         for hook in ("started", "receive", "stopped"):
             if generator_kind(getattr(cls, hook)) is not None:
@@ -158,7 +155,7 @@ class EntityType:
         except CodecError as error:
             raise type(error)(f"the state of entity {self.name}, field {name}: {error}") from error
         for name, field in unknown.items():
-            items += () if name in extra or name == _OUTDATED else (name, *field)
+            items += () if name in extra else (name, *field)
         data = pack(*items)
         if len(data) > max_bytes:
             raise values.ValueTooLarge(
@@ -166,16 +163,7 @@ class EntityType:
             )
         objects = objects_in([*fields.values()]) if fields else {}
         self.attributes.has_nested |= bool(objects and public_attributes(objects))
-        shared = objects and shared_objects.shared_paths(fields, objects)
-        return self._with_notes(data, items, unknown, shared) if shared or unknown else data
-
-    def _with_notes(self, data: bytes, items: list[Any], unknown: Fields, shared: Any) -> bytes:
-        """Return a row with its outdated attributes and shared objects, if there is room."""
-        if _OUTDATED in unknown:
-            longer = [items[0], _OUTDATED, unknown[_OUTDATED][1], *items]
-            if len(with_values := pack(*longer)) <= STATE_BYTES_MAX:
-                data, items = with_values, longer
-        if shared:
+        if objects and (shared := shared_objects.shared_paths(fields, objects)):
             with suppress(values.ValueTooLarge):
                 with_paths = pack(items[0], _SHARED, values.dump(shared), *items)
                 if len(with_paths) <= STATE_BYTES_MAX:
@@ -183,48 +171,16 @@ class EntityType:
             self.attributes.warn_once(_COPIES)
         return data
 
-    def checked(
-        self, entity: Name, now: Loaded, data: bytes, earlier: bytes, before: Digests
-    ) -> tuple[bytes, Digests]:
-        """Return what to store after a turn that has led from `earlier` to the dump in `data`, and
-        the digests of the state's attributes. Raises `CodecError` if one would be lost.
-        """
-        state, unknown = now
-        loads = Loads(
-            lambda: self._from_fields(entity, data, self.version, exact=False)[0].state,
-            lambda: self.load(entity, earlier, self.version).state,
-        )
-        after, names = self.attributes.check(state, before, loads, has_new_fields=data != earlier)
-        if names is None or not (names or _OUTDATED in unknown):
-            return data, after
-        unknown.pop(_OUTDATED, None)
-        if names:
-            outdated = {name: getattr(state, name) for name in sorted(names)}
-            unknown[_OUTDATED] = _NO_HINT, values.dump(outdated)
-        return self.dump(state, unknown, max_bytes=inf), after
-
     def load(self, entity: Name, data: bytes, version: int, *, exact: bool = False) -> Loaded:
         """Return a stored state, upgraded to this version. Raises `StateUnreadable`, with `exact`
         also if a shared object becomes copies.
         """
-        loaded, outdated = self._from_fields(entity, data, version, exact=exact)
-        if outdated is not None and version == self.version:  # an upgrade derives them again
-            loaded.unknown[_OUTDATED] = _NO_HINT, outdated
-            for name, value in values.load(outdated).items():
-                if name in attributes_of(loaded.state) and name not in self._hints:
-                    object.__setattr__(loaded.state, name, value)
-        return loaded
-
-    def _from_fields(
-        self, entity: Name, data: bytes, version: int, *, exact: bool
-    ) -> tuple[Loaded, bytes | None]:
-        """Return a state as its constructor derives it, and its stored outdated attributes."""
         if version > self.version:
             reason = f"it has version {version}, and this code has version {self.version}"
             raise StateUnreadable(*entity, None, reason)
         try:
-            old, notes = _contents_of(data)
-            fields, shared = old, notes.get(_SHARED)
+            old, shared = _contents_of(data)
+            fields = old
             if version < self.version:
                 fields = self._upgraded(entity, fields, version)
         except CodecError as error:
@@ -260,7 +216,7 @@ class EntityType:
         self.attributes.note(state)
         if extra:
             state.__pydantic_extra__.update(extra)
-        return Loaded(state, fields), notes.get(_OUTDATED)
+        return Loaded(state, fields)
 
     def _upgraded(self, entity: Name, fields: Fields, first: int) -> Fields:
         """Run the upgrades. A value that they leave as it is keeps its classes and its checksum,
@@ -418,13 +374,12 @@ def _is_hidden(checksum: float) -> bool:
     return type(checksum) is float or checksum < 0
 
 
-def _contents_of(data: bytes) -> tuple[Fields, dict[str, bytes]]:
-    """Return the fields of a stored state, and what comes before them by its name."""
+def _contents_of(data: bytes) -> tuple[Fields, bytes]:
+    """Return the fields of a stored state, and the paths of its shared objects if it has any."""
     try:
         items = unpack(data)
         fields = dict(zip(items[::3], zip(items[1::3], items[2::3], strict=True), strict=True))
-        notes = zip(items[1:6:3], items[2:6:3], strict=True)
-        return fields, {name: stored for name, stored in notes if type(name) is str}
+        return fields, items[2] if items and items[1] == _SHARED else b""
     except ConfigError as error:
         raise CodecError(str(error)) from error
     except (ValueError, TypeError) as error:

@@ -256,9 +256,12 @@ class Turns:
 
     def _reload(self, instance: Entity[Any]) -> None:
         """Give an instance the state after the last turn that succeeded."""
-        instance.state = self._kind.load(self._name, self.state, self._kind.version).state
+        instance.state = self._state_in(self.state)
         self._expected = self._kind.dump(instance.state, self._unknown, max_bytes=inf)
         self._derived = self._kind.attributes.digests(instance.state)
+
+    def _state_in(self, data: bytes) -> Any:
+        return self._kind.load(self._name, data, self._kind.version).state
 
     # --- a turn ---
 
@@ -376,11 +379,9 @@ class Turns:
         # New code can load a state that exceeds the limit, which then must not grow.
         limit = max(len(self._expected), STATE_BYTES_MAX)
         before, after = self.state, self._kind.dump(instance.state, self._unknown, max_bytes=limit)
-        if self._kind.attributes.are_watched:
-            now = Loaded(instance.state, self._unknown)
-            after, self._derived = self._kind.checked(
-                self._name, now, after, self._expected, self._derived
-            )
+        if (attributes := self._kind.attributes).are_watched:
+            load = partial(self._state_in, after)
+            self._derived = attributes.check(instance.state, self._derived, load, handled)
         self.state = self._expected = after
         return Handled(data, None if self.state == before else self.state, effects)
 

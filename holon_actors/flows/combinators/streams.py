@@ -14,6 +14,7 @@ from contextlib import aclosing, closing, contextmanager
 from contextvars import copy_context
 from dataclasses import replace
 from functools import partial, wraps
+from gc import get_referents
 from inspect import GEN_CREATED, getgeneratorstate, isasyncgen, isgenerator
 from itertools import chain, dropwhile, islice, starmap, takewhile
 from operator import is_
@@ -22,6 +23,7 @@ from typing import Any, TypeVar, cast
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows._body import AsyncCall, Body, SyncCall, Wiring, lift
+from holon_actors.flows._input_kinds import IN_MEMORY
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowOutputError, add_note
 from holon_actors.flows.flow import Flow
@@ -40,6 +42,7 @@ _ONE_OF_SEVERAL = (
 _WRAPPING = ("map", "parallel", "split", "result")
 _PASSING_ON = ("tap", "validate", "filter", "sleep")
 _ADAPTERS = frozenset({map, filter, zip, enumerate, chain, islice, starmap, takewhile, dropwhile})
+_LINKS = _ADAPTERS | IN_MEMORY | {list, tuple}
 _GENERATORS = frozenset({GeneratorType, AsyncGeneratorType})
 
 
@@ -122,8 +125,9 @@ class Streams:
         self.has_attempts = any(stage.body.starts_generators for stage in stages_of(flow))
 
     def adapted(self, made: Any) -> Any:
-        """Return a generator for an iterator such as `zip(...)`, which may be reading one."""
-        return (each for each in made) if self.has_generator and type(made) in _ADAPTERS else made
+        """Return a generator for an iterator such as `zip(...)` that reads one."""
+        is_lazy = self.has_generator and type(made) in _ADAPTERS and _reads_generator(made)
+        return (each for each in made) if is_lazy else made
 
     def changed(self, made: Any, change: Callable[[Any], Any], depth: int = 0) -> Any:
         """Return a result with `change(generator)` in place of each generator."""
@@ -141,11 +145,22 @@ class Streams:
         return Ok(*new) if cls is Ok else dict(zip(made, new, strict=True)) if cls is dict else new
 
 
-def _last_parts(flow: Flow[Any, Any]) -> list[Flow[Any, Any]]:
-    """Return the parts whose results may be that of a flow, or in it."""
+def _reads_generator(adapter: Any) -> bool:
+    parts = [adapter]
+    for _ in range(8):
+        parts = get_referents(*(each for each in parts[:100] if type(each) in _LINKS))
+        if GeneratorType in map(type, parts):
+            return True
+    return False
+
+
+def _last_parts(flow: Flow[Any, Any], skipped: tuple[str, ...]) -> list[Flow[Any, Any]]:
+    """Return the parts whose results may be that of a flow, or in it. At the end of a pipe, the
+    `skipped` kinds pass on their input.
+    """
     kind, parts = flow.body.kind, [part.flow for part in flow.body.parts]
     if kind == "pipe":
-        return [each for each in parts if each.body.kind not in _PASSING_ON][-1:]
+        return [each for each in parts if each.body.kind not in skipped][-1:]
     return [] if kind == "batch" else parts
 
 
@@ -153,7 +168,7 @@ def _depth_of(flow: Flow[Any, Any]) -> int:
     """Return the number of lists, dicts and `Ok`s that combinators put around a result."""
     found: int | None = flow.__dict__.get("_result_depth")
     if found is None:
-        found = max(map(_depth_of, _last_parts(flow)), default=0)
+        found = max(map(_depth_of, _last_parts(flow, _PASSING_ON)), default=0)
         found = flow.__dict__["_result_depth"] = found + (flow.body.kind in _WRAPPING)
     return found
 
@@ -184,7 +199,7 @@ def without_items(f: Callable[..., Any], combinator: str) -> Flow[Any, Any]:
         if is_generator(part := pending.pop()):
             reason = "is a generator, whose code would never run: make it a plain function"
             raise ConfigError(f"{combinator}: flow {part.label!r} {reason}")
-        pending.update(_last_parts(part))
+        pending.update(_last_parts(part, ("sleep",)))
     return made
 
 

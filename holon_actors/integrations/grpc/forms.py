@@ -6,13 +6,12 @@ Protocol buffers send None, an empty list and an empty dict as they send a field
 So that a flow can tell them apart, `GrpcClient` repeats the field `_EMPTY_FIELDS` in a message of a
 request, with the number of each field that has such a value. No `.proto` file declares that field,
 and other programs ignore it. Another meaning would need another number. In the same way, the field
-`_IS_BYTES` marks the text of a `Value` that stands for bytes. `_BYTES_KEYS` lists the keys that do:
-each after the number of its map, or after 0 in a `Value`.
+`_IS_BYTES` marks the text of a `Value` that stands for bytes.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Mapping
+from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -25,7 +24,7 @@ from pydantic_core import SchemaValidator
 from holon_actors.integrations.grpc.field_types import json_name
 from holon_actors.integrations.grpc.misfits import Misfit
 from holon_actors.typed_values.requests import ObjectFields
-from holon_actors.typed_values.served_values import BytesKey, served_plain, with_bytes
+from holon_actors.typed_values.served_values import served_plain, with_bytes
 from holon_actors.typed_values.to_json import ResultNotJson, plain
 
 _EXACT = 2**53  # up to here a float can hold any integer
@@ -35,7 +34,7 @@ _DURATION = SchemaValidator({"type": "timedelta"})
 _BOOLEAN = SchemaValidator({"type": "bool"})
 
 _VALUE = "google.protobuf.Value"
-_EMPTY_FIELDS, _IS_BYTES, _BYTES_KEYS = 18_999, 18_998, 18_997
+_EMPTY_FIELDS, _IS_BYTES = 18_999, 18_998
 
 
 # Any JSON value as a message, `google.protobuf.Value`, and back.
@@ -58,8 +57,7 @@ def read_value(message: Any) -> Any:
             return [read_value(item) for item in message.list_value.values]
         case "struct_value":
             fields = message.struct_value.fields  # its order differs from one process to the next
-            found = {key: read_value(fields[key]) for key in sorted(fields)}
-            return _with_bytes_keys(message, 0, found)
+            return {key: read_value(fields[key]) for key in sorted(fields)}
     return None
 
 
@@ -87,20 +85,6 @@ def write_value(message: Any, value: Any) -> None:
             message.struct_value.SetInParent()
             for key, item in value.items():
                 write_value(message.struct_value.fields[key], item)
-            _mark_bytes_keys(message, 0, value)
-
-
-def _mark_bytes_keys(message: Any, number: int, keys: Iterable[Any]) -> None:
-    for data in (varint(number) + key.encode() for key in keys if type(key) is BytesKey):
-        message.MergeFromString(varint(_BYTES_KEYS << 3 | 2) + varint(len(data)) + data)
-
-
-def _with_bytes_keys(message: Any, number: int, found: dict[Any, Any]) -> dict[Any, Any]:
-    marks = {each.data for each in UnknownFieldSet(message) if each.field_number == _BYTES_KEYS}
-    if not marks:
-        return found
-    keys = (key.encode() if varint(number) + key.encode() in marks else key for key in found)
-    return dict(zip(keys, found.values(), strict=True))
 
 
 def _text_of(data: bytes) -> str:
@@ -252,8 +236,7 @@ class Form:
             name = field.name
             if field.many:
                 value = _read_many(field, getattr(message, name))
-                if (has_value := bool(value)) and field.many == "map":
-                    value = _with_bytes_keys(message, field.number, value)
+                has_value = bool(value)
             elif has_value := message.HasField(name):
                 value = getattr(message, name)
                 value = value if field.read is None else field.read(value)
@@ -315,7 +298,6 @@ class Form:
             _add_items(field, getattr(message, name), value)
         elif field.many == "map":
             _add_entries(field, getattr(message, name), value)
-            _mark_bytes_keys(message, field.number, value if isinstance(value, dict) else ())
         elif field.fill is not None:
             if value is not None or field.read is read_value:
                 part = getattr(message, name)

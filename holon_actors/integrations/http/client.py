@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 from urllib.parse import quote
 
 from holon_actors.errors import ConfigError, MissingExtra, ResultNotJson
-from holon_actors.flows._input_search import warn_once
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.inputs import NO_INPUT, Args
@@ -59,7 +58,6 @@ _PAUSE_S = 0.2  # where the server names none
 _POLL_MAX_S = 1.0
 _WAIT_MAX_S = 20  # for a job in one request: proxies end those that are silent for long
 _DOCUMENT_S = 10.0  # for how long the server's schema is kept: a deployment may change it
-_AS_TEXT = "%s: the bytes in %r are sent as text, as the server has no schema for them"
 _AGAIN = (Code.OVERLOADED, Code.DRAINING, Code.KEY_IN_USE)  # the call has not started, or goes on
 
 
@@ -210,8 +208,6 @@ def _is_plain_text(value: Any) -> bool:
 def _query_of(path: str, fields: Any, operation: Operation | None) -> list[tuple[str, str]]:
     query = []
     for name, sent in fields.items():
-        if operation is None and has_bytes(sent):
-            warn_once(_AS_TEXT, path, name)
         value = operation.without_bytes(name, sent) if operation else with_text(path, name, sent)
         if operation is not None and not _is_plain_text(value):
             query += operation.query_for(name, value)

@@ -7,8 +7,10 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any
 
+from holon_actors.flows._input_search import warn_once
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.integrations.content import BYTES, JSON, MSGPACK, ContentError, Format, plain_json
+from holon_actors.typed_values.requests import has_bytes
 
 __all__ = ["JSON", "MSGPACK", "Format", "format_of", "text_value", "wanted_format"]
 
@@ -20,6 +22,7 @@ WITH_BYTES = "application/msgpack; value=input"  # the same for an input that ha
 # A header that lists the query fields which are not lists: `?x=a` is also how ["a"] is written.
 SINGLE_FIELDS = "holon-single-fields-1"
 NOT_TEXT = "=json"  # after a name in that header: `?x=1` is the number, and not "1"
+_AS_TEXT = "%s: the bytes in %r are sent as text, as the server has no schema for them"
 _FORMATS = {
     "": JSON,  # callers that declare no type send JSON
     "application/json": JSON,
@@ -79,8 +82,10 @@ def text_value(text: str, schema: Mapping[str, Any]) -> Any:
         return text
 
 
-def with_text(path: str, name: str, value: Any) -> Any:
+def with_text(path: str, name: str, value: Any, *, has_schema: bool = False) -> Any:
     """Return JSON values with text for bytes, as a server encodes the text of a query as UTF-8."""
+    if not has_schema and has_bytes(value):
+        warn_once(_AS_TEXT, path, name)
     try:
         return json.loads(json.dumps(value, default=bytes.decode))
     except UnicodeDecodeError:

@@ -331,10 +331,10 @@ class _InputSchema(GenerateJsonSchema):
         return {key: value for key, value in made.items() if (key, value) != ("format", "binary")}
 
     def union_schema(self, schema: Any) -> Schema:
-        """Mark a choice between a string and bytes."""
-        kinds = {(each[0] if type(each) is tuple else each)["type"] for each in schema["choices"]}
-        marks = {ALSO_BYTES: True} if kinds >= {"str", "bytes"} else {}
-        return super().union_schema(schema) | marks
+        """Mark choices that look the same, as one has bytes where the other has a string."""
+        made = super().union_schema(schema)
+        is_merged = len(made.get("anyOf", [made])) < len(schema["choices"])
+        return made | {ALSO_BYTES: True} if is_merged and "'bytes'" in repr(schema) else made
 
     def timedelta_schema(self, schema: Any) -> Schema:
         """Allow seconds, too."""

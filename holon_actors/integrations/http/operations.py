@@ -155,10 +155,11 @@ class Operation:
 
     def without_bytes(self, name: str, value: Any) -> Any:
         """Return `with_text`. Raises `FlowInputError` if the flow may get that text as it is."""
-        if self._loses_bytes(value, (self._members() | self._schemas).get(name, {})):
+        schema = (self._members() | self._schemas).get(name)
+        if schema is not None and self._loses_bytes(value, schema):
             reason = "a query or a path holds only text, so bytes need the type hint `bytes`"
             raise FlowInputError(self._path, name, reason)
-        return with_text(self._path, name, value)
+        return with_text(self._path, name, value, has_schema=schema is not None)
 
     def _loses_bytes(self, value: Any, schema: Any) -> bool:
         if not has_bytes(value):
@@ -175,9 +176,8 @@ class Operation:
             return any(map(self._loses_bytes, value, schemas))
         if isinstance(value, dict):
             known, others = kind.get("properties", {}), kind.get("additionalProperties")
-            has_lost_key = others is True and has_bytes(dict.fromkeys(value))
             schemas = chain(known.get(key, others) for key in value)
-            return has_lost_key or any(map(self._loses_bytes, value.values(), schemas))
+            return any(map(self._loses_bytes, value.values(), schemas))
         return False
 
     def _members(self) -> dict[str, Any]:
