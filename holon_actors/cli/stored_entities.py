@@ -7,8 +7,7 @@ from typing import Any
 
 import click
 
-from holon_actors.actors import ActorSystem
-from holon_actors.cli.attach.connection import Access, client_name, security_of
+from holon_actors.cli.attach.connection import Access, client_system
 from holon_actors.cli.errors import EntityTypeNotFound
 from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.output import entity_views
@@ -149,13 +148,7 @@ class StoredEntities:
         self, entity_type: str, key: str, message: object, timeout_s: float, message_id: str | None
     ) -> None:
         """Ask an entity, and print its reply. Raises as `EntityRef.ask` does."""
-        access = self._access
-        async with ActorSystem(
-            client_name(access),
-            security=security_of(access),
-            insecure=access.insecure,
-            attach=False,
-        ) as system:
+        async with client_system(self._access) as system:
             self._engine._given_system, system._only_asks = system, True
             # Each attempt to reach a host would log a warning. The ask's error names the cause.
             with only_errors("holon_actors.remote", "holon_transports"):

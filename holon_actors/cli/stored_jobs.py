@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass, fields, replace
+from dataclasses import asdict, dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -38,6 +38,7 @@ from holon_actors.durable.client import (
     position_of,
 )
 from holon_actors.jobs import FINISHED
+from holon_actors.typed_values.json_walker import fields_of
 
 if TYPE_CHECKING:
     from holon_actors.cli.servers.durable_file import DurableFile
@@ -96,7 +97,7 @@ class StoredJobs:
             suspended = await self.engine.suspended()
         if self.as_json:
             listed = [
-                _fields_of(job) | {"progress": value, "suspended": job.flow in suspended}
+                fields_of(job) | {"progress": value, "suspended": job.flow in suspended}
                 for job, value in zip(jobs, progress, strict=True)
             ]
             click.echo(json_line(listed))
@@ -127,7 +128,7 @@ class StoredJobs:
             is_done = details.info.status == "done"
             result = await shown_result(self.engine, job_id) if is_done else None
         if self.as_json:
-            data = _fields_of(details) | {"suspended": is_suspended}
+            data = fields_of(details) | {"suspended": is_suspended}
             click.echo(json_line(data | ({"result": result} if is_done else {})))
         else:
             click.echo(details_text(details, result, terminal_width(), is_suspended=is_suspended))
@@ -277,10 +278,6 @@ class StoredJobs:
     async def schedules(self) -> None:
         """List the schedules."""
         await list_schedules(self.engine, self.timeout_s, as_json=self.as_json)
-
-
-def _fields_of(report: Any) -> dict[str, Any]:
-    return {each.name: getattr(report, each.name) for each in fields(report)}
 
 
 def _require_not_finished(job: JobInfo) -> None:

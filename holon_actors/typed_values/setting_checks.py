@@ -41,7 +41,7 @@ def check_integer(setting: str, value: object, least: int) -> None:
 
 def check_number(setting: str, value: object) -> None:
     """Accept any int or float, but no bool."""
-    require(setting, value, _is_number(value), "a number")
+    require(setting, value, is_number(value), "a number")
 
 
 def check_fraction(setting: str, value: float) -> None:
@@ -59,7 +59,7 @@ def check_seconds(setting: str, value: object) -> None:
 
 def check_finite_seconds(setting: str, value: Any, *, zero: bool = False) -> float:
     """Accept a finite duration above 0, or with `zero` also of 0. Return it as a float."""
-    is_valid = _is_number(value) and (value >= 0 if zero else value > 0) and value <= float_info.max
+    is_valid = is_number(value) and (value >= 0 if zero else value > 0) and value <= float_info.max
     bound = "of at least 0" if zero else "above 0"
     require(setting, value, is_valid, f"a finite number of seconds {bound}")
     return float(value)
@@ -77,5 +77,6 @@ def check_encodable(setting: str, text: str) -> None:
     require(setting, text, is_valid, "a string without half a surrogate pair")
 
 
-def _is_number(value: object) -> bool:
+def is_number(value: object) -> bool:
+    """Return whether a value is an integer or a float, and not a boolean."""
     return isinstance(value, int | float) and not isinstance(value, bool)

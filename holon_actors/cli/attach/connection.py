@@ -31,6 +31,7 @@ __all__ = [
     "attached",
     "check_complete",
     "client_name",
+    "client_system",
     "linked",
     "security_of",
 ]
@@ -77,7 +78,7 @@ class Attached:
         if isinstance(answer, LoopBlocked):
             if answer.answer is None:
                 raise NodeNotAnswering(
-                    self.label, _request_name(request), None, _blocker_text(answer)
+                    self.label, type(request).__name__, None, _blocker_text(answer)
                 )
             self._warn(answer)
             answer = answer.answer
@@ -102,7 +103,7 @@ class Attached:
                 except TimeoutError:
                     pass
         hint = "its event loop may be blocked; attach from the same machine to see the cause"
-        raise NodeNotAnswering(self.label, _request_name(request), limit, hint)
+        raise NodeNotAnswering(self.label, type(request).__name__, limit, hint)
 
     def _warn(self, blocked: LoopBlocked) -> None:
         if not self._warned:
@@ -119,10 +120,6 @@ def check_complete(page: ActorPage, advice: str, *, is_limit_chosen: bool = Fals
         if not is_limit_chosen:
             raise Declined("failed", "", text)
         note(text)
-
-
-def _request_name(request: Any) -> str:
-    return type(request).__name__
 
 
 def _blocker_text(blocked: LoopBlocked) -> str:
@@ -142,10 +139,7 @@ async def attached(target: AttachTarget, access: Access) -> AsyncIterator[Attach
         async with _local_link(target.local) as link:
             yield Attached(link, target, access.timeout_s)
         return
-    client = ActorSystem(
-        client_name(access), security=security_of(access), insecure=access.insecure, attach=False
-    )
-    async with client as system:
+    async with client_system(access) as system:
         try:
             remote: AdminConnection = await _remote_link(system, target, access.timeout_s)
         except NodeNotReached:
@@ -267,10 +261,7 @@ async def linked(endpoint: str, path: str, access: Access) -> AsyncIterator[Admi
         if target.local.endpoint is None:
             raise NodeNotReached(target.label, "the system does not listen on an endpoint")
         target = replace(target, local=None, endpoint=endpoint_url(target.local.endpoint))
-    client = ActorSystem(
-        client_name(access), security=security_of(access), insecure=access.insecure, attach=False
-    )
-    async with client as system:
+    async with client_system(access) as system:
         yield await _remote_link(system, target, access.timeout_s, path)
 
 
@@ -299,6 +290,13 @@ def _not_reached(label: str, error: NodeUnreachable) -> HolonError:
     if isinstance(cause, ConfigError):
         return InputRejected(label, str(cause))
     return NodeNotReached(label, error.reason)
+
+
+def client_system(access: Access) -> ActorSystem:
+    """Return the system from which a command reaches other nodes."""
+    return ActorSystem(
+        client_name(access), security=security_of(access), insecure=access.insecure, attach=False
+    )
 
 
 def client_name(access: Access) -> str:

@@ -9,11 +9,20 @@ from typing import Any, TypeVar
 import click
 
 from holon_actors.cli.attach.targets import Access
-from holon_actors.cli.options.params import DURATION, debug_option, json_option
+from holon_actors.cli.options.params import DURATION, add_options, debug_option, json_option
 
 F = TypeVar("F", bound=Callable[..., Any])
 
 _TIMEOUT_S = 5.0
+
+limit_option = click.option(
+    "--limit",
+    type=click.IntRange(min=1, max=20_000),
+    default=1_000,
+    show_default=True,
+    metavar="N",
+    help="Show at most N actors.",
+)
 
 
 def words_argument(metavar: str) -> Callable[[F], F]:
@@ -51,9 +60,7 @@ def reach_options(function: F, timeout_s: float | None = None) -> F:
             "--insecure", is_flag=True, help="Allow connections to other machines without keys."
         ),
     )
-    for option in reversed(options):
-        function = option(function)
-    return function
+    return add_options(options, function)
 
 
 def access_options(function: F, timeout_s: float | None = None) -> F:

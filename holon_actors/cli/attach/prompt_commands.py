@@ -24,7 +24,7 @@ from holon_actors.cli.attach.connection import Access, Attached
 from holon_actors.cli.attach.errors import Declined
 from holon_actors.cli.attach.options import access_options, is_chosen, words_argument
 from holon_actors.cli.attach.session import run_attached
-from holon_actors.cli.attach.targets import Words, no_more, split_words
+from holon_actors.cli.attach.targets import actor_in, no_more, split_words
 from holon_actors.cli.attach.views import as_data, event_text
 from holon_actors.cli.options.params import DURATION
 from holon_actors.cli.output.reporting import note, printable
@@ -36,14 +36,6 @@ _TRANSIT_S = 2.0
 
 
 # The commands of `holon attach` that pause an actor and step through its messages.
-
-
-def _actor_in(words: tuple[str, ...]) -> tuple[Words, str]:
-    given = split_words(words)
-    if given.path is None:
-        raise click.UsageError("missing PATH of an actor, such as /user/ada")
-    no_more(given)
-    return given, given.path
 
 
 def _show_mailbox(page: MailboxPage, as_json: bool) -> None:
@@ -70,7 +62,7 @@ def _show_mailbox(page: MailboxPage, as_json: bool) -> None:
 @access_options
 def _pause(words: tuple[str, ...], for_s: float, access: Access, as_json: bool) -> None:
     """Pause an actor and show its mailbox."""
-    given, path = _actor_in(words)
+    given, path = actor_in(words)
 
     async def pause(system: Attached) -> None:
         _show_mailbox(await system.ask(PauseActor(path, for_s)), as_json)
@@ -91,7 +83,7 @@ def _pause(words: tuple[str, ...], for_s: float, access: Access, as_json: bool) 
 @access_options
 def _mailbox(words: tuple[str, ...], count: int, access: Access, as_json: bool) -> None:
     """Show an actor's unread messages (in full with --json)."""
-    given, path = _actor_in(words)
+    given, path = actor_in(words)
     is_count_chosen = is_chosen("count")
 
     async def read(system: Attached) -> None:
@@ -108,7 +100,7 @@ def _mailbox(words: tuple[str, ...], count: int, access: Access, as_json: bool) 
 @access_options
 def _step(words: tuple[str, ...], access: Access, as_json: bool) -> None:
     """Let a paused actor handle one message."""
-    given, path = _actor_in(words)
+    given, path = actor_in(words)
 
     async def step(system: Attached) -> None:
         limit_s = access.timeout_s
@@ -128,7 +120,7 @@ def _step(words: tuple[str, ...], access: Access, as_json: bool) -> None:
 @access_options
 def _resume(words: tuple[str, ...], access: Access, as_json: bool) -> None:
     """Resume a paused actor."""
-    given, path = _actor_in(words)
+    given, path = actor_in(words)
 
     async def resume(system: Attached) -> None:
         await system.ask(ResumeActor(path))

@@ -76,6 +76,15 @@ def no_more(words: Words) -> None:
         raise click.UsageError(f"unexpected argument {words.rest[0]!r}")
 
 
+def actor_in(words: tuple[str, ...]) -> tuple[Words, str]:
+    """Return the words of `[ENDPOINT] PATH`, and the path. Raises UsageError."""
+    given = split_words(words)
+    if given.path is None:
+        raise click.UsageError("missing PATH of an actor, such as /user/ada")
+    no_more(given)
+    return given, given.path
+
+
 def _is_endpoint(word: str) -> bool:
     if "://" in word:
         return True

@@ -12,6 +12,8 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Any
 
+from holon_actors.typed_values.setting_checks import is_number
+
 
 class _Missing:
     """Stands for a value that exists on one side only."""
@@ -87,12 +89,8 @@ def _at(items: list[Any], index: int) -> Any:
 
 
 def _same_scalar(expected: Any, actual: Any, tolerance: Tolerance) -> bool:
-    if _is_number(expected) and _is_number(actual):
+    if is_number(expected) and is_number(actual):
         return tolerance.accepts(expected, actual)
     if isinstance(expected, str) and isinstance(actual, str):  # or the text of bytes
         return expected == actual
     return type(expected) is type(actual) and bool(expected == actual)
-
-
-def _is_number(value: Any) -> bool:
-    return isinstance(value, (int, float)) and not isinstance(value, bool)

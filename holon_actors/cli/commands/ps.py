@@ -8,7 +8,13 @@ import click
 
 from holon_actors.actors.admin import ActorDetail, ActorPage, Inspect, ListActors, LoopBlocked
 from holon_actors.cli.attach.connection import Access, Attached, check_complete
-from holon_actors.cli.attach.options import access_options, is_chosen, sort_option, words_argument
+from holon_actors.cli.attach.options import (
+    access_options,
+    is_chosen,
+    limit_option,
+    sort_option,
+    words_argument,
+)
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
 from holon_actors.cli.attach.views import (
@@ -54,14 +60,7 @@ JSON of `ps PATH`: a list with that actor and those below it. That actor also ha
 @click.command(name="ps", cls=DetailedCommand, epilog=_EPILOG)
 @words_argument("[ENDPOINT] [PATH]")
 @sort_option(SORTS, default="path")
-@click.option(
-    "--limit",
-    type=click.IntRange(min=1, max=20_000),
-    default=1_000,
-    show_default=True,
-    metavar="N",
-    help="Show at most N actors.",
-)
+@limit_option
 @click.option("--stack", "stacks", is_flag=True, help="Show the stack of each busy actor.")
 @access_options
 def command(

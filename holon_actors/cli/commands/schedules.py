@@ -14,6 +14,7 @@ from holon_actors.cli.options.durable import store_option
 from holon_actors.cli.options.params import (
     DURATION,
     debug_option,
+    default_timeout_option,
     input_format_option,
     input_option,
     json_option,
@@ -69,14 +70,7 @@ JSON of `schedules list`: as for `holon jobs schedules`.
 @click.option(
     "--deadline", type=DURATION, metavar="DURATION", help="Fail a job that takes longer than this."
 )
-@click.option(
-    "--timeout",
-    type=DURATION,
-    default="30s",
-    show_default=True,
-    metavar="DURATION",
-    help="Exit with 4 if the store does not respond within this time.",
-)
+@default_timeout_option("30s", "Exit with 4 if the store does not respond within this time.")
 @json_option
 @debug_option
 def command(words: tuple[str, ...], store_address: str | None, **options: Any) -> None:

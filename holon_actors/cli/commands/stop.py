@@ -8,7 +8,7 @@ from holon_actors.actors.admin import StopActor
 from holon_actors.cli.attach.connection import Access, Attached
 from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.attach.session import confirmed, run_attached, yes_option
-from holon_actors.cli.attach.targets import no_more, split_words
+from holon_actors.cli.attach.targets import actor_in
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.writing import json_line
 
@@ -35,11 +35,7 @@ def command(
     ENDPOINT, the command prints the system that it found to stderr, and asks for confirmation on a
     terminal.
     """
-    given = split_words(words)
-    path = given.path
-    if path is None:
-        raise click.UsageError("missing PATH of an actor, such as /user/ada")
-    no_more(given)
+    given, path = actor_in(words)
     given = confirmed(given, f"stop {path}", yes=yes, as_json=as_json)
 
     async def end(system: Attached) -> None:

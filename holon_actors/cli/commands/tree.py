@@ -6,7 +6,7 @@ import click
 
 from holon_actors.actors.admin import ActorPage, ListActors
 from holon_actors.cli.attach.connection import Access, Attached, check_complete
-from holon_actors.cli.attach.options import access_options, is_chosen, words_argument
+from holon_actors.cli.attach.options import access_options, is_chosen, limit_option, words_argument
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
 from holon_actors.cli.attach.views import as_data, tree_text
@@ -17,14 +17,7 @@ from holon_actors.cli.output.writing import json_line
 @click.command(name="tree", cls=DetailedCommand, epilog="JSON of `tree`: as for `holon ls`.")
 @words_argument("[ENDPOINT] [PATH]")
 @click.option("--levels", type=click.IntRange(min=0), metavar="N", help="Descend at most N levels.")
-@click.option(
-    "--limit",
-    type=click.IntRange(min=1, max=20_000),
-    default=1_000,
-    show_default=True,
-    metavar="N",
-    help="Show at most N actors.",
-)
+@limit_option
 @access_options
 def command(
     words: tuple[str, ...],

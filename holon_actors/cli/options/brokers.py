@@ -16,7 +16,7 @@ from click.core import ParameterSource
 
 from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.options.configuration import option, strongest
-from holon_actors.cli.options.params import DURATION
+from holon_actors.cli.options.params import DURATION, add_options
 from holon_actors.cli.servers.logs import notice
 
 if TYPE_CHECKING:
@@ -187,18 +187,12 @@ def source_options(function: F, *, required: bool = True) -> F:
         metavar="GROUP",
         help="Consumer group. Its members share the messages.",
     )
-    return _add([*(add for broker in BROKERS for add in broker.options), group], function)
+    return add_options([*(add for broker in BROKERS for add in broker.options), group], function)
 
 
 def consumer_options(function: F) -> F:
     """Add each broker's options for `holon consume`."""
-    return _add([add for broker in BROKERS for add in broker.consumer_options], function)
-
-
-def _add(options: list[AddOption], function: F) -> F:
-    for add in reversed(options):
-        function = add(function)
-    return function
+    return add_options([add for broker in BROKERS for add in broker.consumer_options], function)
 
 
 def source_of(options: Mapping[str, Any]) -> Source:

@@ -12,7 +12,7 @@ import click
 
 from holon_actors.cli.options.configuration import option
 from holon_actors.cli.options.mesh import curve_of, heartbeat_option
-from holon_actors.cli.options.params import DURATION
+from holon_actors.cli.options.params import DURATION, add_options
 
 if TYPE_CHECKING:
     from holon_actors.cli.attach.connection import Access
@@ -50,9 +50,7 @@ def peer_options(function: F) -> F:
         ),
         heartbeat_option,
     )
-    for add in reversed(options):
-        function = add(function)
-    return function
+    return add_options(options, function)
 
 
 def peer_arguments(options: Mapping[str, Any]) -> dict[str, Any]:
@@ -198,9 +196,7 @@ def elsewhere_options(function: F) -> F:
             help="Allow --on to connect to another machine without keys.",
         ),
     )
-    for add in reversed(options):
-        command = add(command)
-    return command  # type: ignore[return-value]
+    return add_options(options, command)  # type: ignore[return-value]
 
 
 def addresses_of(flag: str, text: str | None) -> tuple[str, ...]:

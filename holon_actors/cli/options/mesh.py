@@ -12,7 +12,7 @@ import click
 
 from holon_actors.cli.options.configuration import option, strongest
 from holon_actors.cli.options.idempotency_store import store_option
-from holon_actors.cli.options.params import DURATION
+from holon_actors.cli.options.params import DURATION, add_options
 
 if TYPE_CHECKING:
     from ssl import SSLContext
@@ -108,9 +108,7 @@ def node_options(function: F) -> F:
         ),
         store_option,
     )
-    for add in reversed(options):
-        function = add(function)
-    return function
+    return add_options(options, function)
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -6,7 +6,7 @@ line, in files and in Python. They are imported when such an option is used.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
@@ -116,6 +116,25 @@ def json_option(function: F) -> F:
     )(function)
 
 
+def add_options(options: Sequence[Callable[[Any], Any]], function: F) -> F:
+    """Add options, which the help lists in this order."""
+    for option in reversed(options):
+        function = option(function)
+    return function
+
+
+def default_timeout_option(default: str, text: str) -> Callable[[F], F]:
+    """Add `--timeout` with a default, and with `text` as its help."""
+    return click.option(
+        "--timeout",
+        type=DURATION,
+        default=default,
+        show_default=True,
+        metavar="DURATION",
+        help=text,
+    )
+
+
 def timeout_option(function: F) -> F:
     """Add `--timeout`. Passed on as `timeout`, in seconds or None."""
     return click.option(
@@ -205,6 +224,4 @@ def plan_options(function: F) -> F:
             help="Retry a failed flow up to N times.",
         ),
     )
-    for option in reversed(options):
-        function = option(function)
-    return function
+    return add_options(options, function)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import fields
 from typing import Any
 
 from holon_actors.cli.output.job_views import time_text
@@ -20,6 +19,7 @@ from holon_actors.durable.admin import (
     StateReport,
     TypeInfo,
 )
+from holon_actors.typed_values.json_walker import fields_of
 
 _MESSAGE_SHOWN = 200  # characters
 _PROBLEMS_SHOWN = 100
@@ -62,18 +62,14 @@ def list_text(entities: Sequence[EntityInfo], width: int | None) -> str:
 
 def details_data(entity: EntityDetails) -> dict[str, Any]:
     """Return an entity with its messages in the form that `holon entities ask` takes."""
-    data = _fields_of(entity)
-    data["reminders"] = [_fields_of(r) | {"message": r.message.json} for r in entity.reminders]
+    data = fields_of(entity)
+    data["reminders"] = [fields_of(r) | {"message": r.message.json} for r in entity.reminders]
     data["messages"] = [
-        _fields_of(each)
+        fields_of(each)
         | {"sender": each.sender and each.sender._asdict(), "message": each.message.json}
         for each in entity.messages
     ]
     return data
-
-
-def _fields_of(value: Any) -> dict[str, Any]:
-    return {each.name: getattr(value, each.name) for each in fields(value)}
 
 
 def details_text(entity: EntityDetails, width: int | None) -> str:
@@ -118,7 +114,7 @@ def details_text(entity: EntityDetails, width: int | None) -> str:
 
 def dropped_data(dropped: Sequence[Dropped]) -> dict[str, Any]:
     """Return dropped messages in the form that `holon entities ask` takes."""
-    return {"dropped": [_fields_of(each) | {"message": each.message.json} for each in dropped]}
+    return {"dropped": [fields_of(each) | {"message": each.message.json} for each in dropped]}
 
 
 def dropped_text(dropped: Sequence[Dropped]) -> str:

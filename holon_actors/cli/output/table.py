@@ -39,7 +39,7 @@ def table_text(
     from rich.table import Table  # noqa: PLC0415
     from rich.text import Text  # noqa: PLC0415
 
-    names = _columns(rows)
+    names = list(dict.fromkeys(name for row in rows for name in row))
     table = Table(box=SIMPLE, title=title, title_justify="left", title_style="", pad_edge=False)
     for name in names:
         right = all(_is_number(row.get(name)) for row in rows)
@@ -53,10 +53,6 @@ def table_text(
     Console(file=text, width=width or UNBOUNDED_WIDTH, color_system=None).print(table)
     lines = (line.rstrip() for line in text.getvalue().splitlines())
     return "\n".join(line for line in lines if line)
-
-
-def _columns(rows: Sequence[Row]) -> list[str]:
-    return list(dict.fromkeys(name for row in rows for name in row))
 
 
 def _is_number(value: Any) -> bool:

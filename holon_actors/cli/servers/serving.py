@@ -30,7 +30,13 @@ import click
 from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.interrupts import kill_and_exit, run_interruptible
 from holon_actors.cli.options.configuration import config_option, option
-from holon_actors.cli.options.params import DURATION, HOST_PORT, debug_option, json_option
+from holon_actors.cli.options.params import (
+    DURATION,
+    HOST_PORT,
+    add_options,
+    debug_option,
+    json_option,
+)
 from holon_actors.cli.output.log_formats import log_line
 from holon_actors.cli.output.writing import json_line
 from holon_actors.cli.servers.hangup import surviving_hangups
@@ -283,9 +289,7 @@ def serving_options(function: F) -> F:
         debug_option,
     )
     function = _in_server_process(function)
-    for add in reversed(options):
-        function = add(function)
-    return function
+    return add_options(options, function)
 
 
 def _in_server_process(command: F) -> F:
