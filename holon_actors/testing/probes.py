@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable
-from typing import Any, TypeVar, overload
+from typing import Any, NamedTuple, TypeVar, overload
 
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.ref import ActorRef
@@ -26,15 +26,12 @@ from holon_actors.testing.errors import ExpectationFailed
 M = TypeVar("M")
 
 
-class _Received:
+class _Received(NamedTuple):
     """A message with its sender and the handle for the reply."""
 
-    __slots__ = ("message", "reply", "sender")
-
-    def __init__(self, message: Any, sender: ActorRef[Any] | None, reply: DeferredReply) -> None:
-        self.message = message
-        self.sender = sender
-        self.reply = reply
+    message: Any
+    sender: ActorRef[Any] | None
+    reply: DeferredReply
 
 
 class _ProbeActor(Actor):

@@ -6,7 +6,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from holon_actors.testing._choices.tape import STREAMS, Draw, RecordedStream, SeededStream, Tape
+from holon_actors.testing._choices.tape import (
+    STREAMS,
+    Draw,
+    NamedStreams,
+    SeededStream,
+    Tape,
+)
 
 
 class PrefixStream:
@@ -45,31 +51,19 @@ class LenientStream:
         return value
 
 
-class ScheduledChoices:
+class ScheduledChoices(NamedStreams):
     """The choices of a seed, except for the order of callbacks, which is given by `schedule`."""
 
     def __init__(self, seed: int, schedule: Sequence[int]) -> None:
         # The same order as in all other tapes, as the text of a tape is part of fingerprints.
-        self._streams: dict[str, SeededStream | PrefixStream] = {
+        self._streams = {
             name: PrefixStream(schedule) if name == "sched" else SeededStream(seed, name)
             for name in STREAMS
         }
 
-    def stream(self, name: str) -> RecordedStream:
-        return self._streams[name]
 
-    def tape(self) -> Tape:
-        return Tape({name: tuple(s.draws) for name, s in self._streams.items() if s.draws})
-
-
-class LenientChoices:
+class LenientChoices(NamedStreams):
     """The choices of a tape that may not match, as the tape or the program was changed."""
 
     def __init__(self, tape: Tape) -> None:
         self._streams = {n: LenientStream(tape.streams.get(n, ())) for n in STREAMS}
-
-    def stream(self, name: str) -> RecordedStream:
-        return self._streams[name]
-
-    def tape(self) -> Tape:
-        return Tape({name: tuple(s.draws) for name, s in self._streams.items() if s.draws})

@@ -1,8 +1,14 @@
-"""Choices for a run in steps. Each step has its own seed, or no random choices."""
+"""NamedStreams for a run in steps. Each step has its own seed, or no random choices."""
 
 from __future__ import annotations
 
-from holon_actors.testing._choices.tape import STREAMS, Draw, RecordedStream, SeededStream, Tape
+from holon_actors.testing._choices.tape import (
+    STREAMS,
+    Draw,
+    NamedStreams,
+    RecordedStream,
+    SeededStream,
+)
 
 _OF_FAULTS = ("plan", "clock", "net", "disk")
 
@@ -24,7 +30,7 @@ class SteppedStream:
         return value
 
 
-class SteppedChoices:
+class SteppedChoices(NamedStreams):
     """All streams of a run. `turn(number)` sets the seed of the next step; 0 makes all draws 0.
 
     With `fault_seed`, that seed decides the faults of all steps, as draws of 0 would give a swarm
@@ -40,9 +46,3 @@ class SteppedChoices:
     def turn(self, number: int) -> None:
         for stream in self._stepped.values():
             stream.turn(number)
-
-    def stream(self, name: str) -> RecordedStream:
-        return self._streams[name]
-
-    def tape(self) -> Tape:
-        return Tape({name: tuple(s.draws) for name, s in self._streams.items() if s.draws})

@@ -11,6 +11,7 @@ from __future__ import annotations
 import hashlib
 import json
 import random
+from collections.abc import Mapping
 from typing import Any, NamedTuple, Protocol
 
 from holon_actors.testing.errors import TapeMalformed, TapeMismatch
@@ -157,36 +158,36 @@ def _checked(name: str, place: int, triple: Any) -> Draw:
     raise TapeMalformed(f"draw {place} of stream {name!r} is {triple!r}")
 
 
-class SeededChoices:
+class NamedStreams:
+    """Base class of the choices of a run, which has a stream for each name in `STREAMS`."""
+
+    _streams: Mapping[str, RecordedStream]
+
+    def stream(self, name: str) -> RecordedStream:
+        """Return a stream. `name` is in `STREAMS`."""
+        return self._streams[name]
+
+    def tape(self) -> Tape:
+        """Return the draws so far."""
+        return Tape({name: tuple(s.draws) for name, s in self._streams.items() if s.draws})
+
+
+class SeededChoices(NamedStreams):
     """All streams of a seed."""
 
     def __init__(self, seed: int) -> None:
         self._streams = {name: SeededStream(seed, name) for name in STREAMS}
 
-    def stream(self, name: str) -> SeededStream:
-        """Return a stream. `name` is in `STREAMS`."""
-        return self._streams[name]
 
-    def tape(self) -> Tape:
-        """Return the draws so far."""
-        return Tape({name: tuple(s.draws) for name, s in self._streams.items() if s.draws})
-
-
-class ReplayedChoices:
+class ReplayedChoices(NamedStreams):
     """All streams of a tape."""
+
+    _streams: Mapping[str, ReplayedStream]
 
     def __init__(self, tape: Tape) -> None:
         self._streams = {n: ReplayedStream(n, tape.streams.get(n, ())) for n in STREAMS}
-
-    def stream(self, name: str) -> ReplayedStream:
-        """Return a stream. `name` is in `STREAMS`."""
-        return self._streams[name]
 
     def finish(self) -> None:
         """Check that the whole tape was used. Raises `TapeMismatch` if the tape has more draws."""
         for stream in self._streams.values():
             stream.finish()
-
-    def tape(self) -> Tape:
-        """Return the draws so far."""
-        return Tape({name: tuple(s.draws) for name, s in self._streams.items() if s.draws})

@@ -186,7 +186,7 @@ class SimLoop(VirtualTimeLoop):
         run_handle(handle)
         if self._must_fail:
             self._must_fail = False
-            raise self._abort or self._unhandled()
+            raise self._abort or UnhandledErrors(self.take_failures())
         for check in self.checks:
             check()
 
@@ -196,7 +196,7 @@ class SimLoop(VirtualTimeLoop):
             idlers.before_jump()
         due_ns = self._next_due_ns()
         if due_ns is None:
-            raise self._deadlock()
+            raise SimulationDeadlock(self._now_ns / _NS, self._waiting())
         if due_ns > self._time_max_ns:
             limit_s, self._time_max_ns = self._time_max_ns / _NS, math.inf
             raise TimeLimitReached(limit_s, self._waiting())
@@ -207,9 +207,6 @@ class SimLoop(VirtualTimeLoop):
         for idlers in self.idlers.values():
             idlers.after_jump()
         self._take_due_timers()
-
-    def _deadlock(self) -> SimulationDeadlock:
-        return SimulationDeadlock(self._now_ns / _NS, self._waiting())
 
     def _waiting(self) -> list[str]:
         return [waiting_label(task) for task in self.living_tasks()]
@@ -325,9 +322,6 @@ class SimLoop(VirtualTimeLoop):
         rejection = RealWorldRefused(operation, _FROM_THREAD)
         self._failures.append({"message": "call from a thread", "exception": rejection})
         raise rejection
-
-    def _unhandled(self) -> UnhandledErrors:
-        return UnhandledErrors(self.take_failures())
 
     # A whole run
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import math
 from contextvars import Context, copy_context
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from holon_transports import Frames, Receiver, TransportClosed
@@ -58,17 +59,13 @@ class SimChannel:
         return f"<SimChannel {self.transport.node} to {self.name}>"
 
 
+@dataclass(slots=True, eq=False)
 class SimPacket:
     """The frames of a send on their way."""
 
-    __slots__ = ("connection", "frames", "from_dialler")
-
-    def __init__(
-        self, connection: SimConnection, from_dialler: bool, frames: tuple[bytes, ...]
-    ) -> None:
-        self.connection = connection
-        self.from_dialler = from_dialler  # True: from the dialling end to the accepting end
-        self.frames = frames
+    connection: SimConnection
+    from_dialler: bool  # True: from the dialling end to the accepting end
+    frames: tuple[bytes, ...]
 
 
 class SimTransport:
