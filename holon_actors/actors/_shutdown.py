@@ -93,7 +93,7 @@ async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
         late.update(system._threads.alive())
         await _kill_all(system)
     if system._own is not None:
-        await _stop_own(system, system._own)
+        await _stop_own(system._own)
     if system._node is not None:
         await system._node.close(0.0 if system._only_asks else _ACKNOWLEDGE_S)
     await _tasks_ended(system)
@@ -108,7 +108,7 @@ async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
     )
 
 
-async def _stop_own(system: ActorSystem, own: Cell) -> None:
+async def _stop_own(own: Cell) -> None:
     _lifecycle.stop(own, STOPPED)
     try:
         async with asyncio.timeout(_ACKNOWLEDGE_S):

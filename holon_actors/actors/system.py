@@ -55,7 +55,6 @@ if TYPE_CHECKING:
 
 __all__ = ["ActorSystem", "ShutdownReport", "is_simulated"]
 
-T = TypeVar("T")
 N = TypeVar("N", int, float)
 
 # Bits of a uid below the incarnation. A listening system can spawn 2**20 actors for each unit of

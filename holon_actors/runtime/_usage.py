@@ -22,17 +22,12 @@ class ProcessTree:
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
-        self._cores = available_cores()
+        self.cpu_count = available_cores()  # the processors that this process can use
         self._me = psutil.Process()
         self._children: list[psutil.Process] = []
         self._listed_at = -_RELIST_S
         self._cpu_s: dict[psutil.Process, float] = {}
         self._cpu_of_ended_s = 0.0
-
-    @property
-    def cpu_count(self) -> float:
-        """The number of processors available to this process."""
-        return self._cores
 
     def sample(self) -> Usage:
         """Measure all processes now."""

@@ -30,6 +30,7 @@ from holon_actors.runtime.planner import Permit
 from holon_actors.runtime.process_stage import ProcessCall, Stage
 from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.interrupts import is_from_user
+from holon_actors.util.user_errors import attempt
 
 if TYPE_CHECKING:
     from holon_actors.flows.stages import Limit
@@ -91,7 +92,7 @@ class Offloader:
         scope, context = CancelScope(), copy_context()
         context.run(current_scope.set, scope)
         work = partial(_run_own_loop, call, scope) if is_async else partial(thread_work, call)
-        done = self._threads.run(partial(context.run, _attempt, partial(_in, scope, work), value))
+        done = self._threads.run(partial(context.run, attempt, partial(_in, scope, work), value))
         return await self._until(done, scope.cancel)
 
     async def in_process(self, stage: Stage, limit: Limit | None, value: Any) -> AttemptOutcome:
@@ -277,7 +278,7 @@ class Offloader:
                     here.append((position, piece))
             for position, piece in here:
                 if branches.is_needed(position):
-                    branches.settle(position, _attempt(_run_piece, piece))
+                    branches.settle(position, attempt(_run_piece, piece))
             branches.wait_for_fewer_than(1)
         finally:
             branches.cancel_after(-1)
@@ -350,13 +351,6 @@ class _Branches:
 
 def _run_piece(piece: Callable[[], Any]) -> Any:
     return piece()
-
-
-def _attempt(call: Call, value: Any) -> AttemptOutcome:
-    try:
-        return True, call(value)
-    except BaseException as error:  # noqa: BLE001  # handed to the composition
-        return False, error
 
 
 def _in(scope: CancelScope, work: Call, value: Any) -> Any:

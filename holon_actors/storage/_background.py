@@ -8,9 +8,9 @@ import sys
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import TypeVar
 
-from holon_actors.util.asyncio_private import quiet_shield
+from holon_actors.util.asyncio_private import quiet_shield, retrieve_exception
 
 T = TypeVar("T")
 
@@ -56,10 +56,5 @@ def end_of(job: asyncio.Future[T]) -> asyncio.Future[T]:
     an error that no caller retrieves is not reported by asyncio.
     """
     ended = quiet_shield(job)
-    ended.add_done_callback(_retrieve_exception)
+    ended.add_done_callback(retrieve_exception)
     return ended
-
-
-def _retrieve_exception(ended: asyncio.Future[Any]) -> None:
-    if not ended.cancelled():
-        ended.exception()

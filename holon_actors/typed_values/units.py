@@ -25,7 +25,6 @@ _ISO_DURATION = re.compile(
     r"(?:T(?=\d)(?:(\d{1,9})H)?(?:(\d{1,9})M)?(?:(\d{1,18}(?:[.,]\d{1,9})?)S)?)?",
     re.IGNORECASE,
 )
-_ISO_SECONDS = (604_800, 86_400, 3600, 60, 1)
 
 _BYTES = {
     **dict.fromkeys(("", "b", "byte", "bytes"), 1),

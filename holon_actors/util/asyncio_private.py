@@ -171,3 +171,9 @@ def suspended_frames(work: Any) -> Iterator[FrameType]:
 
 def _is_suspendable(value: object) -> bool:
     return any(hasattr(type(value), name) for name in ("cr_frame", "gi_frame", "ag_frame"))
+
+
+def retrieve_exception(future: asyncio.Future[Any]) -> None:
+    """Retrieve an error that nothing awaits any more, so that asyncio does not report it."""
+    if not future.cancelled():
+        future.exception()

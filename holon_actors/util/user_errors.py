@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import traceback
+from collections.abc import Callable
 from types import TracebackType
+from typing import Any
 
 
 def add_note(error: BaseException, note: str) -> None:
@@ -40,3 +42,11 @@ def traceback_entries(error: BaseException, frames: TracebackType | None) -> lis
         return traceback.format_exception(type(error), error, frames)
     except Exception:  # noqa: BLE001  # a `__bool__` or `__getattr__` of the user's
         return [*traceback.format_tb(frames), f"{type(error).__name__}: {error_text(error)}\n"]
+
+
+def attempt(call: Callable[[Any], Any], value: Any) -> tuple[bool, Any]:
+    """Call a function, and return (True, its result) or (False, its error)."""
+    try:
+        return True, call(value)
+    except BaseException as error:  # noqa: BLE001  # handed to the caller
+        return False, error

@@ -184,13 +184,10 @@ def _frame_of(awaitable: Any) -> FrameType | None:
 def _handlers_part(frames: list[FrameType]) -> list[FrameType]:
     """Return the frames after the kernel's last call of user code, or all without such a call."""
     for index in range(len(frames) - 1, -1, -1):
-        if _runs_handlers(frames[index]):
+        code = frames[index].f_code
+        if is_call_of_user_code(code.co_filename, code.co_name):
             return frames[index + 1 :] or frames[index:]
     return frames
-
-
-def _runs_handlers(frame: FrameType) -> bool:
-    return is_call_of_user_code(frame.f_code.co_filename, frame.f_code.co_name)
 
 
 def is_call_of_user_code(file: str, function: str) -> bool:

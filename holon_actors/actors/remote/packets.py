@@ -136,6 +136,7 @@ def _parse_texts(body: memoryview, count: int) -> list[str]:
     return texts
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Packet:
     """A received packet.
 
@@ -143,27 +144,14 @@ class Packet:
     sender has packet `ack + 1 + n` already.
     """
 
-    __slots__ = ("ack", "body", "buffers", "kind", "number", "sack", "source", "to")
-
-    def __init__(
-        self,
-        kind: int,
-        to: int,
-        source: int,
-        number: int,
-        ack: int,
-        sack: int,
-        body: memoryview,
-        buffers: Sequence[Buffer],
-    ) -> None:
-        self.kind = kind
-        self.to = to
-        self.source = source
-        self.number = number
-        self.ack = ack
-        self.sack = sack
-        self.body = body
-        self.buffers = buffers
+    kind: int
+    to: int
+    source: int
+    number: int
+    ack: int
+    sack: int
+    body: memoryview
+    buffers: Sequence[Buffer]
 
     @property
     def text(self) -> str:

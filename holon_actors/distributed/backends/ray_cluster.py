@@ -28,7 +28,7 @@ from holon_actors.distributed.backends.cluster import (
     reply_of,
 )
 from holon_actors.distributed.packed import Packed
-from holon_actors.util.asyncio_private import quiet_shield
+from holon_actors.util.asyncio_private import quiet_shield, retrieve_exception
 
 T = TypeVar("T")
 
@@ -275,16 +275,10 @@ async def _called(call: Callable[[], T]) -> T:
 def _shielded(future: Future[T]) -> asyncio.Future[T]:
     """Return a future whose cancellation does not reach Ray's. Ray Client would still set that."""
     wrapped = asyncio.wrap_future(future)
-    wrapped.add_done_callback(_note_error)
+    wrapped.add_done_callback(retrieve_exception)
     shielded = quiet_shield(wrapped)
-    shielded.add_done_callback(_note_error)
+    shielded.add_done_callback(retrieve_exception)
     return shielded
-
-
-def _note_error(result: asyncio.Future[Any]) -> None:
-    """Retrieve an error that nothing awaits any more, so that asyncio does not report it."""
-    if not result.cancelled():
-        result.exception()
 
 
 def _cancel_unfinished(submission: Future[_Call]) -> None:

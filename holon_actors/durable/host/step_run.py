@@ -259,11 +259,6 @@ class StepRun:
         self._task = self._services.tasks.spawn(self._perform(outcome), self._context)
 
     @property
-    def execution(self) -> Execution[Any] | None:
-        """The call of the step's function, once its start is durable."""
-        return self._execution
-
-    @property
     def is_in_thread(self) -> bool:
         """True once the step's function has been given to a thread."""
         return self._execution is not None and self._execution.isolation == "thread"

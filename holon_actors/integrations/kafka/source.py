@@ -57,12 +57,6 @@ class Reset:
     text: str
 
 
-def policy_of(settings: Mapping[str, Any], partition: Any, source: str) -> str:
-    """Return `auto_offset_reset` for a partition. No replayed dead letter is skipped."""
-    is_source = partition.topic == source
-    return str(settings.get("auto_offset_reset", "earliest")) if is_source else "earliest"
-
-
 async def first_offset(consumer: Any, partition: Any, policy: str) -> int | None:
     """Seek to where a group starts that has committed nothing. Returns the offset if it has to be
     committed: the next owner would find another end, and skip the records in between.
@@ -314,7 +308,9 @@ class KafkaSource:
         return progress
 
     def _policy(self, partition: Any) -> str:
-        return policy_of(self._settings, partition, self._topics.source)
+        """Return `auto_offset_reset` for a partition. No replayed dead letter is skipped."""
+        is_source = partition.topic == self._topics.source
+        return str(self._settings.get("auto_offset_reset", "earliest")) if is_source else "earliest"
 
     async def _reset(self, name: Any, offset: int) -> None:
         """Continue a partition that does not have the next offset any more."""

@@ -238,11 +238,9 @@ class PageServer:
         return news | {"cursor": str(feed.cursor)}
 
     async def _pause(self, seconds: float) -> None:
-        try:
+        with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 await self._ended.wait()
-        except TimeoutError:
-            pass
 
     async def _actor(self, request: web.Request) -> web.Response:
         """Return everything about one actor, with its first unread messages."""

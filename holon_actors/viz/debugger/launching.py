@@ -15,7 +15,8 @@ from holon_actors.flows.clock import time_limits
 from holon_actors.flows.stages import summary_of
 from holon_actors.flows.stepping import stepped
 from holon_actors.util.interrupts import is_from_user
-from holon_actors.viz.debugger.loop_calls import attempt, current_loop_calls
+from holon_actors.util.user_errors import attempt
+from holon_actors.viz.debugger.loop_calls import current_loop_calls
 from holon_actors.viz.debugger.paused_time import PausedClock
 from holon_actors.viz.debugger.pausing import PausingRunner, _innermost, _outer_limits
 

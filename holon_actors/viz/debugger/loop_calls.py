@@ -16,6 +16,7 @@ from typing import Any
 
 from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.interrupts import is_from_user
+from holon_actors.util.user_errors import attempt
 
 LoopCallOutcome = tuple[bool, Any]  # (True, result) or (False, error)
 
@@ -83,14 +84,6 @@ async def run_in_thread(
     if succeeded:
         return result
     raise result
-
-
-def attempt(call: Callable[[Any], Any], value: Any) -> LoopCallOutcome:
-    """Call a function, and return its result or its error."""
-    try:
-        return True, call(value)
-    except BaseException as error:  # noqa: BLE001  # handed to the caller
-        return False, error
 
 
 def _take_over(context: Context) -> None:

@@ -24,7 +24,6 @@ _ARRAY = struct.Struct(">BI")  # the head of a msgpack array: its type and lengt
 _RUN = 3  # term, kind, data
 _LARGEST = 2**63 - 1
 _KINDS = frozenset(map(int, EntryKind))
-_term = itemgetter(1)
 _kind = itemgetter(2)
 _data = itemgetter(3)
 _run = itemgetter(1, 2)
