@@ -18,7 +18,6 @@ from inspect import (
     isfunction,
     isgeneratorfunction,
 )
-from types import CodeType
 from typing import Any, Literal
 
 from holon_actors.typed_values.hints import layers_of
@@ -104,11 +103,3 @@ def _own_nodes(node: ast.AST) -> Iterator[ast.AST]:
         yield child
         if not isinstance(child, _SCOPES):
             yield from _own_nodes(child)
-
-
-def names_in(code: CodeType) -> Iterator[str]:
-    """Yield the global names and attributes that code uses, also in its nested functions."""
-    yield from code.co_names
-    for constant in code.co_consts:
-        if isinstance(constant, CodeType):
-            yield from names_in(constant)

@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Callable, Mapping
 from copy import copy
 from typing import Any, NamedTuple
 
-from holon_actors.flows._input_kinds import attributes_of, entries_of
+from holon_actors.flows._input_kinds import attributes_of, entries_of, is_input
 from holon_actors.flows._input_search import warn_once
 
 # Takes `is_last`. None refers to its `Readers`, as a cycle would keep a generator open.
 Maker = Callable[[bool], Any]
 
 _ABSENT = object()
+_SHIFTED = "%s: a branch has moved an iterator in its copy of a %s, so the original stays as it is"
 _CONFLICT = (
     "%s: several branches have changed %s in their copies of a %s that has an iterator or a file,"
     " and the last change counts; pass that beside it"
@@ -35,6 +36,7 @@ class Container:
         copies: list[Copy],
     ) -> None:
         self._value, self._makers, self._in_place, self._copies = value, makers, in_place, copies
+        self._given: dict[Any, Any] = {}  # the latest readers in the container itself
 
     def __call__(self, is_last: bool) -> Any:
         value, entries = self._value, _snapshot(self._value)
@@ -48,12 +50,19 @@ class Container:
             base: Any = tuple if isinstance(value, tuple) else frozenset
             return base.__new__(type(value), (entries | changes).values())
         if self._in_place == 0:
-            self._copies.append(Copy(value, made := copy(value), entries, changes))
-        else:
-            made, self._in_place = value, self._in_place and self._in_place - 1
-            self._makers = {id(each[0]): each for each in new.values()}
-        _update(made, entries, changes)
-        return made
+            _update(made := copy(value), entries, changes)
+            self._copies.append(Copy(value, made, _snapshot(made), changes))
+            return made
+        self._in_place, self._given = self._in_place and self._in_place - 1, changes
+        self._makers = {id(each[0]): each for each in new.values()}
+        _update(value, entries, changes)
+        return value
+
+    def has_other_input(self) -> bool:
+        """Return whether a reader has replaced its iterator by one that may be reading it."""
+        now = _snapshot(self._value)
+        parts = (now[key] for key in self._given.keys() & now.keys())
+        return any(id(part) not in self._makers and is_input(part) for part in parts)
 
 
 class Copy(NamedTuple):
@@ -61,14 +70,16 @@ class Copy(NamedTuple):
 
     value: Any
     made: Any
-    entries: dict[Any, Any]  # of the value, when it was copied
+    entries: dict[Any, Any]  # of the copy, when it was made or written back
     readers: dict[Any, Any]  # the entries that were replaced
 
     def write_back(self, label: str) -> None:
         """Make the changes in the original that the reader has made in the copy. What it has done
         to its readers is left out, as others still need theirs.
         """
-        value, before, now = self.value, self.entries | self.readers, _snapshot(self.made)
+        value, before, now = self.value, self.entries.copy(), _snapshot(self.made)
+        self.entries.clear()
+        self.entries.update(now)
         if isinstance(value, set):
             value -= {*before.values()} - {*now.values()}
             value |= {*now.values()} - {*before.values()}
@@ -76,7 +87,8 @@ class Copy(NamedTuple):
         keys = [at for at in before | now if before.get(at, _ABSENT) is not now.get(at, _ABSENT)]
         is_sequence = isinstance(value, list | deque)
         if is_sequence and not self.readers.keys().isdisjoint(keys):
-            return  # its positions have shifted
+            warn_once(_SHIFTED, label, type(value).__name__)
+            return
         current = _snapshot(value) if keys else {}
         for key in (key for key in keys if key not in self.readers):
             if is_sequence and key not in before:
@@ -107,7 +119,10 @@ def _update(container: Any, entries: Mapping[Any, Any], changes: Mapping[Any, An
         if isinstance(container, set):
             container.remove(entries[key])
             container.add(part)
-        elif isinstance(container, list | dict | deque):
+        elif isinstance(container, dict):  # a subclass may wrap its values, or be read-only
+            base: Any = OrderedDict if isinstance(container, OrderedDict) else dict
+            base.__setitem__(container, key, part)
+        elif isinstance(container, list | deque):
             container[key] = part
         else:
             object.__setattr__(container, key, part)

@@ -1,9 +1,8 @@
 """Tells what a value is to a second reader: plain data, something that can be read only once, or a
 container that may hold such a thing.
 
-Of an ordinary object only the attributes themselves count, as it may refer to much else. It
-*manages* those that are private or that its methods use, as a parser does its file: nothing may
-rewind or replace them.
+An ordinary object is a container only if it is a *record*: one without methods. Any other keeps
+track of its own iterators and files, as a parser does, so nothing may rewind or replace them.
 """
 
 from __future__ import annotations
@@ -14,12 +13,11 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import suppress
 from enum import Enum
 from functools import lru_cache
-from inspect import GEN_CREATED, getgeneratorstate, isgenerator, unwrap
+from inspect import GEN_CREATED, getgeneratorstate, isgenerator
 from itertools import count, cycle, islice, repeat
-from types import FunctionType, MappingProxyType, MemberDescriptorType
-from typing import Any, NamedTuple
+from types import GeneratorType, GetSetDescriptorType, MappingProxyType, MemberDescriptorType
+from typing import Any
 
-from holon_actors.flows._callables import names_in
 from holon_actors.flows._input_views import FileReader, Reader
 from holon_actors.flows.inputs import CallArguments
 from holon_actors.flows.results import Ok
@@ -33,14 +31,13 @@ DICT_VIEWS: dict[type, Callable[[Any], Any]] = {
     MappingProxyType: MappingProxyType,
 }
 _ENDLESS = (count, cycle, repeat)  # in an attribute, they are a source of ids and not an input
+_DATA = (MemberDescriptorType, GetSetDescriptorType)
 _LOOKED_MAX = 20
 _OF_ITEMS = ("posix", "fileinput", "encodings.", "pandas.")  # modules without cursors
 _COMMANDS = ("send", "subscribe", "unsubscribe")
 _WITH_INPUTS = {"argparse", "subprocess", "types"}  # of the standard library
 _WITHOUT_INPUTS = {*sys.stdlib_module_names, "holon_actors", "holon_transports"} - _WITH_INPUTS
 _OF_RECORDS = ("__init__", "__repr__", "__str__", "__eq__", "__ne__", "__hash__", "__annotate")
-_NOT_COPIED = {"__del__", "__new__", "__getattr__", "__getattribute__", "__copy__", "__deepcopy__"}
-_NOT_COPIED |= {"__reduce__", "__reduce_ex__", "__getstate__", "__setstate__"}
 
 
 @lru_cache(1024)
@@ -66,72 +63,63 @@ def kind_of(cls: Any) -> str | None:
     is_plain = str(cls.__module__).partition(".")[0] in _WITHOUT_INPUTS
     if is_plain or issubclass(cls, type | Enum | BaseException | str | int | float):
         return None
-    return "object" if cls.__dictoffset__ or _layout_of(cls).slots else None
-
-
-class _Layout(NamedTuple):
-    slots: dict[str, Any]
-    managed: frozenset[str] | None  # methods and the names they use; None if it cannot be copied
+    return "object" if cls.__dictoffset__ or _slots_of(cls) else None
 
 
 @lru_cache(1024)
-def _layout_of(cls: Any) -> _Layout:
-    bases = [base for base in cls.__mro__[:-1] if base.__module__ not in ("argparse", "types")]
-    slots = {
-        name: each
-        for base in bases
-        for name, each in vars(base).items()
-        if type(each) is MemberDescriptorType and name != "__pydantic_fields_set__"
-    }
-    managed: set[str] = set()
-    for name, member in (each for base in bases for each in vars(base).items()):
-        if name in _NOT_COPIED:
-            return _Layout(slots, None)
-        method = member.fget if type(member) is property else member
-        if type(method) is FunctionType and not name.startswith(_OF_RECORDS):
-            managed.update([name], names_in(getattr(unwrap(method), "__code__", method.__code__)))
-    return _Layout(slots, frozenset(managed))
+def _slots_of(cls: Any) -> dict[str, Any]:
+    members = (each for base in cls.__mro__ for each in vars(base).items())
+    slots = {name: each for name, each in members if type(each) is MemberDescriptorType}
+    return {name: slots[name] for name in slots.keys() - {"__dict__", "__pydantic_fields_set__"}}
+
+
+@lru_cache(1024)
+def is_record(cls: Any) -> bool:
+    """Return whether an ordinary class has no methods or properties."""
+    bases = (base for base in cls.__mro__[:-1] if base.__module__ not in ("argparse", "types"))
+    members = (each for base in bases for each in vars(base).items())
+    return not any(
+        hasattr(type(each), "__get__")
+        and type(each) not in _DATA
+        and not name.startswith(_OF_RECORDS)
+        for name, each in members
+    )
 
 
 def attributes_of(value: Any) -> dict[str, Any]:
     """Return the attributes of an object, without running its code."""
     cls: Any = type(value)
-    found = {**object.__getattribute__(value, "__dict__")} if cls.__dictoffset__ else {}
-    for name, slot in _layout_of(cls).slots.items():
+    own = object.__getattribute__(value, "__dict__") if cls.__dictoffset__ else None
+    found = own.copy() if type(own) is dict else {}
+    for name, slot in _slots_of(cls).items():
         with suppress(AttributeError):  # it is not set
             found[name] = slot.__get__(value)
     return found
 
 
 def entries_of(value: Any, most: int | None = None) -> Iterable[tuple[Any, Any]]:
-    """Return the parts of a container that may be replaced, with their keys or positions."""
+    """Return the parts of a container that may be replaced, with their keys or positions. Of a
+    record these are its inputs alone, as it may refer to much else.
+    """
     cls: Any = type(value)
-    if (kind := kind_of(cls)) == "items":
-        # A copy, as another thread may change it.
-        parts = [*islice(value.items() if issubclass(cls, dict) else value, most)]
+    if (kind := kind_of(cls)) == "items":  # a copy, as another thread may change it
+        parts = [*islice(dict.items(value) if issubclass(cls, dict) else value, most)]
         return parts if issubclass(cls, dict) else enumerate(parts)
+    fields = attributes_of(value) if kind == "fields" or is_record(cls) else {}
+    fields.pop("__pydantic_private__", None)
     if kind == "fields":
-        fields = attributes_of(value)
-        fields.pop("__pydantic_private__", None)
         return fields.items()
-    managed = _layout_of(cls).managed
-    return [
-        (name, part)
-        for name, part in (() if managed is None else attributes_of(value).items())
-        if _is_replaceable(part) and not (managed and (name in managed or name.startswith("_")))
-    ]
+    return [each for each in fields.items() if type(each[1]) not in SCALARS and _is_new(each[1])]
 
 
-def _is_replaceable(part: Any) -> bool:
+def _is_new(part: Any) -> bool:
+    """Return whether an attribute is an input. A generator in use is rather a source of ids."""
     cls: Any = type(part)
     if (kind := kind_of(cls)) == "file":  # a pipe has to stay itself, or it could not be closed
         return is_input(part) and _position_of(part) is not None
+    if cls is GeneratorType:
+        return is_at_start(part)
     return kind in ("iterator", "upload") and cls not in _ENDLESS
-
-
-def has_methods(cls: Any) -> bool:
-    """Return whether an ordinary class is more than a record."""
-    return _layout_of(cls).managed != frozenset()
 
 
 def inputs_of(value: Any) -> list[Any]:
@@ -143,7 +131,7 @@ def inputs_of(value: Any) -> list[Any]:
         cls: Any = type(part)
         if (kind := kind_of(cls)) == "items":
             found += (each for _, each in entries_of(part, 10))
-        elif kind == "fields" or (kind == "object" and not has_methods(cls)):
+        elif kind == "fields" or (kind == "object" and is_record(cls)):
             found += attributes_of(part).values()
     inputs = (each for each in found if type(each) not in SCALARS and type(each) not in _ENDLESS)
     return [*filter(is_input, inputs)]
@@ -195,15 +183,13 @@ def is_flat(value: Any) -> bool:
         if len(value) > 1000 or (cls is dict and has_input_as_key(value)):
             return False
         parts = value.values() if cls is dict else value
-    elif (kind := kind_of(cls)) == "object":
-        return SCALARS.issuperset(map(type, attributes_of(value).values())) or not (
-            entries_of(value) or inputs_of(value)
-        )
-    elif kind == "fields":
+    elif (kind := kind_of(cls)) in ("fields", "object"):
         parts = attributes_of(value).values()
     else:
         return kind is None
-    return SCALARS.issuperset(map(type, parts)) or not any(map(kind_of, map(type, parts)))
+    if SCALARS.issuperset(map(type, parts)) or not any(map(kind_of, map(type, parts))):
+        return True
+    return kind_of(cls) == "object" and not (entries_of(value) or inputs_of(value))
 
 
 def has_input_as_key(value: dict[Any, Any]) -> bool:

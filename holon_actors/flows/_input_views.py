@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import sys
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from contextlib import suppress
 from copy import copy
 from functools import partial
 from threading import RLock
-from typing import Any, Protocol
+from types import coroutine
+from typing import TYPE_CHECKING, Any
 from weakref import ref
 
 from holon_actors.flows.errors import FlowInputError
+
+if TYPE_CHECKING:
+    from holon_actors.flows.read_once import ItemChecks
 
 ITEMS_MAX = 10_000
 BYTES_MAX = 32 * 2**20
@@ -25,16 +29,6 @@ _REFILLED = (
     "the input can be read only once, and it has changed an item after an earlier reader got it;"
     " yield a new object for each item"
 )
-
-
-class ItemChecks(Protocol):
-    """Looks into the items of a `Source`."""
-
-    def content_of(self, item: Any) -> object:
-        """Return something that differs once the item has changed."""
-
-    def again(self, item: Any) -> Any:
-        """Return an item for a later reader."""
 
 
 class Source:
@@ -54,16 +48,21 @@ class Source:
         """Return whether a reader cannot get the item at a position."""
         return at < self.count - len(self.kept) or (self.owner or reader) is not reader
 
-    def latest_content(self) -> object:
-        """Return the content of the latest item, or None. One that is refilled shows early."""
+    def advance(self, step: Callable[[Any], Any], value: Any) -> Any:
+        """Run the iterator's code. If that changes the latest item, the earlier ones are lost."""
+        # One that refills its items shows that early.
         is_watched = self.kept and (self.count <= ITEMS_MAX or self.why_lost is _REFILLED)
-        return self.checks.content_of(self.kept[-1][0]) if is_watched else None
+        before = self.checks.content_of(self.kept[-1][0]) if is_watched else None
+        try:
+            return step(value)
+        finally:
+            if before is not None and before != self.checks.content_of(self.kept[-1][0]):
+                self._forget()
 
-    def keep(self, item: Any, before: object) -> None:
-        """Keep a new item. `before` is the `latest_content` from before it was made."""
+    def keep(self, item: Any) -> None:
+        """Keep a new item."""
         kept, size = self.kept, sys.getsizeof(item, 0)
-        is_same = kept and kept[-1][0] is item and type(item).__hash__ is None
-        if is_same or (before is not None and before != self.latest_content()):
+        if kept and kept[-1][0] is item and type(item).__hash__ is None:
             self._forget()
         kept.append((item, size))
         self.count += 1
@@ -71,16 +70,30 @@ class Source:
         while len(kept) > ITEMS_MAX or (self.size > BYTES_MAX and len(kept) > 1):
             self.size -= kept.popleft()[1]
 
-    def stop(self, error: BaseException, before: object) -> None:
+    def stop(self, error: BaseException) -> None:
         """Note what the iterator has raised in place of an item."""
-        if before is not None and before != self.latest_content():
-            self._forget()
         is_interrupted = not isinstance(error, Exception)
         self.end = FlowInputError(self.label, None, _LOST) if is_interrupted else error
 
     def _forget(self) -> None:
         self.kept.clear()
         self.size, self.why_lost = 0, _REFILLED
+
+
+@coroutine
+def _advanced(source: Source) -> Generator[Any, Any, Any]:
+    """Await the next item. While that is suspended, the readers may change their items."""
+    steps = anext(source.items).__await__()
+    step, sent = steps.send, None
+    while True:
+        try:
+            waiting = source.advance(step, sent)
+        except StopIteration as end:
+            return end.value
+        try:
+            step, sent = steps.send, (yield waiting)
+        except BaseException as error:  # noqa: BLE001  # such as a cancellation
+            step, sent = steps.throw, error
 
 
 class _View:
@@ -109,10 +122,11 @@ class _View:
 
 
 class Reader(_View):
-    """Reads a `Source` from a position."""
+    """Reads a `Source` from a position. A `parent` advances with it, as the iterator would."""
 
-    def __init__(self, source: Source, at: int) -> None:
+    def __init__(self, source: Source, at: int, parent: Reader | None = None) -> None:
         self._source, self._at, self._target = source, at, source.items
+        self._parent = ref(self if parent is None else parent)
 
     def __getattr__(self, name: str) -> Any:
         found = getattr(self._target, name)
@@ -139,6 +153,9 @@ class Reader(_View):
             assert source.end is not None
             raise source.end
         self._at += 1
+        reader = self._parent()
+        while reader is not None and reader._at < self._at:
+            reader._at, reader = self._at, reader._parent()
         item = source.kept[self._at - 1 - source.count][0]
         return item if is_new else source.checks.again(item)
 
@@ -153,11 +170,10 @@ class SyncReader(Reader):
         source = self._source
         with source.lock:
             if is_new := self._is_ahead():
-                before = source.latest_content()
                 try:
-                    source.keep(next(source.items), before)
+                    source.keep(source.advance(next, source.items))
                 except BaseException as error:
-                    source.stop(error, before)
+                    source.stop(error)
                     raise
             return self._take(is_new=is_new)
 
@@ -178,11 +194,10 @@ class AsyncReader(Reader):
             return self._take()
         async with source.turn:
             if is_new := self._is_ahead():
-                before = source.latest_content()
                 try:
-                    source.keep(await anext(source.items), before)
+                    source.keep(await _advanced(source))
                 except BaseException as error:
-                    source.stop(error, before)
+                    source.stop(error)
                     raise
             return self._take(is_new=is_new)
 

@@ -9,11 +9,9 @@ after a failure. It is too late then to keep any items, so what may have been re
 from __future__ import annotations
 
 import gc
-from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from copy import copy
-from functools import partial
 from io import SEEK_END
 from itertools import islice
 from threading import RLock
@@ -28,7 +26,6 @@ from holon_actors.flows._input_kinds import (
     attributes_of,
     entries_of,
     has_input_as_key,
-    has_methods,
     inputs_of,
     is_at_start,
     is_flat,
@@ -56,6 +53,7 @@ _FOUND_LATE = (
     "the input can be read only once, and an earlier reader may have used it (it comes after much"
     " other data, or within an item of an iterator, so its items were not kept); pass a list"
 )
+_REPLACED = "the attempt has read an iterator in its input, and has put another in its place"
 
 Makers = dict[int, Maker | None]
 
@@ -74,6 +72,8 @@ class Readers:
         self._seen, self._overlap = known or {}, overlap
         self.skipped: list[Any] = []  # the parts that were not searched to their end
         self.copies: list[Copy] = []  # of containers, for the latest reader
+        self._lock = RLock()
+        self._containers: list[Container] = []
         self._open: dict[int, bool] = {}  # by id, whether a container was met within itself
         self._shared: list[tuple[Callable[[], bool], str]] = []  # whether it was read, and its name
         self.has_iterator = self._has_reader = False
@@ -88,10 +88,23 @@ class Readers:
     def next(self, *, is_last: bool = False) -> Any:
         """Return the input of another reader. With `is_last`, all others have finished."""
         self.copies.clear()
-        self.warn_of_shared()
+        self._warn_of_shared()
         return self._make(is_last)
 
-    def warn_of_shared(self) -> None:
+    def for_branch(self) -> tuple[Any, Callable[[], None]]:
+        """Return the input of a branch, and what writes its changes to the original."""
+
+        def finish() -> None:
+            with self._lock:
+                for each in copies:
+                    each.write_back(self._label)
+                self._warn_of_shared()
+
+        with self._lock:
+            given, copies = self.next(), [*self.copies]
+        return given, finish
+
+    def _warn_of_shared(self) -> None:
         """Log the inputs that all readers get as they are, if an earlier one may have read them."""
         for was_read, name in self._shared if self._has_reader else ():
             if was_read():
@@ -107,6 +120,9 @@ class Readers:
     def can_repeat(self, error: BaseException) -> bool:
         """Return whether another attempt would get the whole input. If not, `error` gets a note."""
         reasons = [source.why_lost for source, at in self._starts if source.is_lost(at)]
+        was_read = any(source.count > at for source, at in self._starts)
+        if was_read and any(each.has_other_input() for each in self._containers):
+            reasons.append(_REPLACED)
         if reasons or self.used():
             add_note(error, f"not retried: {reasons[0] if reasons else _FOUND_LATE}")
             return False
@@ -118,7 +134,7 @@ class Readers:
         return [each for each in found if not is_at_start(each)]
 
     def _source(self, items: Any) -> Source:
-        return Source(items, self._label, _ItemChecks(self._label))
+        return Source(items, self._label, ItemChecks(self._label))
 
     def _lost(self, items: Any) -> Maker | None:
         source = self._source(items)
@@ -154,16 +170,10 @@ class Readers:
         return None
 
     def _of_object(self, value: Any) -> Maker | None:
-        """One with methods is not copied for a file, which its readers may well leave alone."""
-        entries, had_iterator = [*entries_of(value)], self.has_iterator
-        is_record = not has_methods(type(value))
-        if self._together and not is_record:
-            entries = [each for each in entries if kind_of(each[1].__class__) == "iterator"]
-        made = self._of_entries(value, entries, 0)
-        self.has_iterator = self.has_iterator if is_record else had_iterator
+        entries = [*entries_of(value)]
         replaced = {id(part) for _, part in entries}
         self._share(value, (each for each in inputs_of(value) if id(each) not in replaced))
-        return made
+        return self._of_entries(value, entries, 0)
 
     def _of_cyclic(self, value: Any, depth: int) -> Maker | None:
         """A container may contain itself, and that reference does not lead to its copy."""
@@ -183,11 +193,12 @@ class Readers:
         if source.owner is not None:
             source, at = self._source(items), 0
         self._starts.append((source, at))
+        parent = items if source.items is not items else None
         reader = SyncReader if hasattr(type(items), "__next__") else AsyncReader
 
         def make(is_last: bool) -> Any:
             is_unread = source.count == at and source.end is None and source.owner is None
-            return items if is_last and is_unread else reader(source, at)
+            return items if is_last and is_unread else reader(source, at, parent)
 
         return make
 
@@ -237,8 +248,8 @@ class Readers:
         cls: Any = type(value)
         if issubclass(cls, dict) and has_input_as_key(value):
             self._share(value, islice(value, 1))
-        if not self._is_complete and issubclass(cls, list | tuple | dict | deque | set):
-            first = [*islice(value.values() if issubclass(cls, dict) else value, 1000)]
+        if not self._is_complete and kind_of(cls) == "items":
+            first = [*islice(dict.values(value) if issubclass(cls, dict) else value, 1000)]
             if SCALARS.issuperset(map(type, first)):
                 self.skipped += [value] if len(value) > 1000 else []
                 return None
@@ -261,16 +272,20 @@ class Readers:
                 break
         # The thread of a stage may look into its container late, so the next readers get copies.
         in_place = 0 if self._together else 1 if self._overlap == STAGE_THREAD else None
-        return Container(value, makers, in_place, self.copies) if makers else None
+        if not makers:
+            return None
+        self._containers.append(Container(value, makers, in_place, self.copies))
+        return self._containers[-1]
 
 
-class _ItemChecks:
+class ItemChecks:
     """What a `Source` needs to know of its items."""
 
     def __init__(self, label: str) -> None:
         self._label, self._search = label, Search()
 
     def content_of(self, item: Any) -> object:
+        """Return something that differs once the item has changed."""
         if type(item) in SCALARS:
             return None
         is_row = type(item) is dict and len(item) <= _WATCHED_MAX
@@ -291,7 +306,7 @@ class _ItemChecks:
         return contents, [each for each in own if type(each) in SCALARS]
 
     def again(self, item: Any) -> Any:
-        """A used iterator or file in the item fails if it is read."""
+        """Return an item for a later reader. A used iterator or file in it fails if it is read."""
         if type(item) in SCALARS or not self._search.finds_in(item, self._label):
             return item
         readers = Readers(item, self._label, False, {id(item): None})
@@ -337,37 +352,3 @@ def in_turn(
 def may_be_used(value: Any) -> bool:
     """Return whether a value that a reader got as it is may have lost items, or may still."""
     return bool(Search().inputs_in([value], ""))
-
-
-def for_branches(
-    calls: Sequence[Callable[[Any], Any]], value: Any, label: str, *, is_async: bool
-) -> Sequence[Callable[[Any], Any]]:
-    """Return calls that each get the whole of a value, although they may read at the same time.
-    What one changes in its copy of a container is written to the original when it ends.
-    """
-    readers = readers_of(value, label, together=True) if len(calls) > 1 else None
-    if readers is None:
-        return calls
-    lock = RLock()
-
-    @contextmanager
-    def own_input() -> Iterator[Any]:
-        with lock:
-            given, copies = readers.next(), [*readers.copies]
-        try:
-            yield given
-        finally:
-            with lock:
-                for each in copies:
-                    each.write_back(label)
-                readers.warn_of_shared()
-
-    def run(call: Callable[[Any], Any], _: Any) -> Any:
-        with own_input() as given:
-            return call(given)
-
-    async def run_async(call: Callable[[Any], Any], _: Any) -> Any:
-        with own_input() as given:
-            return await call(given)
-
-    return [partial(run_async if is_async else run, call) for call in calls]

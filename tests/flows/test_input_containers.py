@@ -80,19 +80,13 @@ async def test_each_reader_gets_all_of_an_input_in_any_container(name, make):
             assert await engine.execute(made, around(make())) == LINES, kind
 
 
-@pytest.mark.parametrize("around", [deque, lambda parts: [*map(Batch, parts)], set])
+@pytest.mark.parametrize("around", [deque, lambda parts: [*map(Slotted, parts)], set])
 def test_an_iterator_behind_much_data_in_such_a_container_reaches_each_branch(around):
     def read(parts):
         found = (getattr(each, "rows", each) for each in parts)
         return [[*each] for each in found if type(each) is not int]
 
     assert flows.parallel([read, read])(around([*range(3000), lines()])) == [[LINES]] * 2
-
-
-@pytest.mark.parametrize("name", sorted(COMPOSITIONS.keys() - {"engine"}))
-def test_each_reader_gets_all_of_an_attribute_that_no_method_uses(name):
-    made = COMPOSITIONS[name](lambda batch: [*batch.rows], lambda function: function)
-    assert made(Batch(lines())) == LINES
 
 
 def test_an_iterator_that_a_container_has_twice_stays_one():
@@ -131,6 +125,7 @@ def within_itself(rows):
     ("around", "inside"),
     [
         (lambda rows: {rows: "name"}, first),
+        (Batch, lambda value: value.rows),
         (lambda rows: Batch([Slotted(rows)]), lambda value: value.rows[0].rows),
         (within_itself, lambda value: value["child"]["parent"]["rows"]),
     ],
@@ -189,7 +184,7 @@ def test_branches_share_the_counter_of_an_object(caplog):
     def number(batch):
         return next(batch.rows)
 
-    assert flows.parallel([number, number])(Batch(itertools.count())) == [0, 1]
+    assert flows.parallel([number, number])(Slotted(itertools.count())) == [0, 1]
     assert not caplog.messages
 
 
@@ -201,7 +196,9 @@ class Order:
 
 
 @pytest.mark.parametrize("as_", [lambda function: function, awaited], ids=["sync", "async"])
-@pytest.mark.parametrize("make", [Order, Batch, lambda rows: {"rows": rows, "old": 1}])
+@pytest.mark.parametrize(
+    "make", [Order, lambda rows: SimpleNamespace(rows=rows), lambda rows: {"rows": rows, "old": 1}]
+)
 async def test_what_branches_change_beside_an_iterator_reaches_the_caller(make, as_):
     def fields(value):
         return value if type(value) is dict else vars(value)
@@ -287,3 +284,60 @@ def test_a_graph_is_not_searched_for_each_of_its_nodes(monkeypatch, caplog, make
     assert len(around(flow(lambda node: True))(nodes[::-1])) == len(nodes)
     assert len(levels) < 20 * len(nodes)
     assert "no longer searched each time" in caplog.text
+
+
+@pytest.mark.parametrize("inner", [flows.retry, lambda f: flows.parallel([f, id]) | first])
+def test_an_iterator_advances_when_a_composition_within_an_attempt_reads_it(inner):
+    take = inner(flow(lambda rows: next(rows)))
+    assert flows.retry(lambda rows: [take(rows) for _ in LINES])(lines()) == LINES
+
+
+def test_an_attempt_that_has_wrapped_its_iterator_is_not_repeated():
+    def count(value):
+        value["rows"] = filter(None, value["rows"])
+        return len([*value["rows"]])
+
+    with pytest.raises(ConnectionError, match="has put another in its place"):
+        flows.retry(failing_once(count), delay=0)({"rows": lines()})
+
+
+async def test_the_changes_of_a_branch_that_is_a_generator_reach_the_caller():
+    def counted(order):
+        for row in order.rows:
+            order.count += 1
+            yield row
+
+    async def last(order):
+        for row in order.rows:
+            order.last = row
+            yield row
+
+    items, later = flows.parallel([counted, last])(order := Order(lines()))
+    assert [*items] == [item async for item in later] == LINES
+    assert (order.count, order.last) == (3, LINES[-1])
+
+
+async def test_only_an_async_generator_itself_spoils_its_items_by_changing_them():
+    async def rows(shared):
+        for number in range(3):
+            await asyncio.sleep(0)
+            (row := {} if shared is None else shared)["number"] = number
+            yield (row,)
+
+    async def mark(items):
+        loop = asyncio.get_running_loop()
+        return [loop.call_soon(row.setdefault, "seen") and row["number"] async for (row,) in items]
+
+    assert await (flows.tap(mark) | mark)(rows(None)) == [0, 1, 2]
+    with pytest.raises(FlowInputError, match="yield a new object"):
+        await (flows.tap(mark) | mark)(rows({}))
+
+
+def test_a_dict_that_wraps_its_values_keeps_all_its_files():
+    structures = pytest.importorskip("django.utils.datastructures")
+
+    def read(files):
+        return [each.read() for each in files.getlist("a")]
+
+    files = structures.MultiValueDict({"a": [io.StringIO("1"), io.StringIO("2")]})
+    assert flows.parallel([read, read])(files) == [["1", "2"]] * 2

@@ -121,3 +121,13 @@ def test_a_predicate_may_read_a_generator_of_its_own():
 def test_an_iterator_over_lists_stays_what_it_is():
     with using_clock(FakeClock()):
         assert type((flow(slow) | (lambda items: enumerate([*items]))).retry()(2)) is enumerate
+
+
+@pytest.mark.parametrize("around", [flows.retry, lambda f: flows.timeout(f, 1000)])
+def test_such_an_iterator_goes_on_after_the_error_of_one_item(around):
+    with using_clock(FakeClock()):
+        items = around(flow(slow) | (lambda numbers: map(lambda n: 1 // (n - 1), numbers)))(3)  # noqa: C417
+        assert next(items) == -1
+        with pytest.raises(ZeroDivisionError):
+            next(items)
+        assert [*items] == [1]

@@ -4,6 +4,7 @@ from holon_actors.durable.codec import values
 from holon_actors.durable.codec.digests import (
     globals_named,
     input_digest,
+    names_in,
     value_digest,
     wire_digest,
 )
@@ -30,6 +31,7 @@ __all__ = [
     "globals_named",
     "input_digest",
     "load_error",
+    "names_in",
     "plain_form",
     "value_digest",
     "values",

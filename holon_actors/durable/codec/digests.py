@@ -27,7 +27,7 @@ from hashlib import blake2b
 from inspect import isroutine
 from pathlib import PurePath
 from random import Random
-from types import FunctionType, SimpleNamespace
+from types import CodeType, FunctionType, SimpleNamespace
 from typing import Any, get_origin
 from uuid import UUID
 
@@ -39,7 +39,6 @@ from msgpack import ExtType, Packer
 
 from holon_actors.durable.codec.histories import ITEMS_MIN, Histories, ItemReader, Piece
 from holon_actors.flows import Flow, FlowInputError
-from holon_actors.flows._callables import names_in
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.inputs import CallArguments, NoInput, Parameters, bind_input
 from holon_actors.flows.schema import ExternalInput
@@ -174,6 +173,14 @@ def _tag(name: str) -> ExtType:
 
 
 # Finds the names that the code of a function uses, and their values.
+
+
+def names_in(code: CodeType) -> Iterator[str]:
+    """Yield the global names and attributes that code uses, also in its nested functions."""
+    yield from code.co_names
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from names_in(constant)
 
 
 def globals_named(names: Iterable[str], namespace: Mapping[str, Any]) -> list[Any]:

@@ -32,7 +32,7 @@ from holon_transports.codec.registry import hinted_classes
 from holon_transports.codec.stored import is_found_by_name, record_of, stored_name
 from holon_transports.errors import CodecError, UnknownEnumMember
 
-from holon_actors.durable.codec import globals_named, values
+from holon_actors.durable.codec import globals_named, names_in, values
 from holon_actors.durable.entities import shared_objects
 from holon_actors.durable.entities.attributes import Attributes, attributes_of
 from holon_actors.durable.entities.entity import Entity
@@ -42,7 +42,7 @@ from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name, pack, unpack
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
-from holon_actors.flows._callables import generator_kind, names_in
+from holon_actors.flows._callables import generator_kind
 from holon_actors.flows.resources import Resource, needs_of
 from holon_actors.typed_values.adapters import check_of
 from holon_actors.typed_values.hints import hints_of, resolved_hints, signature_of

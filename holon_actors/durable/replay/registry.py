@@ -5,13 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from holon_actors.durable.codec import globals_named, values
+from holon_actors.durable.codec import globals_named, names_in, values
 from holon_actors.durable.replay.compiling import compiled
 from holon_actors.durable.replay.same_flows import have_one_source, implements, is_same_flow
 from holon_actors.durable.rows import Head, Peers, keys
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
-from holon_actors.flows._callables import names_in
 from holon_actors.flows.combinators.waiting import ChildBody
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.requirements import labels_of, stages_of

@@ -15,11 +15,10 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
 from holon_actors.flows.combinators._types import A, B, C, D, FunctionOf
 from holon_actors.flows.combinators.group import first_of, first_success, gather_parts
-from holon_actors.flows.combinators.streams import covers_first_item
+from holon_actors.flows.combinators.streams import covers_first_item, for_branches
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowOutputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
-from holon_actors.flows.read_once import for_branches
 from holon_actors.flows.results import Ok
 
 Names = tuple[str, ...]

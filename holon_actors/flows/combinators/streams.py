@@ -9,15 +9,15 @@ recovered from, and say so.
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Callable, Generator, Iterable, Iterator
-from contextlib import aclosing, closing, contextmanager
+from collections.abc import AsyncGenerator, Callable, Generator, Iterable, Iterator, Sequence
+from contextlib import AsyncExitStack, aclosing, closing, contextmanager
 from contextvars import copy_context
 from dataclasses import replace
 from functools import partial, wraps
 from gc import get_referents
 from inspect import GEN_CREATED, getgeneratorstate, isasyncgen, isgenerator
 from itertools import chain, dropwhile, islice, starmap, takewhile
-from operator import is_
+from operator import is_, methodcaller
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any, TypeVar, cast
 
@@ -29,7 +29,7 @@ from holon_actors.flows.errors import FlowOutputError, add_note
 from holon_actors.flows.flow import Flow
 from holon_actors.flows.read_once import readers_of
 from holon_actors.flows.requirements import stages_of
-from holon_actors.flows.results import Ok
+from holon_actors.flows.results import Err, Ok
 from holon_actors.flows.running import earlier_attempts
 from holon_actors.flows.shape import is_generator, outcome_chain
 
@@ -124,16 +124,16 @@ class Streams:
         self.has_generator = any(map(is_generator, stages_of(flow)))
         self.has_attempts = any(stage.body.starts_generators for stage in stages_of(flow))
 
-    def adapted(self, made: Any) -> Any:
-        """Return a generator for an iterator such as `zip(...)` that reads one."""
-        is_lazy = self.has_generator and type(made) in _ADAPTERS and _reads_generator(made)
-        return (each for each in made) if is_lazy else made
+    def is_adapter(self, made: Any) -> bool:
+        """Return whether a result is an iterator such as `zip(...)` that reads a generator."""
+        return self.has_generator and type(made) in _ADAPTERS and _reads_generator(made)
 
     def changed(self, made: Any, change: Callable[[Any], Any], depth: int = 0) -> Any:
         """Return a result with `change(generator)` in place of each generator."""
-        cls = type(made := self.adapted(made))
-        if cls in _GENERATORS:
-            return change(made)
+        if (cls := type(made)) in _GENERATORS:
+            return made if depth and _is_in_use(made) else change(made)
+        if self.is_adapter(made):  # unlike a generator, it goes on after an error
+            return map(methodcaller("unwrap"), change(_outcomes_of(made)))
         if depth == self.depth or cls not in (list, dict, Ok):
             return made
         parts = [made.value] if cls is Ok else made.values() if cls is dict else made
@@ -143,6 +143,21 @@ class Streams:
         if all(map(is_, new, parts)):
             return made
         return Ok(*new) if cls is Ok else dict(zip(made, new, strict=True)) if cls is dict else new
+
+
+def _is_in_use(made: Any) -> bool:
+    """Return whether a flow has started a generator, as it does one that takes `send`."""
+    is_started = isgenerator(made) and not _is_new(made)
+    return is_started and made.gi_code.co_filename != _with_first.__code__.co_filename
+
+
+def _outcomes_of(items: Iterator[Any]) -> Iterator[Ok[Any] | Err]:
+    while True:
+        try:
+            yield from map(Ok, items)
+            return
+        except Exception as error:  # noqa: BLE001  # its reader gets it
+            yield Err(error)
 
 
 def _reads_generator(adapter: Any) -> bool:
@@ -179,7 +194,8 @@ def _with_nested_streams(body: Body, wiring: Wiring[Any], *, is_async: bool) -> 
     noted = partial(_noted, _ONE_OF_SEVERAL.format(body.kind))
 
     def prepared(made: Any) -> Any:
-        made = streams.adapted(made)
+        if streams.is_adapter(made):
+            return chain([*islice(made, 1)], made)
         return made if type(made) in (*_GENERATORS, Ok) else streams.changed(made, noted)
 
     async def run_async(value: Any) -> Any:
@@ -189,6 +205,46 @@ def _with_nested_streams(body: Body, wiring: Wiring[Any], *, is_async: bool) -> 
         return wiring
     run = run_async if is_async else lambda value: prepared(first(value))
     return replace(wiring, calls=[run, *others])
+
+
+def for_branches(calls: Sequence[Any], value: Any, label: str, *, is_async: bool) -> Sequence[Any]:
+    """Return calls that each get the whole of a value, although they may read at the same time."""
+    readers = readers_of(value, label, together=True) if len(calls) > 1 else None
+    if readers is None:
+        return calls
+
+    def run(call: SyncCall, _: Any) -> Any:
+        given, finish = readers.for_branch()
+        try:
+            return _followed_by(finish, call(given))
+        finally:
+            finish()
+
+    async def run_async(call: AsyncCall, _: Any) -> Any:
+        given, finish = readers.for_branch()
+        try:
+            return _followed_by(finish, await call(given))
+        finally:
+            finish()
+
+    return [partial(run_async if is_async else run, call) for call in calls]
+
+
+def _followed_by(finish: Callable[[], None], made: Any) -> Any:
+    def items() -> Generator[Any, Any, Any]:
+        try:
+            return (yield from made)
+        finally:
+            finish()
+
+    async def items_async() -> AsyncGenerator[Any, Any]:
+        async with AsyncExitStack() as stack:
+            stack.callback(finish)
+            item = await anext(await stack.enter_async_context(aclosing(made)), made)
+            while item is not made:
+                item = await resumed_async(made, (yield item))
+
+    return items_async() if type(made) is AsyncGeneratorType else items() if _is_new(made) else made
 
 
 def without_items(f: Callable[..., Any], combinator: str) -> Flow[Any, Any]:
