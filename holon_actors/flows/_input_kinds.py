@@ -86,11 +86,18 @@ def is_record(cls: Any) -> bool:
     )
 
 
+@lru_cache(1024)
+def _has_own_dict(cls: Any) -> bool:
+    members = (vars(base)["__dict__"] for base in cls.__mro__ if "__dict__" in vars(base))
+    return type(next(members, None)) in _DATA
+
+
 def attributes_of(value: Any) -> dict[str, Any]:
     """Return the attributes of an object, without running its code."""
     cls: Any = type(value)
-    own = object.__getattribute__(value, "__dict__") if cls.__dictoffset__ else None
-    found = own.copy() if type(own) is dict else {}
+    found: dict[str, Any] = {}
+    if _has_own_dict(cls):
+        found |= object.__getattribute__(value, "__dict__")
     for name, slot in _slots_of(cls).items():
         with suppress(AttributeError):  # it is not set
             found[name] = slot.__get__(value)
@@ -147,11 +154,9 @@ def is_input(value: Any) -> bool:
     try:
         is_open = not getattr(value, "closed", False)
         return bool(is_open and value.readable() and (value.seekable() or not value.writable()))
-    except ValueError:  # it is closed
-        return False
     except (OSError, AttributeError):
         return issubclass(cls, Iterator)
-    except RuntimeError:  # a proxy without its object
+    except Exception:  # noqa: BLE001  # such as of a proxy without its object
         return False
 
 
@@ -159,7 +164,7 @@ def is_at_start(items: Any) -> bool:
     """Return whether an iterator or a file is known to be unread."""
     if type(items) in IN_MEMORY:
         return bool(items.__reduce__()[2:] == (0,))
-    with suppress(AttributeError, OSError, ValueError, RuntimeError):
+    with suppress(Exception):
         return getgeneratorstate(items) == GEN_CREATED if isgenerator(items) else not items.tell()
     return False
 
@@ -171,7 +176,7 @@ def watched(items: Any) -> Callable[[], bool]:
 
 
 def _position_of(file: Any) -> int | None:
-    with suppress(AttributeError, OSError, ValueError, RuntimeError):
+    with suppress(Exception):
         return int(file.tell()) if hasattr(type(file), "__iter__") else None
     return None
 

@@ -11,6 +11,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from contextvars import Context as VariableContext
 from contextvars import ContextVar
 from dataclasses import replace
+from functools import partial
 from threading import Lock
 from typing import Any, Generic, TypeVar
 from weakref import WeakKeyDictionary
@@ -30,7 +31,7 @@ from holon_actors.flows.running import (
     earlier_attempts,
     shared_step,
 )
-from holon_actors.flows.stopping import stops
+from holon_actors.flows.stopping import DirectCall, stops
 from holon_actors.trace_context import current_trace
 
 S = TypeVar("S")
@@ -156,9 +157,18 @@ def start_for(
         context.run(earlier_attempts.set, earlier)
     context.run(stops.set, ())
     executions = [caller.get(current_execution) for caller in callers]
-    return asyncio.get_running_loop().create_task(
-        HoldingExits(_run(work, executions, open_ended)), context=context
-    )
+    run = partial(_run, executions=executions, open_ended=open_ended)
+    watched = HoldingExits(_watched(run, work))
+    return asyncio.get_running_loop().create_task(watched, context=context)
+
+
+async def _watched(call: Callable[[Any], Any], value: Any) -> Any:
+    """Await a call in which no part starts after a cancellation, even a swallowed one."""
+    direct = DirectCall(call, value)
+    try:
+        return await direct
+    finally:
+        direct.finish()
 
 
 async def _run(

@@ -6,10 +6,13 @@ that a combinator has inherited from its parts.
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holon_actors.flows._naming import Token, new_token
+from holon_actors.flows.running import current_execution
 
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
@@ -121,3 +124,25 @@ def _can_move(flow: Flow[Any, Any], place: str | None, limits: frozenset[Limit])
         return True
     # The processes of one limit run nothing that has another limit.
     return not flow.body.stays_in_engine and (place != "process" or len(limits) <= 1)
+
+
+def _first_gates(flow: Flow[Any, Any]) -> Iterator[object]:
+    """Yield the bodies and limits that a call has to pass before any function runs."""
+    while flow.body.kind in ("pipe", "retry", "timeout", "maybe", "throttle", "rate_limit"):
+        yield flow.body
+        yield (flow := flow.body.parts[0].flow).settings.limit
+
+
+@contextmanager
+def waiting_for(gates: Collection[object], cancellation: type[BaseException]) -> Iterator[None]:
+    """While a call waits for limits or a pace, note on its execution if nothing has run yet."""
+    execution = current_execution.get()
+    is_first = execution is not None and not execution.has_begun
+    if not (is_first and any(a is b for a in _first_gates(execution.flow) for b in gates)):
+        yield
+        return
+    execution.has_begun = False
+    yield
+    execution.has_begun = True
+    if execution.withdrawn:  # whoever did that may have seen that it had not begun
+        raise cancellation

@@ -137,6 +137,7 @@ class Execution(asyncio.Future[T]):
         "deadline",
         "end",
         "flow",
+        "has_begun",
         "host",
         "is_quick",
         "is_stopping",
@@ -210,6 +211,7 @@ class Execution(asyncio.Future[T]):
         self.withdrawn = False
         self.is_stopping = False  # see `_cancel_after_cleanup`
         self.attempts = 0  # number of starts
+        self.has_begun: bool | None = None  # False: it has only waited, see `waiting_for`
         self.crashes = 0  # number of worker processes that died while they ran the flow
         self.may_retry = False  # False without error recovery, or if an outer execution retries
         self.readers: Readers | None = None  # of an input that a retry has to read again

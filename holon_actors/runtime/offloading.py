@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows import FlowTimeout
 from holon_actors.flows.function_calls import thread_work
-from holon_actors.flows.stages import StageCancelled
+from holon_actors.flows.stages import StageCancelled, waiting_for
 from holon_actors.flows.stopping import Stop, stops
 from holon_actors.runtime.errors import EngineClosed
 from holon_actors.runtime.execution import AttemptOutcome
@@ -193,7 +193,8 @@ class Offloader:
         permits = [Permit() for _ in limits]
         token = held_permits.set((*held_permits.get(), *permits))
         try:
-            self.blocking(partial(self._acquire, limits), permits)
+            with waiting_for(limits, StageCancelled):
+                self.blocking(partial(self._acquire, limits), permits)
             return call(value)
         finally:
             self._release(permits)
@@ -205,7 +206,8 @@ class Offloader:
         outer = held_permits.get()
         held_permits.set((*outer, *permits))
         try:
-            await self.awaited(partial(self._acquire, limits), permits)
+            with waiting_for(limits, asyncio.CancelledError):
+                await self.awaited(partial(self._acquire, limits), permits)
             if (on_permit := self._workload.shared_runs.on_permit.pop(id(value), None)) is not None:
                 on_permit()
             return await call(value)

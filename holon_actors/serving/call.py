@@ -60,9 +60,10 @@ class Call:
 
     @property
     def was_withdrawn(self) -> bool:
-        """True if the call has timed out or was cancelled in the queue, before any attempt."""
-        execution = self.execution
-        return execution is not None and execution.withdrawn and not execution.attempts
+        """True if the call has timed out or was cancelled in the queue, or at its first wait."""
+        if (execution := self.execution) is None:
+            return False
+        return execution.has_begun is False or (execution.withdrawn and not execution.attempts)
 
     def _when_input_is_unused(self, callback: Callable[[], object]) -> None:
         """For a call that is over. Its flow may continue after a timeout or a cancellation."""

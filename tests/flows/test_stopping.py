@@ -343,3 +343,18 @@ def test_a_generator_is_not_retried_after_its_timeout():
     with using_clock(clock), pytest.raises(FlowTimeout):
         list(flows.retry(rows, 3, delay=0).timeout(1)(1))
     assert calls == [1]
+
+
+@pytest.mark.parametrize(
+    "shared", [flows.memoize, lambda f: flows.debounce(f, 0.1), lambda f: flows.batch(f, 1, 0.1)]
+)
+def test_no_stage_of_a_shared_run_follows_one_that_has_swallowed_its_cancellation(shared):
+    calls = []
+
+    async def stubborn(value):
+        with suppress(asyncio.CancelledError):
+            await asyncio.sleep(9)
+
+    with pytest.raises(flows.FlowTimeout):
+        run_virtual(shared(flow(stubborn) | calls.append).timeout(1)(1))
+    assert calls == []

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from holon_actors import Engine, NotFound, flow
+from holon_actors import Engine, NotFound, flow, flows
 from holon_actors.durable import DurableEngine
 from holon_actors.durable.served import ServedJobs
 from holon_actors.integrations.consuming.disposition import without_blame
@@ -24,9 +24,9 @@ from tests.support.waiting import until
 
 
 @asynccontextmanager
-async def serving(served: Any) -> AsyncIterator[FlowServer]:
+async def serving(served: Any, slots: int = 1) -> AsyncIterator[FlowServer]:
     clock = asyncio.get_running_loop().time
-    async with Engine(max_concurrency=1) as engine:
+    async with Engine(max_concurrency=slots) as engine:
         store = MemoryStore(clock)
         yield FlowServer(Catalog([served]), engine, clock=clock, rng=random.Random(1), store=store)
 
@@ -144,3 +144,41 @@ async def test_a_record_waits_while_another_input_has_its_key(first: bytes, code
         racing = (server.answer(record(bill, b"k", each)) for each in (first, b"2"))
         assert (await asyncio.gather(*racing))[1].code is Code.KEY_IN_USE
         assert (await server.answer(record(bill, b"k", b"2"))).code is code
+
+
+async def passed_on(order):
+    return order
+
+
+WAITS = {
+    "retries": lambda pay: flow(pay, max_concurrency=1, retries=2),
+    "timeout": lambda pay: flow(pay, max_concurrency=1, timeout=600),
+    "first stage": lambda pay: flow(pay, max_concurrency=1) | passed_on,
+    "rate_limit": lambda pay: flows.rate_limit(pay, "1/10s"),
+    "throttle": lambda pay: flows.throttle(pay, 10).retry(),
+    "later stage": lambda pay: passed_on | flow(pay, max_concurrency=1),
+    "later rate": lambda pay: passed_on | flows.throttle(pay, 10),
+}
+
+
+@pytest.mark.parametrize("name", WAITS)
+@virtual
+async def test_a_call_that_ends_in_a_wait_releases_its_key_if_nothing_has_run(name: str) -> None:
+    ran = []
+
+    async def pay(order: int) -> int:
+        ran.append(order)
+        await asyncio.sleep(10)
+        return order
+
+    def call(**options: Any) -> Call:
+        return Call(flow="pay", input=2, idempotency_key="k", **options)
+
+    async with serving(flow(WAITS[name](pay), name="pay"), slots=4) as server:
+        busy = server.detach(Call(flow="pay", input=1))
+        await until(lambda: ran)
+        assert (await server.detach(call(timeout=1))).code is Code.TIMED_OUT
+        await busy
+        answer = await server.detach(call())
+    expected = (Code.OUTCOME_UNKNOWN, [1]) if "later" in name else (Code.OK, [1, 2])
+    assert (answer.code, ran) == expected

@@ -26,6 +26,7 @@ from holon_actors.flows.flow import AsyncFlow, Flow, build
 from holon_actors.flows.inputs import single
 from holon_actors.flows.read_once import readers_of
 from holon_actors.flows.running import current_caller, current_execution
+from holon_actors.flows.stages import waiting_for
 from holon_actors.typed_values.setting_checks import check_integer
 
 if TYPE_CHECKING:
@@ -242,12 +243,15 @@ class ThrottleBody(PacedBody):
         return {"seconds": self.distance_s}
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
+        from asyncio import CancelledError  # noqa: PLC0415
+
         (call,) = wiring.calls
         states: PerLoop[TurnQueue] = self._states
         name = self.flow.meta.name
 
         async def run(value: Any) -> Any:
-            await states.current().wait(name, self.distance_s, 0.0)
+            with waiting_for([self], CancelledError):
+                await states.current().wait(name, self.distance_s, 0.0)
             return await call(value)
 
         return run

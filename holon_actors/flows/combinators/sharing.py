@@ -30,6 +30,7 @@ from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, build
 from holon_actors.flows.inputs import NO_INPUT, CallArguments, bind_input, read_parameters
 from holon_actors.flows.read_once import readers_of
 from holon_actors.flows.running import current_caller, current_step, shared_step
+from holon_actors.flows.stages import waiting_for
 
 if TYPE_CHECKING:
     from holon_actors.flows._shared import PerLoop
@@ -155,12 +156,15 @@ class RateLimitBody(PacedBody):
         return {"rate": self.rate}
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
+        from asyncio import CancelledError  # noqa: PLC0415
+
         (call,) = wiring.calls
         states: PerLoop[TurnQueue] = self._states
         name = self.name
 
         async def run(value: Any) -> Any:
-            await states.current().wait(name, self.distance_s, self.burst_s, self.store)
+            with waiting_for([self], CancelledError):
+                await states.current().wait(name, self.distance_s, self.burst_s, self.store)
             return await call(value)
 
         return run

@@ -267,7 +267,7 @@ def _can_go_on(body: Body, value: Any) -> bool:
 
 
 def _noted(note: str, made: Any) -> Any:
-    """Return a generator whose error before its first item has a note."""
+    """Return a generator whose error has a note, at least before its first item."""
 
     @contextmanager
     def noting() -> Iterator[None]:
@@ -277,13 +277,15 @@ def _noted(note: str, made: Any) -> Any:
             add_note(error, note)
             raise
 
+    def items() -> Generator[Any, Any, Any]:
+        with noting():
+            return (yield from made)
+
     async def start() -> Any:
         with noting():
             return await _started_async(lift(lambda _: made), None)
 
-    if isasyncgen(made):
-        return _later_async(start, "")
-    return _later(noting()(partial(_with_first, made)), "") if _is_new(made) else made
+    return _later_async(start, "") if isasyncgen(made) else items() if _is_new(made) else made
 
 
 def _is_in_thread(flow: Any) -> bool:

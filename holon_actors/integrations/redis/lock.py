@@ -55,17 +55,23 @@ class RedisLock:
     def __init__(self, *, url: str, name: str, ttl: Duration = 10.0) -> None:
         ttl = to_seconds("ttl", ttl)
         check_seconds("ttl", ttl)
-        self._client = connect(url, "RedisLock")
+        self._url = url
         self._eviction = eviction_check(url, LOCKS)
         self._keys = [f"{{{name}}}:lock", f"{{{name}}}:fence"]
         self._ttl_ms = max(1, int(1000 * ttl))
         self._trusted_s = _TRUSTED * self._ttl_ms / 1000
         self._lost_at = 0.0
         self._id = secrets.token_hex(8)
+        self._cancelling = 0  # of the `_user`, when it entered the block
+        self._loss = ""
+        self._start()
+
+    def _start(self) -> None:
+        """Make what belongs to one process. A forked one does not hold its parent's lock."""
+        self._process = this_process()
+        self._client = connect(self._url, "RedisLock")
         self._holding: asyncio.Task[None] | None = None
         self._user: asyncio.Task[object] | None = None  # in the block, and not notified of a loss
-        self._cancelling = 0  # of that task, when it entered the block
-        self._loss = ""
         self._turn = asyncio.Lock()  # of tasks that share this object, and so its connection
 
     @property
@@ -74,6 +80,8 @@ class RedisLock:
 
     async def __aenter__(self) -> int:
         """Wait for the lock. Raises `ConfigError` if this task has it already."""
+        if self._process != this_process():
+            self._start()
         if self._user is asyncio.current_task():  # it would wait for itself, and renew for ever
             raise ConfigError(f"{self._keys[0]} is already held by this task, and is not reentrant")
         await self._turn.acquire()
