@@ -63,37 +63,18 @@ class Placement:
         return replace(self, apply=wrapper.apply, isolation=isolation or self.isolation)
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class IsolationResolver:
     """The placement of each flow that one engine has run."""
 
-    __slots__ = (
-        "_blocking_stages",
-        "_clock",
-        "_default",
-        "_engine",
-        "_offloader",
-        "_reported",
-        "_resolved",
-        "has_threads",
-    )
-
-    def __init__(
-        self,
-        engine: str,
-        default: str,
-        offloader: Offloader,
-        clock: Callable[[], float],
-        *,
-        has_threads: bool,
-    ) -> None:
-        self._engine = engine
-        self._default = default
-        self._offloader = offloader
-        self._clock = clock
-        self.has_threads = has_threads  # false in a simulation
-        self._resolved: dict[tuple[AnyFlow, str | None, bool], Placement] = {}
-        self._reported: dict[AnyFlow, None] = {}  # by `warn_unstoppable`
-        self._blocking_stages: set[str] = set()
+    _engine: str
+    _default: str
+    _offloader: Offloader
+    _clock: Callable[[], float]
+    has_threads: bool  # false in a simulation
+    _resolved: dict[tuple[AnyFlow, str | None, bool], Placement] = field(default_factory=dict)
+    _reported: dict[AnyFlow, None] = field(default_factory=dict)  # by `warn_unstoppable`
+    _blocking_stages: set[str] = field(default_factory=set)
 
     def placement_of(self, flow: AnyFlow, asked: str | None, streams: bool = False) -> Placement:
         """Return the placement of a flow, for its result or for its items. Raises `ConfigError`

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import AskTimeout
@@ -25,26 +26,17 @@ _KEPT = 32
 _ErrorOf = Callable[[Any, Any, float], Exception]
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class _Bucket:
     """The pending asks of one time limit, oldest first."""
 
-    __slots__ = ("_drop", "_error_of", "_kept", "_loop", "_timeout_s", "_timer", "pending")
-
-    def __init__(
-        self,
-        loop: asyncio.AbstractEventLoop,
-        timeout_s: float,
-        drop: Callable[[float], object],
-        kept: bool,
-        error_of: _ErrorOf,
-    ) -> None:
-        self._loop = loop
-        self._timeout_s = timeout_s
-        self._drop = drop
-        self._error_of = error_of
-        self._kept = kept  # stays after its last ask has ended, until the timer fires
-        self._timer: asyncio.TimerHandle | None = None
-        self.pending: dict[asyncio.Future[Any], tuple[float, Any, Any]] = {}
+    _loop: asyncio.AbstractEventLoop
+    _timeout_s: float
+    _drop: Callable[[float], object]
+    _kept: bool  # stays after its last ask has ended, until the timer fires
+    _error_of: _ErrorOf
+    _timer: asyncio.TimerHandle | None = None
+    pending: dict[asyncio.Future[Any], tuple[float, Any, Any]] = field(default_factory=dict)
 
     def add(self, reply: asyncio.Future[Any], ref: Any, message: Any) -> float:
         """Add an ask, and return its deadline by the loop's clock."""

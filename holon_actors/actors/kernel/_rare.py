@@ -11,6 +11,7 @@ import enum
 import math
 from collections import deque
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel.mailbox import Envelope
@@ -41,64 +42,38 @@ class Phase(enum.Enum):
     RETIRED = "retired"  # there is no instance, and the next one waits for its turn
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class LifecycleRecord:
     """The failures, restarts and due steps of an actor."""
 
-    __slots__ = (
-        "cause",
-        "ended",
-        "error",
-        "escalated",
-        "escalated_children",
-        "generation",
-        "group_past",
-        "is_new",
-        "own_strategy",
-        "past",
-        "phase",
-        "restarts",
-        "steps",
-        "stops_children",
-        "temporary",
-    )
-
-    def __init__(self) -> None:
-        # The steps that are due, in order, when CONTROL is set. A stop replaces them.
-        self.steps: tuple[Callable[[], None], ...] = ()
-        self.phase = Phase.ACTIVE
-        self.is_new = False  # it has not had an instance yet
-        self.generation = 0  # the number of instances that were replaced
-        self.cause: tuple[BaseException, Any] | None = None  # the error, and the failed message
-        self.error: BaseException | None = None  # the failure that ended the actor
-        self.restarts = 0
-        self.past: tuple[float, ...] = ()  # times of this actor's restarts, within the window
-        # Times of the children's restarts, for strategies that count the group.
-        self.group_past: tuple[float, ...] = ()
-        self.own_strategy: Strategy | None = None  # applies instead of the parent's
-        self.temporary = False  # never restarted, whatever the strategy decides
-        self.escalated = False  # failed, and its parent fails for it
-        self.escalated_children: tuple[Cell, ...] = ()
-        self.stops_children = False  # its step waits until they have stopped
-        self.ended: tuple[asyncio.Future[None], ...] = ()  # resolved when this actor has ended
+    # The steps that are due, in order, when CONTROL is set. A stop replaces them.
+    steps: tuple[Callable[[], None], ...] = ()
+    phase: Phase = Phase.ACTIVE
+    is_new: bool = False  # it has not had an instance yet
+    generation: int = 0  # the number of instances that were replaced
+    cause: tuple[BaseException, Any] | None = None  # the error, and the failed message
+    error: BaseException | None = None  # the failure that ended the actor
+    restarts: int = 0
+    past: tuple[float, ...] = ()  # times of this actor's restarts, within the window
+    # Times of the children's restarts, for strategies that count the group.
+    group_past: tuple[float, ...] = ()
+    own_strategy: Strategy | None = None  # applies instead of the parent's
+    temporary: bool = False  # never restarted, whatever the strategy decides
+    escalated: bool = False  # failed, and its parent fails for it
+    escalated_children: tuple[Cell, ...] = ()
+    stops_children: bool = False  # its step waits until they have stopped
+    ended: tuple[asyncio.Future[None], ...] = ()  # resolved when this actor has ended
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class OrderRecord:
     """The place of an actor in the ordered starts and restarts of its siblings."""
 
-    __slots__ = (
-        "is_start_overdue",
-        "observers",
-        "position",
-        "restart",
-        "start_timeout_s",
-    )
-
-    def __init__(self) -> None:
-        self.restart: OrderedRestart | None = None  # until the new instance is to start
-        self.is_start_overdue = False  # later siblings no longer wait until it is ready
-        self.position = math.inf  # among the children of a `Supervisor`
-        self.start_timeout_s = START_TIMEOUT_S  # for each of its children
-        self.observers: tuple[asyncio.Future[None], ...] = ()  # resolved at its next change
+    restart: OrderedRestart | None = None  # until the new instance is to start
+    is_start_overdue: bool = False  # later siblings no longer wait until it is ready
+    position: float = math.inf  # among the children of a `Supervisor`
+    start_timeout_s: float = START_TIMEOUT_S  # for each of its children
+    observers: tuple[asyncio.Future[None], ...] = ()  # resolved at its next change
 
     def notify_observers(self) -> None:
         """Wake the ordered restarts that wait for this actor."""
@@ -108,72 +83,45 @@ class OrderRecord:
                 observer.set_result(None)
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class LimitRecord:
     """The time limit of a stop or a restart."""
 
-    __slots__ = (
-        "cancelled",
-        "has_abandoned_code",
-        "is_lifted",
-        "is_overdue",
-        "shutdown_s",
-        "shutdown_timer",
-    )
-
-    def __init__(self) -> None:
-        self.shutdown_s: float | None = None  # of its `Child`
-        self.shutdown_timer: asyncio.TimerHandle | None = None
-        self.is_lifted = False  # only `ref.stop()` waits for the actor, so the timer only warns
-        self.is_overdue = False
-        self.cancelled: object = None  # the task that was cancelled so that it can stop or restart
-        self.has_abandoned_code = False  # a handler or hook of this instance may still be running
+    shutdown_s: float | None = None  # of its `Child`
+    shutdown_timer: asyncio.TimerHandle | None = None
+    is_lifted: bool = False  # only `ref.stop()` waits for the actor, so the timer only warns
+    is_overdue: bool = False
+    cancelled: object = None  # the task that was cancelled so that it can stop or restart
+    has_abandoned_code: bool = False  # a handler or hook of this instance may still be running
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Rare:
     """The rarely needed state of a cell. Dictionaries with None as values are ordered sets."""
 
-    __slots__ = (
-        "behaviours",
-        "deferred",
-        "groups",
-        "lifecycle",
-        "limit",
-        "marks",
-        "order",
-        "pipes",
-        "receive_timeout",
-        "senders",
-        "signals",
-        "stash",
-        "subscriptions",
-        "timers",
-        "watchers",
-        "watching",
-    )
-
-    def __init__(self) -> None:
-        # Messages
-        # The handlers before each `become`, the latest last.
-        self.behaviours: list[Callable[[Any, Any], Any] | None] = []
-        self.stash: list[Envelope] = []
-        self.signals: deque[Envelope] | None = None
-        self.senders: list[asyncio.Future[None]] = []  # waiting in `send`, first come first served
-        self.deferred: dict[DeferredReply, None] = {}
-        # The number of the newest message at a time, and the time, see `arrival`.
-        self.marks: list[tuple[int, float]] = []
-        # Timers and outside work, cancelled when the instance ends
-        self.timers: dict[Cancellable, None] = {}
-        self.pipes: dict[asyncio.Task[Any], None] = {}
-        self.receive_timeout: ReceiveTimer | None = None
-        # Those of which the actor is the owner or the listener. True: they end with the instance.
-        self.subscriptions: dict[Subscription, bool] | None = None
-        # Actors that are notified of this actor's end, and actors whose end it is notified of
-        self.watchers: dict[Cell, None] = {}
-        self.watching: dict[Any, None] = {}
-        self.groups: dict[str, None] = {}
-        self.lifecycle = LifecycleRecord()
-        self.order = OrderRecord()
-        self.limit = LimitRecord()
+    # Messages
+    # The handlers before each `become`, the latest last.
+    behaviours: list[Callable[[Any, Any], Any] | None] = field(default_factory=list)
+    stash: list[Envelope] = field(default_factory=list)
+    signals: deque[Envelope] | None = None
+    # Waiting in `send`, first come first served.
+    senders: list[asyncio.Future[None]] = field(default_factory=list)
+    deferred: dict[DeferredReply, None] = field(default_factory=dict)
+    # The number of the newest message at a time, and the time, see `arrival`.
+    marks: list[tuple[int, float]] = field(default_factory=list)
+    # Timers and outside work, cancelled when the instance ends
+    timers: dict[Cancellable, None] = field(default_factory=dict)
+    pipes: dict[asyncio.Task[Any], None] = field(default_factory=dict)
+    receive_timeout: ReceiveTimer | None = None
+    # Those of which the actor is the owner or the listener. True: they end with the instance.
+    subscriptions: dict[Subscription, bool] | None = None
+    # Actors that are notified of this actor's end, and actors whose end it is notified of
+    watchers: dict[Cell, None] = field(default_factory=dict)
+    watching: dict[Any, None] = field(default_factory=dict)
+    groups: dict[str, None] = field(default_factory=dict)
+    lifecycle: LifecycleRecord = field(default_factory=LifecycleRecord)
+    order: OrderRecord = field(default_factory=OrderRecord)
+    limit: LimitRecord = field(default_factory=LimitRecord)
 
     def note_arrivals(self, gone: int, latest: int, now: float) -> None:
         """Record at time `now` that the newest message has number `latest`, and that all messages

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from typing import Any
 
 from holon_transports.transport import Buffer
@@ -121,46 +122,25 @@ def _size(packet: Packet) -> int:
     return len(packet.body) + sum(len(buffer) for buffer in packet.buffers)
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class PendingPacket:
     """The body of a packet, kept until the packet is acknowledged. `messages` is the number of
     messages in the packet. `contents` is opaque here: the sender uses it for dead letters.
     `own_messages` and `own_size` are the shares of Holon's own protocols, see `flow_control`.
     """
 
-    __slots__ = (
-        "arrived",
-        "buffers",
-        "contents",
-        "frames",
-        "messages",
-        "number",
-        "own_messages",
-        "own_size",
-        "parts",
-        "sends",
-        "sent_at",
-        "size",
-    )
-
-    def __init__(
-        self,
-        parts: Sequence[bytes],
-        buffers: Sequence[Buffer],
-        size: int,
-        messages: int,
-        contents: Sequence[Any],
-    ) -> None:
-        self.parts = parts
-        self.buffers = buffers
-        self.size = size  # bytes, buffers included
-        self.messages = messages
-        self.own_messages = self.own_size = 0
-        self.contents = contents
-        self.number = 0
-        self.frames: list[Buffer] | None = None  # as first sent
-        self.sends = 0
-        self.sent_at = 0.0
-        self.arrived = False  # the peer has the packet, but not all earlier ones
+    parts: Sequence[bytes]
+    buffers: Sequence[Buffer]
+    size: int  # bytes, buffers included
+    messages: int
+    contents: Sequence[Any]
+    own_messages: int = 0
+    own_size: int = 0
+    number: int = 0
+    frames: list[Buffer] | None = None  # as first sent
+    sends: int = 0
+    sent_at: float = 0.0
+    arrived: bool = False  # the peer has the packet, but not all earlier ones
 
 
 class SendWindow:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 from contextvars import ContextVar
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, NamedTuple
 
@@ -37,43 +38,23 @@ class NewReminder(NamedTuple):
     every_s: float | None
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Effects:
     """The effects of one turn. `name_of` returns the name under which a flow is registered, and
     `version_of` the version of an entity class of this host, or 0.
     """
 
-    __slots__ = (
-        "_name_of",
-        "_rng",
-        "_version_of",
-        "entity",
-        "events",
-        "is_deleted",
-        "is_open",
-        "jobs",
-        "messages",
-        "reminders",
-        "trace",
-    )
-
-    def __init__(
-        self,
-        entity: Name,
-        rng: random.Random,
-        name_of: Callable[[object], str | None],
-        version_of: Callable[[str], int],
-    ) -> None:
-        self.entity = entity
-        self.is_open = True  # the handler has not returned
-        self.messages: list[NewMessage] = []
-        self.reminders: dict[str, NewReminder | None] = {}  # None cancels one
-        self.jobs: list[NewJob] = []
-        self.events: list[bytes] = []
-        self.is_deleted = False
-        self.trace: list[str] | None = None  # of the turn, for its messages and reminders
-        self._rng = rng
-        self._name_of = name_of
-        self._version_of = version_of
+    entity: Name
+    _rng: random.Random
+    _name_of: Callable[[object], str | None]
+    _version_of: Callable[[str], int]
+    is_open: bool = True  # the handler has not returned
+    messages: list[NewMessage] = field(default_factory=list)
+    reminders: dict[str, NewReminder | None] = field(default_factory=dict)  # None cancels one
+    jobs: list[NewJob] = field(default_factory=list)
+    events: list[bytes] = field(default_factory=list)
+    is_deleted: bool = False
+    trace: list[str] | None = None  # of the turn, for its messages and reminders
 
     def __bool__(self) -> bool:
         return bool(self.messages or self.reminders or self.jobs or self.events or self.is_deleted)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from math import exp, inf, log
 from typing import TYPE_CHECKING, Final, Literal
 
@@ -81,32 +82,21 @@ class PeakLatency:
 # were sent before the ejection change nothing.
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Breaker:
     """The breaker of one endpoint.
 
     Invariant: at most one probe is in flight.
     """
 
-    __slots__ = (
-        "_ejections",
-        "_settings",
-        "failures",
-        "is_alive",
-        "reason",
-        "since",
-        "state",
-        "until",
-    )
-
-    def __init__(self, settings: BalancerSettings) -> None:
-        self._settings = settings
-        self._ejections = 0  # in a row, without a success in between
-        self.failures = 0  # in a row
-        self.state: BreakerState = "closed"
-        self.reason = ""  # why it is ejected
-        self.since = 0.0  # when the ejection started
-        self.until = 0.0  # when it ends
-        self.is_alive = False  # it has passed a health check since
+    _settings: BalancerSettings
+    _ejections: int = 0  # in a row, without a success in between
+    failures: int = 0  # in a row
+    state: BreakerState = "closed"
+    reason: str = ""  # why it is ejected
+    since: float = 0.0  # when the ejection started
+    until: float = 0.0  # when it ends
+    is_alive: bool = False  # it has passed a health check since
 
     def wake(self) -> None:
         """The ejection is over."""

@@ -7,6 +7,7 @@ import contextvars
 import inspect
 import math
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Protocol, TypeAlias
 
@@ -34,32 +35,19 @@ class NodeListener(Protocol):
     def node_busy(self, name: str, busy: bool) -> None: ...
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class SimNode:
     """A node, with its name, options and present life."""
 
-    __slots__ = (
-        "busy",
-        "busy_timer",
-        "clock",
-        "life",
-        "lives",
-        "name",
-        "options",
-        "start",
-        "system",
-    )
-
-    life: Life
-    system: ActorSystem
-
-    def __init__(self, name: str, start: Start | None, options: dict[str, Any]) -> None:
-        self.name = name
-        self.start = start
-        self.options = options
-        self.clock = Clock()
-        self.lives = 0
-        self.busy = False  # its life is paused, while its connections show that it runs
-        self.busy_timer: asyncio.TimerHandle | None = None
+    name: str
+    start: Start | None
+    options: dict[str, Any]
+    life: Life = field(init=False)
+    system: ActorSystem = field(init=False)
+    clock: Clock = field(default_factory=Clock)
+    lives: int = 0
+    busy: bool = False  # its life is paused, while its connections show that it runs
+    busy_timer: asyncio.TimerHandle | None = None
 
 
 class SimNodes:

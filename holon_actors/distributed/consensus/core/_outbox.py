@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
+from dataclasses import dataclass, field
 
 from holon_actors.distributed.consensus.core.configuration import Configuration
 from holon_actors.distributed.consensus.core.effects import (
@@ -19,34 +20,22 @@ from holon_actors.distributed.consensus.core.entries import Entry, SnapshotMeta
 from holon_actors.distributed.consensus.core.messages import Message
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Outbox:
     """The effects of the current step. `used` is True if there are any."""
 
-    __slots__ = (
-        "_chunks",
-        "_held",
-        "_messages",
-        "_rare",
-        "_rejected",
-        "_replies",
-        "_restore",
-        "_to_store",
-        "promises",
-        "used",
-    )
-
-    def __init__(self) -> None:
-        self.used = False
-        self._rare = False  # there are other effects than messages and replies
-        self._messages: list[Message] = []
-        self.promises: list[Message] = []  # this step's messages that wait for the disk
-        # Messages of earlier steps, each with the number of the record that it waits for.
-        self._held: deque[tuple[int, Message]] = deque()
-        self._replies: list[ShellReply] = []
-        self._chunks: list[ChunkToSend] = []
-        self._rejected: list[RejectedMessage] = []
-        self._to_store: ChunkToStore | None = None
-        self._restore: SnapshotMeta | None = None
+    used: bool = False
+    _rare: bool = False  # there are other effects than messages and replies
+    _messages: list[Message] = field(default_factory=list)
+    # This step's messages that wait for the disk.
+    promises: list[Message] = field(default_factory=list)
+    # Messages of earlier steps, each with the number of the record that it waits for.
+    _held: deque[tuple[int, Message]] = field(default_factory=deque)
+    _replies: list[ShellReply] = field(default_factory=list)
+    _chunks: list[ChunkToSend] = field(default_factory=list)
+    _rejected: list[RejectedMessage] = field(default_factory=list)
+    _to_store: ChunkToStore | None = None
+    _restore: SnapshotMeta | None = None
 
     def send(self, message: Message) -> None:
         """Send a message at once."""

@@ -16,6 +16,7 @@ Rules for all parts:
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Any, Final
 
 from holon_actors.distributed.consensus.core import quorum
@@ -104,26 +105,16 @@ def reply_to_stale(state: CoreState, message: Message) -> bool:
     return True
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Ticking:
     """Does what is due at a tick."""
 
-    __slots__ = ("_election", "_membership", "_reads", "_replication", "_state", "_transfers")
-
-    def __init__(
-        self,
-        state: CoreState,
-        election: Election,
-        replication: Replication,
-        reads: ReadIndexes,
-        membership: Membership,
-        transfers: Transfers,
-    ) -> None:
-        self._state = state
-        self._election = election
-        self._replication = replication
-        self._reads = reads
-        self._membership = membership
-        self._transfers = transfers
+    _state: CoreState
+    _election: Election
+    _replication: Replication
+    _reads: ReadIndexes
+    _membership: Membership
+    _transfers: Transfers
 
     def passes(self) -> bool:
         """Count a tick and return True if nothing is due. Returns False otherwise, uncounted."""

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
 from itertools import islice
 from operator import itemgetter
 
@@ -28,33 +29,21 @@ _kind = itemgetter(2)
 _data = itemgetter(3)
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class ApplyQueue:
     """Applies entries in order. `entries` and `size` (in bytes) count the entries applied since the
     last snapshot.
     """
 
-    __slots__ = (
-        "_applier",
-        "_calls",
-        "_looked_at",
-        "_make_reply",
-        "_pending",
-        "_readings",
-        "entries",
-        "size",
-    )
-
-    def __init__(
-        self, applier: Applier, calls: PendingCalls[MemberCall], make_reply: MakeReply
-    ) -> None:
-        self._applier = applier
-        self._calls = calls
-        self._make_reply = make_reply
-        self._pending: deque[Entry] = deque()
-        self._readings: list[Reading] = []  # decoded contents of the first pending entries
-        self._looked_at = 0  # the last index that was checked for decoding ahead
-        self.entries = 0
-        self.size = 0
+    _applier: Applier
+    _calls: PendingCalls[MemberCall]
+    _make_reply: MakeReply
+    _pending: deque[Entry] = field(default_factory=deque)
+    # Decoded contents of the first pending entries.
+    _readings: list[Reading] = field(default_factory=list)
+    _looked_at: int = 0  # the last index that was checked for decoding ahead
+    entries: int = 0
+    size: int = 0
 
     def __bool__(self) -> bool:
         return bool(self._pending)

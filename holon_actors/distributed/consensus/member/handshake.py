@@ -18,6 +18,7 @@ are always taken. A restarted member repeats the handshake, as its directory may
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
@@ -42,38 +43,25 @@ from holon_actors.distributed.consensus.wire.peer_messages import (
 )
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Handshake:
     """The handshakes of one member, whose actor is `me`."""
 
-    __slots__ = (
-        "_accepted",
-        "_has_log",
-        "_me",
-        "_member_state",
-        "_other_logs",
-        "_peers",
-        "_protocols",
-        "_rejections",
-        "_replied",
-        "_senders",
-        "_wait",
-    )
-
-    def __init__(
-        self, member_state: MemberState, peers: Peers, rejections: Rejections, me: ActorRef[Any]
-    ) -> None:
-        self._member_state = member_state
-        self._peers = peers
-        self._rejections = rejections
-        self._me = me
-        self._wait = 0  # ticks until the handshake is repeated
-        self._has_log = False
-        self._senders: dict[str, ActorRef[Any]] = {}  # the sender of each member's last handshake
-        # Members that have replied; True if they know this member's directory id.
-        self._replied: dict[str, bool] = {}
-        self._accepted: dict[str, ActorRef[Any]] = {}  # members that have accepted this one
-        self._protocols: dict[str, int] = {}  # the newest that each member and this one speak
-        self._other_logs: dict[str, None] = {}  # members with another log
+    _member_state: MemberState
+    _peers: Peers
+    _rejections: Rejections
+    _me: ActorRef[Any]
+    _wait: int = 0  # ticks until the handshake is repeated
+    _has_log: bool = False
+    # The sender of each member's last handshake.
+    _senders: dict[str, ActorRef[Any]] = field(default_factory=dict)
+    # Members that have replied; True if they know this member's directory id.
+    _replied: dict[str, bool] = field(default_factory=dict)
+    # Members that have accepted this one.
+    _accepted: dict[str, ActorRef[Any]] = field(default_factory=dict)
+    # The newest that each member and this one speak.
+    _protocols: dict[str, int] = field(default_factory=dict)
+    _other_logs: dict[str, None] = field(default_factory=dict)  # members with another log
 
     def is_accepted(self, name: str, by: ActorRef[Any] | None) -> bool:
         """True if member `name`, at the reference `by`, has accepted this member."""
