@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import pickle
+import random
+import secrets
 import subprocess
 import sys
 
 import pytest
+
+from holon_actors.interprocess import context_parts
 
 PROGRAM = """
 import os, random
@@ -28,3 +33,16 @@ def test_a_forked_child_shares_only_what_the_user_has_seeded() -> None:
     output = subprocess.check_output([sys.executable, "-c", PROGRAM], text=True)
     child, parent = (line.split() for line in output.splitlines())
     assert [a == b for a, b in zip(child, parent, strict=True)] == [False] * 4 + [True]
+
+
+def test_a_copied_generator_is_logged_unless_it_has_no_state_or_is_global(caplog) -> None:
+    def copied(value):
+        return pickle.loads(context_parts.code_dumps(value))
+
+    context_parts._warn_of_copy.cache_clear()
+    assert copied(secrets.randbits)(128) != copied(secrets.randbits)(128)
+    assert copied(random.random)() != copied(random.random)()
+    assert not caplog.messages
+    seeded = random.Random(1)
+    assert copied(seeded).random() == seeded.random()
+    assert "each copy gives the same numbers" in caplog.text

@@ -29,6 +29,7 @@ def test_a_timeout_that_ignores_the_iteration_is_found(monkeypatch):
 
 def test_an_attempt_after_a_failed_rollback_is_found(monkeypatch):
     monkeypatch.setattr(failure, "raise_if_replaced", lambda error, before: None)
+    monkeypatch.setattr(stopping.DirectCall, "_is_cancelled", lambda call, task: False)
     finds("started after the stop")
 
 

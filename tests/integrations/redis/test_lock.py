@@ -12,6 +12,7 @@ from redis.asyncio import Redis
 from holon_actors import ConfigError
 from holon_actors.integrations.redis import LockLost, RedisLock
 from holon_actors.integrations.redis.scripts import LOCK, RENEW
+from holon_actors.util import forks
 from tests.support.virtual_time import run_virtual
 
 TTL_S = 9.0
@@ -131,3 +132,16 @@ def test_a_cancellation_that_meets_the_loss_of_a_lock_still_cancels(
     Server(monkeypatch)
     with pytest.raises(TimeoutError if is_cancelled else LockLost):
         run_virtual(work())
+
+
+def test_a_copy_in_another_process_does_not_wait_for_the_turn_of_its_original(monkeypatch):
+    Server(monkeypatch)
+
+    async def main() -> int:
+        lock = RedisLock(url="redis://127.0.0.1:1", name="report", ttl=TTL_S)
+        await lock._turn.acquire()  # as a task of the parent has, which a fork does not copy
+        monkeypatch.setattr(forks, "_PROGRAM", "another")
+        async with asyncio.timeout(1), lock as token:
+            return token
+
+    assert run_virtual(main()) == 1
