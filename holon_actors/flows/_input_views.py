@@ -9,7 +9,7 @@ from contextlib import suppress
 from copy import copy
 from functools import partial
 from threading import RLock
-from types import coroutine
+from types import GeneratorType, coroutine
 from typing import TYPE_CHECKING, Any
 from weakref import ref
 
@@ -48,22 +48,26 @@ class Source:
         """Return whether a reader cannot get the item at a position."""
         return at < self.count - len(self.kept) or (self.owner or reader) is not reader
 
+    def latest_content(self) -> tuple[object, list[int]] | None:
+        """Return the content of the latest item, and the checksums of the buffers in it."""
+        # An iterator that refills its items shows that early.
+        is_watched = self.kept and (self.count <= ITEMS_MAX or self.why_lost is _REFILLED)
+        return self.checks.content_of(self.kept[-1][0]) if is_watched else None
+
     def advance(self, step: Callable[[Any], Any], value: Any) -> Any:
         """Run the iterator's code. If that changes the latest item, the earlier ones are lost."""
-        # One that refills its items shows that early.
-        is_watched = self.kept and (self.count <= ITEMS_MAX or self.why_lost is _REFILLED)
-        before = self.checks.content_of(self.kept[-1][0]) if is_watched else None
+        before = self.latest_content()
         try:
             return step(value)
         finally:
-            if before is not None and before != self.checks.content_of(self.kept[-1][0]):
-                self._forget()
+            if before is not None and before != self.latest_content():
+                self.forget()
 
     def keep(self, item: Any) -> None:
         """Keep a new item."""
         kept, size = self.kept, sys.getsizeof(item, 0)
         if kept and kept[-1][0] is item and type(item).__hash__ is None:
-            self._forget()
+            self.forget()
         kept.append((item, size))
         self.count += 1
         self.size += size
@@ -75,20 +79,27 @@ class Source:
         is_interrupted = not isinstance(error, Exception)
         self.end = FlowInputError(self.label, None, _LOST) if is_interrupted else error
 
-    def _forget(self) -> None:
+    def forget(self) -> None:
+        """Drop the kept items, as they have changed."""
         self.kept.clear()
         self.size, self.why_lost = 0, _REFILLED
 
 
 @coroutine
 def _advanced(source: Source) -> Generator[Any, Any, Any]:
-    """Await the next item. While that is suspended, the readers may change their items."""
-    steps = anext(source.items).__await__()
-    step, sent = steps.send, None
+    """Await the next item. While that is suspended, readers may change their items. A change of a
+    buffer counts nevertheless, as the event loop or a thread may be filling it.
+    """
+    awaited, before = source.advance(anext, source.items), source.latest_content()
+    steps = awaited if isinstance(awaited, GeneratorType) else awaited.__await__()
+    step: Callable[[Any], Any] = steps.send
+    sent = None
     while True:
         try:
             waiting = source.advance(step, sent)
         except StopIteration as end:
+            if before and before[1] and (now := source.latest_content()) and now[1] != before[1]:
+                source.forget()
             return end.value
         try:
             step, sent = steps.send, (yield waiting)

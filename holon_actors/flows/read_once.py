@@ -284,26 +284,27 @@ class ItemChecks:
     def __init__(self, label: str) -> None:
         self._label, self._search = label, Search()
 
-    def content_of(self, item: Any) -> object:
-        """Return something that differs once the item has changed."""
+    def content_of(self, item: Any) -> tuple[object, list[int]] | None:
+        """Return what differs once the item has changed: its parts, and its buffers' checksums."""
         if type(item) in SCALARS:
             return None
         is_row = type(item) is dict and len(item) <= _WATCHED_MAX
         if is_row and SCALARS.issuperset(map(type, item.values())):
-            return item.copy()
-        parts, contents = [item], list[Any]()
+            return item.copy(), []
+        parts, contents, checksums = [item], list[Any](), list[int]()
         for part in parts:
             cls: Any = type(part)
             if cls in SCALARS:
                 contents.append(part)
             elif (kind := kind_of(cls)) not in _CONTAINERS:
-                contents.append((id(part), _checksum_of(part), part))  # which keeps its id
+                contents.append((id(part), part))  # which keeps its id
+                checksums += _checksums_of(part)
             elif len(parts) < _WATCHED_MAX:
                 parts += (each for _, each in entries_of(part, _WATCHED_MAX))
                 contents.append(len(part) if kind == "items" else None)
         cls = type(item)
         own = attributes_of(item).values() if kind_of(cls) == "object" else ()
-        return contents, [each for each in own if type(each) in SCALARS]
+        return contents + [each for each in own if type(each) in SCALARS], checksums
 
     def again(self, item: Any) -> Any:
         """Return an item for a later reader. A used iterator or file in it fails if it is read."""
@@ -314,12 +315,12 @@ class ItemChecks:
         return readers.last()
 
 
-def _checksum_of(value: Any) -> int | None:
-    """Return a checksum of the start of a buffer, or None for other values."""
+def _checksums_of(value: Any) -> list[int]:
+    """Return a checksum of the start of a buffer, or none for other values."""
     if type(value) in (bytearray, memoryview) or hasattr(type(value), "tobytes"):
         with suppress(TypeError, ValueError, BufferError), memoryview(value) as view:
-            return crc32(view.cast("B")[:_WATCHED_BYTES])
-    return None
+            return [crc32(view.cast("B")[:_WATCHED_BYTES])]
+    return []
 
 
 def readers_of(

@@ -128,7 +128,7 @@ def _can_move(flow: Flow[Any, Any], place: str | None, limits: frozenset[Limit])
 
 def _first_gates(flow: Flow[Any, Any]) -> Iterator[object]:
     """Yield the bodies and limits that a call has to pass before any function runs."""
-    while flow.body.kind in ("pipe", "retry", "timeout", "maybe", "throttle", "rate_limit"):
+    while flow.body.kind in ("pipe", "retry", "timeout", "throttle", "rate_limit"):
         yield flow.body
         yield (flow := flow.body.parts[0].flow).settings.limit
 
@@ -141,8 +141,9 @@ def waiting_for(gates: Collection[object], cancellation: type[BaseException]) ->
     if not (is_first and any(a is b for a in _first_gates(execution.flow) for b in gates)):
         yield
         return
-    execution.has_begun = False
+    if execution.has_begun is None:  # or an abandoned attempt may just have set it
+        execution.has_begun = False
     yield
     execution.has_begun = True
-    if execution.withdrawn:  # whoever did that may have seen that it had not begun
+    if execution.withdrawn or execution.done():  # its caller may have seen that it had not begun
         raise cancellation

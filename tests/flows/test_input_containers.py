@@ -341,3 +341,18 @@ def test_a_dict_that_wraps_its_values_keeps_all_its_files():
 
     files = structures.MultiValueDict({"a": [io.StringIO("1"), io.StringIO("2")]})
     assert flows.parallel([read, read])(files) == [["1", "2"]] * 2
+
+
+async def test_a_buffer_that_is_filled_while_its_iterator_waits_is_not_given_again():
+    async def chunks():
+        buffer = bytearray(1)
+        for number in range(3):
+            asyncio.get_running_loop().call_soon(set_first, buffer, number)
+            await asyncio.sleep(0)
+            yield memoryview(buffer)
+
+    async def read(items):
+        return [bytes(each) async for each in items]
+
+    with pytest.raises(FlowInputError, match="yield a new object"):
+        await (flows.tap(read) | read)(chunks())

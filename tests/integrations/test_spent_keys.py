@@ -182,3 +182,15 @@ async def test_a_call_that_ends_in_a_wait_releases_its_key_if_nothing_has_run(na
         answer = await server.detach(call())
     expected = (Code.OUTCOME_UNKNOWN, [1]) if "later" in name else (Code.OK, [1, 2])
     assert (answer.code, ran) == expected
+
+
+@virtual
+async def test_a_limit_that_a_call_has_skipped_at_first_does_not_release_its_key() -> None:
+    charged, paced = [], flows.throttle(passed_on, 10)
+    made = flow(flows.maybe(paced) | charged.append | paced, name="pay")
+    async with serving(made) as server:
+        await server.detach(Call(flow="pay", input=None))
+        for code in (Code.TIMED_OUT, Code.OUTCOME_UNKNOWN):
+            call = Call(flow="pay", input=None, idempotency_key="k", timeout=1)
+            assert (await server.detach(call)).code is code
+    assert len(charged) == 2
