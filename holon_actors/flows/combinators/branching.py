@@ -232,8 +232,7 @@ class SplitBody(Body):
         """True, so that each branch gets its own thread or process."""
         return True
 
-    def _work(self, calls: Sequence[Any], pieces: Any) -> list[tuple[Any, Any]]:
-        """Return the call of each branch with its input."""
+    def _inputs(self, pieces: Any) -> Sequence[Any]:
         wanted, name = len(self.branches), self.splitter.label
         if not isinstance(pieces, list | tuple):
             kind = type(pieces).__name__
@@ -242,9 +241,12 @@ class SplitBody(Body):
             raise FlowOutputError(
                 name, f"the splitter returned {len(pieces)} inputs for {wanted} branches"
             )
-        if len({*map(id, pieces)}) < wanted:  # branches have the same input
+        return pieces
+
+    def _work(self, calls: Sequence[Any], pieces: Any) -> list[tuple[Any, Any]]:
+        if len({*map(id, self._inputs(pieces))}) < len(calls):  # branches have the same input
             calls = [partial(_with_piece, call, at) for at, call in enumerate(calls)]
-            calls = for_branches(calls, pieces, name, is_async=self.is_async)
+            calls = for_branches(calls, pieces, self.splitter.label, is_async=self.is_async)
             return [(call, pieces) for call in calls]
         return list(zip(calls, pieces, strict=True))
 
