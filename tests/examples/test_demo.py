@@ -42,9 +42,10 @@ def temporary():
 
 
 @pytest.fixture
-def demo(temporary):
+def demo(temporary, request):
+    options = getattr(request, "param", [])
     with subprocess.Popen(
-        [sys.executable, "-W", "error", *recipe_of(DEMO)],
+        [sys.executable, "-W", "error", *options, *recipe_of(DEMO)],
         cwd=REPOSITORY,
         env=os.environ | {"TMPDIR": str(temporary), "PYTHONPATH": str(REPOSITORY)},
         stdout=subprocess.PIPE,
@@ -111,6 +112,8 @@ def test_the_command_for_the_tests_runs_them():
     assert "1 passed" in ended.stdout
 
 
+# A KeyboardInterrupt may come between the opening of a socket and its `with` block.
+@pytest.mark.parametrize("demo", [["-W", "ignore::ResourceWarning"]], indirect=True)
 async def test_ctrl_c_leaves_no_process_and_no_file(demo, temporary):
     read_until(demo, "2. ")
     assert processes_in(temporary)
