@@ -7,6 +7,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+from contextlib import suppress
 from dataclasses import dataclass
 from inspect import signature
 from pathlib import Path
@@ -50,6 +51,16 @@ class Ended:
     err: str
 
 
+def _children():
+    """Return all child processes but those of PostgreSQL, which starts and ends its own."""
+    found = set()
+    for child in psutil.Process().children(recursive=True):
+        with suppress(psutil.NoSuchProcess):
+            if child.name() != "postgres":
+                found.add(child)
+    return found
+
+
 @pytest.fixture(autouse=True)
 def _nothing_is_left(tmp_path_factory, monkeypatch):
     """Checks after every test that no child process, thread or temporary file is left."""
@@ -57,10 +68,10 @@ def _nothing_is_left(tmp_path_factory, monkeypatch):
     monkeypatch.setenv("TMPDIR", str(folder))
     monkeypatch.setattr(tempfile, "tempdir", str(folder))
     threads = set(threading.enumerate())
-    before = {*psutil.Process().children(recursive=True)}  # of other folders, perhaps
+    before = _children()  # of other folders, perhaps
     yield
     end_fork_server()
-    assert {*psutil.Process().children(recursive=True)} <= before
+    assert _children() <= before
     left = set(threading.enumerate()) - threads
     for thread in left:
         thread.join(timeout=30)  # one that is told to end, as rich's are, may still be doing so
