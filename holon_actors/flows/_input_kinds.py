@@ -116,10 +116,10 @@ def entries_of(value: Any, most: int | None = None) -> Iterable[tuple[Any, Any]]
     fields.pop("__pydantic_private__", None)
     if kind == "fields":
         return fields.items()
-    return [each for each in fields.items() if type(each[1]) not in SCALARS and _is_new(each[1])]
+    return [each for each in fields.items() if type(each[1]) not in SCALARS and _is_unused(each[1])]
 
 
-def _is_new(part: Any) -> bool:
+def _is_unused(part: Any) -> bool:
     """Return whether an attribute is an input. A generator in use is rather a source of ids."""
     cls: Any = type(part)
     if (kind := kind_of(cls)) == "file":  # a pipe has to stay itself, or it could not be closed

@@ -126,7 +126,7 @@ def _can_move(flow: Flow[Any, Any], place: str | None, limits: frozenset[Limit])
     return not flow.body.stays_in_engine and (place != "process" or len(limits) <= 1)
 
 
-def _first_gates(flow: Flow[Any, Any]) -> Iterator[object]:
+def _first_limits(flow: Flow[Any, Any]) -> Iterator[object]:
     """Yield the bodies and limits that a call has to pass before any function runs."""
     while flow.body.kind in ("pipe", "retry", "timeout", "throttle", "rate_limit"):
         yield flow.body
@@ -134,11 +134,11 @@ def _first_gates(flow: Flow[Any, Any]) -> Iterator[object]:
 
 
 @contextmanager
-def waiting_for(gates: Collection[object], cancellation: type[BaseException]) -> Iterator[None]:
-    """While a call waits for limits or a pace, note on its execution if nothing has run yet."""
+def waiting_for(limits: Collection[object], cancellation: type[BaseException]) -> Iterator[None]:
+    """While a call waits for a limit or a rate, note on its execution if nothing has run yet."""
     execution = current_execution.get()
     is_first = execution is not None and not execution.has_begun
-    if not (is_first and any(a is b for a in _first_gates(execution.flow) for b in gates)):
+    if not (is_first and any(a is b for a in _first_limits(execution.flow) for b in limits)):
         yield
         return
     if execution.has_begun is None:  # or an abandoned attempt may just have set it
