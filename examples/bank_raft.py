@@ -16,7 +16,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from contextlib import ExitStack
+from contextlib import suppress
 from pathlib import Path
 
 from holon_actors import message
@@ -143,10 +143,15 @@ async def check(client, confirmed):
 
 
 def free_endpoints(names):
-    with ExitStack() as stack:
-        sockets = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in names]
-        ports = [each.getsockname()[1] for each in sockets]
-    return {name: f"tcp://127.0.0.1:{port}" for name, port in zip(names, ports, strict=True)}
+    """Avoid the ephemeral ports: while a member is down, any connection could take its port."""
+    ports = filter(is_free, random.sample(range(12_000, 20_000), 100))
+    return {name: f"tcp://127.0.0.1:{next(ports)}" for name in names}
+
+
+def is_free(port):
+    with suppress(OSError), socket.create_server(("127.0.0.1", port)):
+        return True
+    return False
 
 
 def main():

@@ -1,7 +1,6 @@
 """What the workers of Raft share: the state machine, and members in processes of their own."""
 
 import asyncio
-import socket
 import sys
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
@@ -32,15 +31,6 @@ class Count(StateMachine):
 
     def restore(self, state: Any) -> None:
         self.count = state
-
-
-def free_ports(count: int) -> list[str]:
-    """So many, as text."""
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [str(each.getsockname()[1]) for each in sockets]
-    for each in sockets:
-        each.close()
-    return ports
 
 
 @asynccontextmanager

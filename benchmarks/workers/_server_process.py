@@ -1,6 +1,5 @@
 """A server in other processes: its port, and the CPU time of all its processes."""
 
-import socket
 import subprocess
 import sys
 import time
@@ -55,12 +54,6 @@ def running(command: Sequence[str]) -> Iterator[subprocess.Popen[bytes]]:
             for member in _members(process):
                 with suppress(psutil.NoSuchProcess):
                     member.kill()
-
-
-def free_port() -> int:
-    """A loopback port, for a server whose address others must know before it starts."""
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        return int(probe.getsockname()[1])
 
 
 def tree_cpu_s(process: psutil.Process) -> float:

@@ -24,8 +24,9 @@ import numpy as np
 
 from benchmarks.workers import _cluster_flows
 from benchmarks.workers._cluster_flows import busy, same
+from benchmarks.workers._ports import free_ports
 from benchmarks.workers._serve import on_loop, serve
-from benchmarks.workers._server_process import free_port, running
+from benchmarks.workers._server_process import running
 from benchmarks.workers._tasks import JOBS_IN_FLIGHT, WORKERS, async_rate, slices
 from holon_actors import flow
 from holon_actors.distributed import Coordinator, CoordinatorClient, Worker
@@ -85,7 +86,7 @@ async def measured(
     run: Callable[[CoordinatorClient, range], Awaitable[list[int]]], count: int, members: int = 1
 ) -> float:
     """See `rate`."""
-    urls = [f"tcp://127.0.0.1:{free_port()}" for _ in range(members)]
+    urls = [f"tcp://127.0.0.1:{free_ports(1)[0]}" for _ in range(members)]
     with ExitStack() as stack:
         directory = stack.enter_context(tempfile.TemporaryDirectory())
         for number, url in enumerate(urls):

@@ -16,7 +16,8 @@ from pathlib import Path
 from time import perf_counter
 from typing import Any
 
-from benchmarks.workers._raft import MEMBERS, PATIENCE_S, PAYLOAD, Count, free_ports, others
+from benchmarks.workers._ports import free_ports
+from benchmarks.workers._raft import MEMBERS, PATIENCE_S, PAYLOAD, Count, others
 from benchmarks.workers._serve import on_loop, options, serve, warm_up_size
 from holon_actors.distributed.consensus import RaftGroup
 
@@ -33,7 +34,7 @@ def _group(name: str, ports: list[str], folder: str) -> RaftGroup:
 @asynccontextmanager
 async def _leader() -> AsyncIterator[RaftGroup]:
     """This process's member, once it leads two others that run in processes of their own."""
-    ports = free_ports(len(MEMBERS))
+    ports = [str(port) for port in free_ports(len(MEMBERS))]
     with tempfile.TemporaryDirectory() as folder:
         async with (
             others("benchmarks.workers.holon_raft", MEMBERS[1:], folder, *ports),

@@ -23,7 +23,8 @@ from pathlib import Path
 from time import perf_counter
 from typing import Any
 
-from benchmarks.workers._raft import MEMBERS, PATIENCE_S, PAYLOAD, Count, free_ports, others
+from benchmarks.workers._ports import free_ports
+from benchmarks.workers._raft import MEMBERS, PATIENCE_S, PAYLOAD, Count, others
 from benchmarks.workers._records import PART_BYTES, Parts
 from benchmarks.workers._serve import on_loop, options, serve
 from holon_actors.distributed.consensus import CoreSettings, RaftGroup, RaftSettings
@@ -76,7 +77,7 @@ def _group(name: str, ports: list[str], folder: str, parts: int) -> RaftGroup:
 @asynccontextmanager
 async def _leader(parts: int) -> AsyncIterator[tuple[RaftGroup, str]]:
     """A member that leads two others and has a snapshot, and where the new one will be."""
-    ports = free_ports(len(MEMBERS) + 1)
+    ports = [str(port) for port in free_ports(len(MEMBERS) + 1)]
     with tempfile.TemporaryDirectory() as folder:
         module = "benchmarks.workers.holon_raft_catch_up"
         names = (*MEMBERS[1:], _NEW)

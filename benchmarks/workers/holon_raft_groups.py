@@ -13,7 +13,8 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from time import perf_counter, process_time
 
-from benchmarks.workers._raft import MEMBERS, PATIENCE_S, PAYLOAD, Count, free_ports, others
+from benchmarks.workers._ports import free_ports
+from benchmarks.workers._raft import MEMBERS, PATIENCE_S, PAYLOAD, Count, others
 from benchmarks.workers._serve import on_loop, options, serve, warm_up_size
 from holon_actors.distributed.consensus import RaftGroup, RaftHost
 
@@ -43,7 +44,7 @@ async def _node(
 @asynccontextmanager
 async def _leaders(count: int) -> AsyncIterator[list[RaftGroup]]:
     """This process's members, once they lead."""
-    ports = free_ports(len(MEMBERS))
+    ports = [str(port) for port in free_ports(len(MEMBERS))]
     module = "benchmarks.workers.holon_raft_groups"
     with tempfile.TemporaryDirectory() as folder:
         async with (

@@ -12,7 +12,8 @@ from collections.abc import Iterator
 from functools import partial
 from time import perf_counter
 
-from benchmarks.workers._raft import PATIENCE_S, PAYLOAD, Count, free_ports
+from benchmarks.workers._ports import free_ports
+from benchmarks.workers._raft import PATIENCE_S, PAYLOAD, Count
 from benchmarks.workers._serve import on_loop, serve
 from holon_actors.distributed.consensus import RaftGroup, RaftSettings
 from holon_actors.distributed.consensus.apply.entry_codec import (

@@ -7,7 +7,6 @@ after each entry, which makes it as durable as ours; `unsynced` only names the o
 """
 
 import logging
-import socket
 import statistics
 import subprocess
 import sys
@@ -21,6 +20,7 @@ from typing import Any
 
 from pysyncobj import FAIL_REASON, SyncObj, SyncObjConf, journal, replicated
 
+from benchmarks.workers._ports import free_ports
 from benchmarks.workers._serve import options, serve, warm_up_size
 
 PAYLOAD = b"x" * 100
@@ -80,7 +80,7 @@ def _member(own: str, others: list[str], folder: str, batching: bool, leads: boo
 @contextmanager
 def _leader(*, batching: bool) -> Iterator[Counter]:
     """This process's member, once it leads two others that run in processes of their own."""
-    addresses = [f"127.0.0.1:{port}" for port in _free_ports(3)]
+    addresses = [f"127.0.0.1:{port}" for port in free_ports(3)]
     with tempfile.TemporaryDirectory() as folder:
         processes = [
             subprocess.Popen(
@@ -99,14 +99,6 @@ def _leader(*, batching: bool) -> Iterator[Counter]:
             for process in processes:
                 process.kill()
                 process.wait()
-
-
-def _free_ports(count: int) -> list[int]:
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [each.getsockname()[1] for each in sockets]
-    for each in sockets:
-        each.close()
-    return ports
 
 
 def _wait_for(condition: Callable[[], bool]) -> None:

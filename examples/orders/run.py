@@ -8,13 +8,16 @@ by default and waits for all receipts. For a longer run, pass a number: `run.py 
 import asyncio
 import json
 import os
+import random
 import signal
 import socket
 import sys
 import tempfile
 import time
 from asyncio.subprocess import DEVNULL, PIPE
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import Iterator
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from itertools import islice
 from pathlib import Path
 
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic
@@ -28,9 +31,12 @@ PARTS = Path(tempfile.gettempdir()) / f"holon-orders-{os.getuid()}.json"
 ITEMS = ("tea", "cake")
 
 
-def free_port() -> str:
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return str(server.getsockname()[1])
+def free_ports() -> Iterator[int]:
+    """Avoid the ephemeral ports: while a server is down, any connection could take its port."""
+    for port in random.sample(range(12_000, 20_000), 100):
+        with suppress(OSError):
+            socket.create_server(("127.0.0.1", port)).close()
+            yield port
 
 
 @asynccontextmanager
@@ -87,7 +93,7 @@ async def main(count: int) -> None:
         await admin.start()
         await admin.create_topics([NewTopic(name, 2, 1) for name in ("orders", "orders.dead")])
         await admin.close()
-        http, grpc = free_port(), free_port()
+        http, grpc = islice(free_ports(), 2)
         billing = [
             "consume",
             f"{SHOP}:bill",

@@ -9,6 +9,7 @@ import sys
 import pytest
 
 from tests.actors.cluster.kit import alive, join_all, member, nodes, url, wait_members
+from tests.support.ports import free_ports
 
 pytestmark = pytest.mark.system
 
@@ -41,7 +42,7 @@ async def start(bind: str, seed: str) -> tuple[asyncio.subprocess.Process, str]:
 async def test_a_killed_process_is_downed_and_its_next_start_takes_its_place() -> None:
     async with nodes("ab", "tcp") as (a, b):
         await join_all([a, b])
-        child, endpoint = await start("tcp://127.0.0.1:0", url(a))
+        child, endpoint = await start(f"tcp://127.0.0.1:{free_ports(1)[0]}", url(a))
         for system in (a, b):
             await wait_members(system, lambda s=system: alive(s) == ["a", "b", "child"])
         first = member(a, "child").incarnation

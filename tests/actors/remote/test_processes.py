@@ -16,6 +16,7 @@ import pytest
 from holon_actors import ActorSystem, LinkDown, LinkUp, NodeUnreachable, Terminated
 from tests.actors.kit import PATIENT, Heard
 from tests.actors.remote.kit import Add, Slow, Total, Watcher, lose_patience, sizes
+from tests.support.ports import free_ports
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.system
@@ -121,7 +122,7 @@ async def test_a_paused_node_is_lost_and_comes_back_in_a_new_session(
 async def test_a_node_that_restarts_on_its_port_is_a_new_incarnation(
     here: ActorSystem, children: Children
 ) -> None:
-    child = await children.start("tcp://127.0.0.1:0")
+    child = await children.start(f"tcp://127.0.0.1:{free_ports(1)[0]}")
     ref = here.ref(f"holon://there@{child.endpoint}/user/ada")
     ups = Heard(here, LinkUp)
     ref.tell(Add(1))

@@ -17,6 +17,7 @@ from holon_actors.integrations.grpc import (
     KeepAlive,
     proto_of,
 )
+from tests.support.ports import free_ports
 
 
 @pytest.fixture
@@ -173,7 +174,7 @@ async def test_a_client_that_outlives_a_release_still_passes_values_by_name(
                 continue
 
     options = {"lock": lock if is_locked else None}
-    first = GrpcServer(flows={"pay": old}, **options)
+    first = GrpcServer(flows={"pay": old}, port=free_ports(1)[0], **options)
     await first.start()
     async with GrpcClient(first.address) as one, GrpcClient(first.address) as other:
         assert (
