@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from copy import copy
 from typing import Any, NamedTuple
 
-from holon_actors.flows._input_kinds import attributes_of, entries_of, is_input
+from holon_actors.flows._input_kinds import attributes_of, entries_of, is_input, kind_of
 from holon_actors.flows._input_search import warn_once
 
 # Takes `is_last`. None refers to its `Readers`, as a cycle would keep a generator open.
@@ -50,7 +50,7 @@ class Container:
             base: Any = tuple if isinstance(value, tuple) else frozenset
             return base.__new__(type(value), (entries | changes).values())
         if self._in_place == 0:
-            _update(made := copy(value), entries, changes)
+            _update(made := _copy_of(value), entries, changes)
             self._copies.append(Copy(value, made, _snapshot(made), changes))
             return made
         self._in_place, self._given = self._in_place and self._in_place - 1, changes
@@ -100,6 +100,15 @@ class Copy(NamedTuple):
                 _update(value, before, {key: now[key]})
             elif key in current:
                 _remove(value, len(now) if is_sequence else key)
+
+
+def _copy_of(value: Any) -> Any:
+    cls: Any = type(value)
+    if kind_of(cls) != "object":
+        return copy(value)
+    made = cls.__new__(cls)  # `copy` would run the code of the class, such as `__getattr__`
+    _update(made, {}, attributes_of(value))
+    return made
 
 
 def _remove(container: Any, key: Any) -> None:

@@ -1,23 +1,36 @@
 """Tells what a value is to a second reader: plain data, something that can be read only once, or a
 container that may hold such a thing.
-
-An ordinary object is a container only if it is a *record*: one without methods. Any other keeps
-track of its own iterators and files, as a parser does, so nothing may rewind or replace them.
 """
 
 from __future__ import annotations
 
+import gc
 import sys
 from collections import ChainMap, UserDict, UserList, deque
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, MutableMapping
 from contextlib import suppress
 from enum import Enum
-from functools import lru_cache
+from functools import lru_cache, partial
 from inspect import GEN_CREATED, getgeneratorstate, isgenerator
 from itertools import count, cycle, islice, repeat
-from types import GeneratorType, GetSetDescriptorType, MappingProxyType, MemberDescriptorType
+from types import (
+    BuiltinMethodType,
+    FunctionType,
+    GeneratorType,
+    MappingProxyType,
+    MemberDescriptorType,
+    MethodType,
+    MethodWrapperType,
+)
 from typing import Any
 
+from holon_actors.flows._input_classes import (
+    DATA_DESCRIPTORS,
+    ITERATING,
+    can_return,
+    is_record,
+    names_in_wrapper,
+)
 from holon_actors.flows._input_views import FileReader, Reader
 from holon_actors.flows.inputs import CallArguments
 from holon_actors.flows.results import Ok
@@ -31,13 +44,12 @@ DICT_VIEWS: dict[type, Callable[[Any], Any]] = {
     MappingProxyType: MappingProxyType,
 }
 _ENDLESS = (count, cycle, repeat)  # in an attribute, they are a source of ids and not an input
-_DATA = (MemberDescriptorType, GetSetDescriptorType)
-_LOOKED_MAX = 20
+_CALLABLES = (FunctionType, MethodType, BuiltinMethodType, MethodWrapperType, partial)
+_LOOKED_MAX = 10  # containers and objects within an object
 _OF_ITEMS = ("posix", "fileinput", "encodings.", "pandas.")  # modules without cursors
 _COMMANDS = ("send", "subscribe", "unsubscribe")
 _WITH_INPUTS = {"argparse", "subprocess", "types"}  # of the standard library
 _WITHOUT_INPUTS = {*sys.stdlib_module_names, "holon_actors", "holon_transports"} - _WITH_INPUTS
-_OF_RECORDS = ("__init__", "__repr__", "__str__", "__eq__", "__ne__", "__hash__", "__annotate")
 
 
 @lru_cache(1024)
@@ -60,10 +72,12 @@ def kind_of(cls: Any) -> str | None:
     has_fields = hasattr(cls, "__dataclass_fields__") or hasattr(cls, "__pydantic_fields__")
     if has_fields or issubclass(cls, (CallArguments, Ok, UserDict, UserList, ChainMap)):
         return "fields"
-    is_plain = str(cls.__module__).partition(".")[0] in _WITHOUT_INPUTS
+    if hasattr(cls, "readany"):  # the body of a response in aiohttp
+        return "stream"
+    is_plain = cls not in _CALLABLES and str(cls.__module__).partition(".")[0] in _WITHOUT_INPUTS
     if is_plain or issubclass(cls, type | Enum | BaseException | str | int | float):
         return None
-    return "object" if cls.__dictoffset__ or _slots_of(cls) else None
+    return "object" if cls in _CALLABLES or cls.__dictoffset__ or _slots_of(cls) else None
 
 
 @lru_cache(1024)
@@ -74,22 +88,9 @@ def _slots_of(cls: Any) -> dict[str, Any]:
 
 
 @lru_cache(1024)
-def is_record(cls: Any) -> bool:
-    """Return whether an ordinary class has no methods or properties."""
-    bases = (base for base in cls.__mro__[:-1] if base.__module__ not in ("argparse", "types"))
-    members = (each for base in bases for each in vars(base).items())
-    return not any(
-        hasattr(type(each), "__get__")
-        and type(each) not in _DATA
-        and not name.startswith(_OF_RECORDS)
-        for name, each in members
-    )
-
-
-@lru_cache(1024)
 def _has_own_dict(cls: Any) -> bool:
     members = (vars(base)["__dict__"] for base in cls.__mro__ if "__dict__" in vars(base))
-    return type(next(members, None)) in _DATA
+    return type(next(members, None)) in DATA_DESCRIPTORS
 
 
 def attributes_of(value: Any) -> dict[str, Any]:
@@ -106,42 +107,105 @@ def attributes_of(value: Any) -> dict[str, Any]:
 
 def entries_of(value: Any, most: int | None = None) -> Iterable[tuple[Any, Any]]:
     """Return the parts of a container that may be replaced, with their keys or positions. Of a
-    record these are its inputs alone, as it may refer to much else.
+    record or a wrapper these are its inputs alone, as it may refer to much else.
     """
     cls: Any = type(value)
     if (kind := kind_of(cls)) == "items":  # a copy, as another thread may change it
         parts = [*islice(dict.items(value) if issubclass(cls, dict) else value, most)]
         return parts if issubclass(cls, dict) else enumerate(parts)
-    fields = attributes_of(value) if kind == "fields" or is_record(cls) else {}
-    fields.pop("__pydantic_private__", None)
     if kind == "fields":
-        return fields.items()
-    return [each for each in fields.items() if type(each[1]) not in SCALARS and _is_unused(each[1])]
+        return [each for each in attributes_of(value).items() if each[0] != "__pydantic_private__"]
+    if not is_record(cls):
+        return _wrapped_by(value)
+    fields = attributes_of(value).items()
+    return [each for each in fields if type(each[1]) not in SCALARS and _is_unused(each[1])]
+
+
+def _wrapped_by(value: Any) -> list[tuple[str, Any]]:
+    """Return the inputs that an object passes on, if nothing else in it can change with that."""
+    cls: Any = type(value)
+    if not (users := names_in_wrapper(cls)):
+        return []
+    found = []
+    for name, part in attributes_of(value).items():
+        cls = type(part)
+        is_frozen = issubclass(cls, Mapping) and not issubclass(cls, MutableMapping)
+        if name not in users or cls in SCALARS or is_frozen:
+            continue
+        readers = (*ITERATING, "read") if kind_of(cls) == "file" else ITERATING
+        if users[name].isdisjoint(readers) or not _is_replaceable(part):
+            return []
+        found.append((name, part))
+    return found
 
 
 def _is_unused(part: Any) -> bool:
     """Return whether an attribute is an input. A generator in use is rather a source of ids."""
+    return _is_replaceable(part) and (type(part) is not GeneratorType or is_at_start(part))
+
+
+def _is_replaceable(part: Any) -> bool:
     cls: Any = type(part)
     if (kind := kind_of(cls)) == "file":  # a pipe has to stay itself, or it could not be closed
         return is_input(part) and _position_of(part) is not None
-    if cls is GeneratorType:
-        return is_at_start(part)
-    return kind in ("iterator", "upload") and cls not in _ENDLESS
+    return kind in ("iterator", "upload") and not _is_endless(part)
+
+
+def _is_endless(items: Any) -> bool:
+    cls = type(items)
+    if cls is map or (cls is GeneratorType and items.__name__ == "<genexpr>"):
+        parts = gc.get_referents(items)
+        parts += gc.get_referents(*(each for each in parts if type(each) is tuple))
+        return any(type(each) in _ENDLESS for each in parts)
+    return cls in _ENDLESS or (cls is GeneratorType and not can_return(items.gi_code))
 
 
 def inputs_of(value: Any) -> list[Any]:
-    """Return the iterators and files in an object, among the first values of its containers and
-    records.
+    """Return the iterators and files in an object or a function, and in its nearest parts."""
+    containers, found = [value], []
+    for container in islice(containers, _LOOKED_MAX):
+        for part in _parts_of(container):
+            cls: Any = type(part)
+            if cls in SCALARS or (kind := kind_of(cls)) is None:
+                continue
+            if kind not in READ_ONCE:
+                containers.append(part)
+            elif cls not in _ENDLESS and is_input(part):
+                found.append(part)
+    return found
+
+
+def _parts_of(value: Any) -> Iterable[Any]:
+    cls: Any = type(value)
+    if cls is FunctionType:  # without its globals
+        return [*gc.get_referents(*value.__closure__ or ()), *(value.__defaults__ or ())]
+    if cls in _CALLABLES:
+        return gc.get_referents(value)
+    if kind_of(cls) == "items":
+        return [each for _, each in entries_of(value, 10)]
+    return attributes_of(value).values()
+
+
+def watched_for_loss(value: Any) -> Callable[[], bool]:
+    """Return what tells whether an iterable object has surely given away items of its iterator
+    since now, and has kept nothing but numbers, as a progress bar does.
     """
-    found = [*attributes_of(value).values()]
-    for part in islice(found, _LOOKED_MAX):
-        cls: Any = type(part)
-        if (kind := kind_of(cls)) == "items":
-            found += (each for _, each in entries_of(part, 10))
-        elif kind == "fields" or (kind == "object" and is_record(cls)):
-            found += attributes_of(part).values()
-    inputs = (each for each in found if type(each) not in SCALARS and type(each) not in _ENDLESS)
-    return [*filter(is_input, inputs)]
+
+    def content() -> list[object]:
+        return [
+            None if type(each) in (int, float, bool) else (id(each), _size_of(each))
+            for each in attributes_of(value).values()
+        ]
+
+    if not any(hasattr(type(value), name) for name in ITERATING):
+        return lambda: False
+    parts, before = filter(_is_replaceable, attributes_of(value).values()), content()
+    unread = [each for each in parts if _position_of(each) is None and is_at_start(each)]
+    return lambda: not all(map(is_at_start, unread)) and content() == before
+
+
+def _size_of(value: Any) -> int | None:
+    return len(value) if type(value) in (list, dict, deque, set, bytearray) else None
 
 
 def is_input(value: Any) -> bool:
@@ -188,6 +252,8 @@ def is_flat(value: Any) -> bool:
         if len(value) > 1000 or (cls is dict and has_input_as_key(value)):
             return False
         parts = value.values() if cls is dict else value
+    elif cls in _CALLABLES:
+        return not inputs_of(value)
     elif (kind := kind_of(cls)) in ("fields", "object"):
         parts = attributes_of(value).values()
     else:

@@ -32,6 +32,7 @@ from holon_actors.flows._input_kinds import (
     is_input,
     kind_of,
     watched,
+    watched_for_loss,
 )
 from holon_actors.flows._input_search import Search, tables, warn_once
 from holon_actors.flows._input_views import (
@@ -54,6 +55,7 @@ _FOUND_LATE = (
     " other data, or within an item of an iterator, so its items were not kept); pass a list"
 )
 _REPLACED = "the attempt has read an iterator in its input, and has put another in its place"
+_GIVEN_AWAY = "the input can be read only once, as it wraps an iterator; pass that, or a list"
 
 Makers = dict[int, Maker | None]
 
@@ -76,6 +78,7 @@ class Readers:
         self._containers: list[Container] = []
         self._open: dict[int, bool] = {}  # by id, whether a container was met within itself
         self._shared: list[tuple[Callable[[], bool], str]] = []  # whether it was read, and its name
+        self._losses: list[Callable[[], bool]] = []  # whether an iterable has lost items
         self.has_iterator = self._has_reader = False
         try:
             made = self._maker(value, 0)
@@ -123,6 +126,8 @@ class Readers:
         was_read = any(source.count > at for source, at in self._starts)
         if was_read and any(each.has_other_input() for each in self._containers):
             reasons.append(_REPLACED)
+        if any(has_lost() for has_lost in self._losses):
+            reasons.append(_GIVEN_AWAY)
         if reasons or self.used():
             add_note(error, f"not retried: {reasons[0] if reasons else _FOUND_LATE}")
             return False
@@ -173,6 +178,8 @@ class Readers:
         entries = [*entries_of(value)]
         replaced = {id(part) for _, part in entries}
         self._share(value, (each for each in inputs_of(value) if id(each) not in replaced))
+        if self._shared and not entries:
+            self._losses.append(watched_for_loss(value))
         return self._of_entries(value, entries, 0)
 
     def _of_cyclic(self, value: Any, depth: int) -> Maker | None:

@@ -6,7 +6,7 @@ that a combinator has inherited from its parts.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -131,19 +131,31 @@ def _first_limits(flow: Flow[Any, Any]) -> Iterator[object]:
     while flow.body.kind in ("pipe", "retry", "timeout", "throttle", "rate_limit"):
         yield flow.body
         yield (flow := flow.body.parts[0].flow).settings.limit
+    yield flow.body  # which may be a `batch`
+
+
+def start_waiting(limits: Collection[object]) -> Callable[[], bool]:
+    """Note on the execution of a call that waits if nothing has run yet. Returns what ends the
+    wait, and tells whether the call may go on: its caller may have seen that it had not begun.
+    """
+    execution = current_execution.get()
+    is_first = execution is not None and not execution.has_begun
+    if not (is_first and any(a is b for a in _first_limits(execution.flow) for b in limits)):
+        return lambda: True
+    if execution.has_begun is None:  # or an abandoned attempt may just have set it
+        execution.has_begun = False
+
+    def end() -> bool:
+        execution.has_begun = True
+        return not (execution.withdrawn or execution.done())
+
+    return end
 
 
 @contextmanager
 def waiting_for(limits: Collection[object], cancellation: type[BaseException]) -> Iterator[None]:
-    """While a call waits for a limit or a rate, note on its execution if nothing has run yet."""
-    execution = current_execution.get()
-    is_first = execution is not None and not execution.has_begun
-    if not (is_first and any(a is b for a in _first_limits(execution.flow) for b in limits)):
-        yield
-        return
-    if execution.has_begun is None:  # or an abandoned attempt may just have set it
-        execution.has_begun = False
+    """Like `start_waiting`, for a call that waits for a limit or a rate within the block."""
+    may_go_on = start_waiting(limits)
     yield
-    execution.has_begun = True
-    if execution.withdrawn or execution.done():  # its caller may have seen that it had not begun
+    if not may_go_on():
         raise cancellation

@@ -6,11 +6,13 @@ import itertools
 from argparse import Namespace
 from collections import ChainMap, UserDict, UserList, deque
 from dataclasses import dataclass
+from functools import partial
 from types import MappingProxyType, SimpleNamespace
 from typing import Any
 
 import pytest
 from pydantic import BaseModel
+from starlette.datastructures import UploadFile
 
 from holon_actors import Engine, ErrorRecovery, FlowInputError, flow, flows
 from holon_actors.flows import _input_search
@@ -41,6 +43,30 @@ class Cached:
         return iter(self.seen)
 
 
+class Rows:
+    def __init__(self, rows):
+        self.rows, self.name, self.columns = rows, "rows", []
+
+    def __iter__(self):
+        return (row for row in self.rows)
+
+    def __getattr__(self, name):
+        return getattr(self.rows, name)
+
+    def title(self):
+        return self.name.title()
+
+
+class Progress:
+    def __init__(self, rows):
+        self.rows, self.done = rows, 0
+
+    def __iter__(self):
+        for row in self.rows:
+            self.done += 1
+            yield row
+
+
 class Open(BaseModel, extra="allow"):
     pass
 
@@ -67,6 +93,7 @@ CONTAINERS = {
     "arguments": (lambda rows: Namespace(rows=rows), lambda value: value.rows),
     "extra field": (lambda rows: Open(rows=rows), lambda value: value.rows),
     "slots": (Slotted, lambda value: value.rows),
+    "iterable": (Rows, iter),
 }
 
 
@@ -127,6 +154,11 @@ def within_itself(rows):
         (lambda rows: {rows: "name"}, first),
         (Batch, lambda value: value.rows),
         (lambda rows: Batch([Slotted(rows)]), lambda value: value.rows[0].rows),
+        (lambda rows: Batch(Batch(Batch(rows))), lambda value: value.rows.rows.rows),
+        (Progress, iter),
+        (lambda rows: lambda: rows, lambda value: value()),
+        (lambda rows: partial(iter, rows), lambda value: value()),
+        (lambda rows: [rows.__iter__], lambda value: value[0]()),
         (within_itself, lambda value: value["child"]["parent"]["rows"]),
     ],
 )
@@ -139,6 +171,53 @@ def test_an_iterator_that_cannot_be_replaced_is_shared_with_a_warning(caplog, ar
 
 def test_an_object_that_keeps_its_own_items_has_each_once():
     assert flows.parallel([list, list])(Cached(lines())) == [LINES, LINES]
+    assert flows.retry(failing_once(list), delay=0)(Cached(lines())) == LINES
+
+
+def test_an_attempt_that_has_taken_items_from_a_counting_iterable_is_not_repeated():
+    assert flows.retry(failing_once(lambda given: given.done), delay=0)(Progress(lines())) == 0
+    with pytest.raises(ConnectionError) as raised:
+        flows.retry(failing_once(first), delay=0)(Progress(lines()))
+    assert "not retried" in raised.value.__notes__[0]
+
+
+async def test_each_attempt_and_branch_reads_all_of_an_upload_of_starlette():
+    sizes = []
+
+    async def store(upload):
+        sizes.append(len(await upload.read()))
+        if len(sizes) == 1:
+            raise ConnectionError
+
+    for made in (flows.retry(store, delay=0), flows.parallel([store, store])):
+        await made(UploadFile(io.BytesIO(b"content")))
+    assert sizes == [7] * 4
+
+
+def test_an_object_whose_read_takes_the_next_value_goes_on_in_a_retry():
+    class Sensor:
+        def __init__(self):
+            self.values = iter([0, 0, 4])
+
+        def read(self):
+            return next(self.values)
+
+    assert flows.retry(lambda sensor: 1 / sensor.read(), delay=0)(Sensor()) == 0.25
+
+
+def numbers():
+    number = 0
+    while True:
+        yield (number := number + 1)
+
+
+@pytest.mark.parametrize("around", [Slotted, Rows])
+@pytest.mark.parametrize(
+    "make",
+    [numbers, lambda: (each for each in itertools.count(1)), lambda: map(int, itertools.count(1))],
+)
+def test_branches_share_an_endless_source_of_ids_in_an_object(around, make):
+    assert flows.parallel([lambda given: next(given.rows)] * 2)(around(make())) == [1, 2]
 
 
 def test_branches_share_an_object_with_methods_although_it_has_a_file(caplog):

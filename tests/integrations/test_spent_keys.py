@@ -6,6 +6,8 @@ import asyncio
 import random
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from contextvars import copy_context
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -13,6 +15,8 @@ import pytest
 from holon_actors import Engine, NotFound, flow, flows
 from holon_actors.durable import DurableEngine
 from holon_actors.durable.served import ServedJobs
+from holon_actors.flows.running import current_execution
+from holon_actors.flows.stages import start_waiting
 from holon_actors.integrations.consuming.disposition import without_blame
 from holon_actors.integrations.consuming.settings import ConsumerSettings
 from holon_actors.integrations.consuming.source import Message, exact_key
@@ -194,3 +198,54 @@ async def test_a_limit_that_a_call_has_skipped_at_first_does_not_release_its_key
             call = Call(flow="pay", input=None, idempotency_key="k", timeout=1)
             assert (await server.detach(call)).code is code
     assert len(charged) == 2
+
+
+def batched(ran: list[int]) -> Any:
+    async def pay(orders: list[int]) -> list[int]:
+        ran.extend(orders)
+        await asyncio.sleep(10)
+        return orders
+
+    return flows.batch(pay, 5, 2)
+
+
+@pytest.mark.parametrize(("timeout", "code"), [(1, Code.OK), (3, Code.OUTCOME_UNKNOWN)])
+@virtual
+async def test_a_call_that_ends_before_its_batch_starts_releases_its_key(timeout, code) -> None:
+    ran: list[int] = []
+    async with serving(flow(batched(ran), name="pay"), slots=4) as server:
+        other = server.detach(Call(flow="pay", input=1))
+        call = Call(flow="pay", input=2, idempotency_key="k", timeout=timeout)
+        assert (await server.detach(call)).code is Code.TIMED_OUT
+        await other
+        assert (await server.detach(Call(flow="pay", input=2, idempotency_key="k"))).code is code
+    assert sorted(ran) == [1, 2]
+
+
+@pytest.mark.parametrize("name", ["batch", "throttle"])
+@pytest.mark.parametrize("steps", range(8))
+@virtual
+async def test_a_call_that_is_cancelled_just_as_its_wait_ends_runs_at_most_once(name, steps):
+    ran: list[int] = []
+    made = batched(ran) if name == "batch" else flows.throttle(ran.append, 2)
+    async with serving(flow(made, name="pay"), slots=4) as server:
+        other = server.detach(Call(flow="pay", input=1))
+        waiting = server.detach(Call(flow="pay", input=2, idempotency_key="k"))
+        await asyncio.sleep(2)
+        for _ in range(steps):
+            await asyncio.sleep(0)
+        waiting.cancel()
+        await asyncio.wait([other, waiting])
+        await server.detach(Call(flow="pay", input=2, idempotency_key="k"))
+    assert ran.count(2) <= 1
+
+
+@pytest.mark.parametrize("is_over", [False, True])
+def test_a_call_whose_caller_has_seen_it_end_in_a_wait_does_not_go_on(is_over: bool) -> None:
+    made = flows.throttle(passed_on, 10)
+    execution = SimpleNamespace(flow=made, has_begun=None, withdrawn=False, done=lambda: is_over)
+    variables = copy_context()
+    variables.run(current_execution.set, execution)
+    may_go_on = variables.run(start_waiting, [made.body])
+    assert execution.has_begun is False
+    assert may_go_on() is not is_over

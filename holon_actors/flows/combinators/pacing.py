@@ -26,7 +26,7 @@ from holon_actors.flows.flow import AsyncFlow, Flow, build
 from holon_actors.flows.inputs import single
 from holon_actors.flows.read_once import readers_of
 from holon_actors.flows.running import current_caller, current_execution
-from holon_actors.flows.stages import waiting_for
+from holon_actors.flows.stages import start_waiting, waiting_for
 from holon_actors.typed_values.setting_checks import check_integer
 
 if TYPE_CHECKING:
@@ -287,15 +287,16 @@ class _Batch:
     __slots__ = ("inputs", "is_due", "ready", "run", "running_max", "tickets")
 
     def __init__(self, ready: Event) -> None:
-        self.inputs: dict[object, tuple[Any, Context]] = {}  # each with its caller's variables
+        # By the caller's `start_waiting`, each with the caller's variables.
+        self.inputs: dict[Callable[[], bool], tuple[Any, Context]] = {}
         self.is_due = False  # its delay is over
         self.running_max = inf  # unless it is full, it starts only while fewer batches run
         self.ready = ready
         self.run: SharedRun | None = None
 
     def take_inputs(self, into: list[Any]) -> None:
-        self.tickets = [*self.inputs]
-        into[:] = (item for item, _ in self.inputs.values())
+        self.tickets = [may_go_on for may_go_on in self.inputs if may_go_on()]
+        into[:] = (self.inputs[ticket][0] for ticket in self.tickets)
 
 
 class _Batches:
@@ -380,7 +381,7 @@ class BatchBody(PacedBody):
             on_permit = execution.host.shared_runs.on_permit if execution and limit else {}
             on_permit[id(inputs)] = partial(batch.take_inputs, inputs)  # callers leave meanwhile
             try:
-                outputs = await call(inputs)
+                outputs = await call(inputs) if inputs else []
             finally:
                 on_permit.pop(id(inputs), None)
                 batches.executions.discard(execution)
@@ -409,7 +410,7 @@ class BatchBody(PacedBody):
             item = check(single(value, label))
             batches = states.of_engine()
             batch = batches.open or open_batch(batches)
-            ticket = object()
+            ticket = start_waiting([self])
             batch.inputs[ticket] = item, copy_context()
             if len(batch.inputs) == self.size:
                 batches.start(batch)
@@ -417,7 +418,10 @@ class BatchBody(PacedBody):
                 batches.lift_limit(batch)
             assert batch.run is not None
             # If a caller is cancelled before the flow starts, its input is left out.
-            return (await batch.run.wait(partial(batch.inputs.pop, ticket)))[ticket]
+            results = await batch.run.wait(partial(batch.inputs.pop, ticket))
+            if ticket not in results:
+                raise asyncio.CancelledError
+            return results[ticket]
 
         return run
 
