@@ -11,13 +11,22 @@ from holon_actors.actors.kernel._observed import use_tracer
 from holon_actors.actors.kernel._threads import ThreadCell
 from holon_actors.actors.kernel._traced import TracedCell, TracedThreadCell
 from holon_actors.actors.process.cell import ProcessCell
-from holon_actors.actors.process.traced_cell import TracedProcessCell
 from holon_actors.actors.remote.traced_messages import tell_of
 from holon_actors.telemetry.tracer import Tracer, current_tracer
 from holon_actors.trace_context import current_trace
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
+
+
+class TracedProcessCell(TracedCell, ProcessCell):
+    """The cell of a process actor whose messages may belong to a trace. It has no fields.
+
+    The span is that of the proxy's handler, so it includes the way to the process and back. What
+    the process sends meanwhile belongs to the span: see `ActorProcess`.
+    """
+
+    __slots__ = ()
 
 
 # The kinds of cells that can be traced, and what they turn into.

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
@@ -29,7 +30,6 @@ from holon_actors.actors.remote.flow_control import tell_always
 from holon_actors.actors.remote.peer import Peer
 from holon_actors.mesh.balancing import Balancer, HealthOutcome, Pick
 from holon_actors.mesh.discovery.base import Change, Discovery, NodeAddress
-from holon_actors.mesh.discovery.removals import WINDOW_S, RemovalLimit
 from holon_actors.mesh.discovery.static import StaticDiscovery
 from holon_actors.mesh.messages import CheckHealth, Offers, Subscribe
 from holon_actors.mesh.node_actor import ACTOR_NAME
@@ -40,6 +40,7 @@ from holon_actors.util.backoff import jittered_backoff_s
 CONNECT_S = 2.0
 RETRY_S = 0.25
 RETRY_MAX_S = 5.0
+WINDOW_S = 10.0  # longer: outages of a registry do less harm; nodes that are gone stay known longer
 
 _logger = logging.getLogger("holon_actors")
 
@@ -98,6 +99,27 @@ def start_discovery(
 def _forget(table: ServiceTable, node: KnownNode, now: float) -> None:
     table.out_of_reach.pop(node.url, None)
     table.drop(node, now)
+
+
+class RemovalLimit:
+    """Decides which nodes are removed at once: at most half of them within `WINDOW_S`.
+
+    When most nodes vanish within a few seconds it is mostly the registry that has failed, for
+    example one that has lost its data and waits for the nodes to register again.
+    """
+
+    def __init__(self) -> None:
+        self._removed_at: deque[float] = deque()
+
+    def may_remove(self, known: int, now: float) -> bool:
+        """Return whether to remove one of the `known` nodes, and count it."""
+        while self._removed_at and now - self._removed_at[0] >= WINDOW_S:
+            self._removed_at.popleft()
+        removed = len(self._removed_at)
+        if 2 * (removed + 1) > removed + known:
+            return False
+        self._removed_at.append(now)
+        return True
 
 
 class DiscoveryActor(Actor):

@@ -6,7 +6,7 @@ envelope of a message in a trace has the trace as a fourth part. `_handling.deli
 `handle`. Other messages pay for one look at a context variable.
 
 The dispatcher (`_observed`) starts a trace with a message now and then.
-Actors on threads are in `_traced_threads`. Those in processes are in `process.traced_cell`.
+Actors on threads are in `_traced_threads`. Those in processes are in `actors.tracing`.
 """
 
 from __future__ import annotations
