@@ -23,7 +23,7 @@ from pydantic_core import PydanticSerializationError, SchemaValidator, to_jsonab
 from holon_actors.errors import ResultNotJson
 from holon_actors.typed_values.adapters import adapter_of
 from holon_actors.typed_values.json_walker import NoJsonForm, json_walker
-from holon_actors.typed_values.served_values import json_key
+from holon_actors.typed_values.served_values import is_model, json_key
 from holon_actors.typed_values.to_json import in_order, plain
 from holon_actors.util.core_schemas import with_parts
 from holon_actors.util.lazy_items import has_lazy_fields, with_lists
@@ -122,7 +122,7 @@ class _Writer:
             return walk(value.get_secret_value())
         if isinstance(value, Enum):
             return walk(value.value)
-        if _is_model(value):
+        if is_model(value):
             return self._object(value, self._walk_in_model)
         if is_dataclass(value) and not isinstance(value, type):
             return self._object(value, walk)
@@ -160,7 +160,7 @@ class _Writer:
         return found["root"] if is_root else found
 
     def _items(self, value: Any, layout: _Layout, is_root: bool) -> Iterator[tuple[str, Any, bool]]:
-        if not _is_model(value):
+        if not is_model(value):
             yield from ((each.name, getattr(value, each.name), True) for each in fields(value))
             return
         declared = type(value).__pydantic_fields__
@@ -173,10 +173,6 @@ class _Writer:
 
 
 _writer = cache(_Writer)
-
-
-def _is_model(value: Any) -> bool:
-    return hasattr(type(value), "__pydantic_root_model__")
 
 
 class _BytesKey(str):  # noqa: SLOT000  # it is short-lived
@@ -224,7 +220,7 @@ def _is_default(value: Any, field: Any) -> bool:
         if field.default_factory is None:
             return bool(value == field.default)
         has_parts = isinstance(value, list | tuple | dict | set | frozenset | deque)
-        if not (has_parts or value is None or _is_model(value) or is_dataclass(value)):
+        if not (has_parts or value is None or is_model(value) or is_dataclass(value)):
             return False  # without a call, which might use up a number
         return bool(value == field.default_factory())
     except Exception:  # noqa: BLE001  # of an array, or of a factory that takes the other fields

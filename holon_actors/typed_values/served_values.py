@@ -96,7 +96,7 @@ def _convert_other(value: Any) -> Any:
         return bytes(value)
     if is_dataclass(value) and not isinstance(value, type):
         return fields_of(value)
-    if _is_model(value):
+    if is_model(value):
         dumped = _with_aliases(value, dump_model(value, mode="json"))
         return dumped if type(dumped) is dict else _walk(dumped)
     return plain(value)
@@ -107,7 +107,7 @@ _walk = json_walker(
 )
 
 
-def _is_model(value: Any) -> bool:
+def is_model(value: Any) -> bool:
     return hasattr(type(value), "__pydantic_root_model__")
 
 
@@ -115,9 +115,9 @@ def _with_aliases(value: Any, dumped: Any) -> Any:
     """Return what pydantic has dumped of a value, with the names by which its models are read."""
     if not isinstance(dumped, dict | list | tuple):
         return dumped
-    if _is_model(value) and value.__pydantic_root_model__:
+    if is_model(value) and value.__pydantic_root_model__:
         return _with_aliases(value.root, dumped)
-    if isinstance(dumped, dict) and (_is_model(value) or is_dataclass(value)):
+    if isinstance(dumped, dict) and (is_model(value) or is_dataclass(value)):
         known = getattr(type(value), "__pydantic_fields__", {})
         return {
             _alias(name, known.get(name)): _with_aliases(getattr(value, str(name), None), each)
