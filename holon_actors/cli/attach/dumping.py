@@ -12,16 +12,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from holon_actors import __version__
-from holon_actors.actors.admin import (
-    ActorPage,
-    GetFacts,
-    GetIdentity,
-    GetStacks,
-    GetSystemEvents,
-    Inspect,
-    ListActors,
-    Stacks,
-)
+from holon_actors.actors import admin
 from holon_actors.actors.remote.endpoints import endpoint_text
 from holon_actors.cli.attach.connection import Access, Attached, attached
 from holon_actors.cli.attach.targets import AttachTarget
@@ -33,12 +24,12 @@ _ACTORS_MAX = 10_000
 _DETAILS_MAX = 100
 
 _QUESTIONS: dict[str, Any] = {
-    "facts": GetFacts(),
-    "actors": ListActors("/", "depth", 0, _ACTORS_MAX),
-    "tree": ListActors("/", "path", 0, _ACTORS_MAX),
-    "busy": ListActors("/", "busy", 0, _DETAILS_MAX),
-    "stacks": GetStacks(),
-    "events": GetSystemEvents(),
+    "facts": admin.GetFacts(),
+    "actors": admin.ListActors("/", "depth", 0, _ACTORS_MAX),
+    "tree": admin.ListActors("/", "path", 0, _ACTORS_MAX),
+    "busy": admin.ListActors("/", "busy", 0, _DETAILS_MAX),
+    "stacks": admin.GetStacks(),
+    "events": admin.GetSystemEvents(),
 }
 
 
@@ -83,7 +74,7 @@ async def gather(system: Attached, access: Access, *, cluster: bool) -> Dump:
 
 async def _node(dump: Dump, system: Attached) -> dict[str, Any]:
     """Add one node, and return its facts. Raises `HolonError` if the node does not respond."""
-    identity = await system.ask(GetIdentity())
+    identity = await system.ask(admin.GetIdentity())
     sections: dict[str, Any] = {"node": system.label, "identity": as_data(identity)}
     for what, question in _QUESTIONS.items():
         answer = await _response_to(dump, system, what, question)
@@ -93,7 +84,7 @@ async def _node(dump: Dump, system: Attached) -> dict[str, Any]:
             sections[what] = answer if isinstance(answer, dict) else as_data(answer)
         for gap in _gaps(what, answer):
             dump.miss(system.label, what, 0.0, gap)
-        if what == "busy" and isinstance(answer, ActorPage):
+        if what == "busy" and isinstance(answer, admin.ActorPage):
             sections[what] = await _details(dump, system, answer)
     dump.nodes.append(sections)
     facts: dict[str, Any] = sections.get("facts", {})
@@ -102,9 +93,9 @@ async def _node(dump: Dump, system: Attached) -> dict[str, Any]:
 
 def _gaps(what: str, answer: Any) -> list[str]:
     """Describe what a response lacks. "actors" lacks the same as "tree"."""
-    if isinstance(answer, Stacks) and answer.tasks_left_out:
+    if isinstance(answer, admin.Stacks) and answer.tasks_left_out:
         return [f"{answer.tasks_left_out} tasks are left out"]
-    if what == "actors" or not isinstance(answer, ActorPage):
+    if what == "actors" or not isinstance(answer, admin.ActorPage):
         return []
     is_cut = answer.total > len(answer.rows)
     if what == "busy":
@@ -114,10 +105,12 @@ def _gaps(what: str, answer: Any) -> list[str]:
     return [*gaps, f"it has {len(answer.rows)} of {answer.total} actors"] if is_cut else gaps
 
 
-async def _details(dump: Dump, system: Attached, page: ActorPage) -> list[Any]:
+async def _details(dump: Dump, system: Attached, page: admin.ActorPage) -> list[Any]:
     """Return the full details, with stacks, of the actors that are handling a message."""
     busy = [row.path for row in page.rows if row.current_message is not None]
-    answers = [await _response_to(dump, system, f"actor {path}", Inspect(path)) for path in busy]
+    answers = [
+        await _response_to(dump, system, f"actor {path}", admin.Inspect(path)) for path in busy
+    ]
     return [as_data(answer) for answer in answers if answer is not None]
 
 

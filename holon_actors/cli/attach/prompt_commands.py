@@ -9,17 +9,7 @@ from typing import Any
 
 import click
 
-from holon_actors.actors.admin import (
-    GetFacts,
-    GetSystemEvents,
-    MailboxPage,
-    PauseActor,
-    ReadMailbox,
-    ResumeActor,
-    StepActor,
-    Stepped,
-    SystemEventPage,
-)
+from holon_actors.actors import admin
 from holon_actors.cli.attach.connection import Access, Attached
 from holon_actors.cli.attach.errors import Declined
 from holon_actors.cli.attach.options import access_options, is_chosen, words_argument
@@ -38,7 +28,7 @@ _TRANSIT_S = 2.0
 # The commands of `holon attach` that pause an actor and step through its messages.
 
 
-def _show_mailbox(page: MailboxPage, as_json: bool) -> None:
+def _show_mailbox(page: admin.MailboxPage, as_json: bool) -> None:
     if as_json:
         click.echo(json_line(as_data(page)))
         return
@@ -65,7 +55,7 @@ def _pause(words: tuple[str, ...], for_s: float, access: Access, as_json: bool) 
     given, path = actor_in(words)
 
     async def pause(system: Attached) -> None:
-        _show_mailbox(await system.ask(PauseActor(path, for_s)), as_json)
+        _show_mailbox(await system.ask(admin.PauseActor(path, for_s)), as_json)
 
     run_attached(given, access, pause)
 
@@ -87,7 +77,7 @@ def _mailbox(words: tuple[str, ...], count: int, access: Access, as_json: bool) 
     is_count_chosen = is_chosen("count")
 
     async def read(system: Attached) -> None:
-        page: MailboxPage = await system.ask(ReadMailbox(path, count, as_json))
+        page: admin.MailboxPage = await system.ask(admin.ReadMailbox(path, count, as_json))
         _show_mailbox(page, as_json)
         if page.total > count and not is_count_chosen:
             raise Declined("failed", "", f"{count} of {page.total} messages; --count shows more")
@@ -104,7 +94,7 @@ def _step(words: tuple[str, ...], access: Access, as_json: bool) -> None:
 
     async def step(system: Attached) -> None:
         limit_s = access.timeout_s
-        done: Stepped = await system.ask(StepActor(path, limit_s), limit_s + _TRANSIT_S)
+        done: admin.Stepped = await system.ask(admin.StepActor(path, limit_s), limit_s + _TRANSIT_S)
         if as_json:
             click.echo(json_line(as_data(done)))
         elif done.message is None:
@@ -123,7 +113,7 @@ def _resume(words: tuple[str, ...], access: Access, as_json: bool) -> None:
     given, path = actor_in(words)
 
     async def resume(system: Attached) -> None:
-        await system.ask(ResumeActor(path))
+        await system.ask(admin.ResumeActor(path))
 
     run_attached(given, access, resume)
     if as_json:
@@ -148,7 +138,7 @@ def _facts_command(name: str, help_text: str) -> click.Command:
         no_more(given)
 
         async def look(system: Attached) -> None:
-            facts: dict[str, Any] = await system.ask(GetFacts())
+            facts: dict[str, Any] = await system.ask(admin.GetFacts())
             part = facts[name]
             click.echo(json_line(part) if as_json else table_text(rows_of(part), of=name))
 
@@ -170,7 +160,7 @@ def _events(
     no_more(given)
 
     async def look(system: Attached) -> None:
-        page: SystemEventPage = await system.ask(GetSystemEvents())
+        page: admin.SystemEventPage = await system.ask(admin.GetSystemEvents())
         if as_json:
             click.echo(json_line([as_data(event) for event in page.events]))
             return

@@ -6,14 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import asdict
 from typing import Any
 
-from holon_actors.actors.admin import (
-    ActorDetail,
-    ActorRow,
-    LoopBlocked,
-    Stack,
-    SystemEvent,
-    TraceRecord,
-)
+from holon_actors.actors import admin
 from holon_actors.cli.output.reporting import printable, visible
 
 _MINUTE_S = 60
@@ -46,7 +39,7 @@ def actors_text(count: int) -> str:
     return "1 actor" if count == 1 else f"{count} actors"
 
 
-def row_cells(row: ActorRow) -> dict[str, Any]:
+def row_cells(row: admin.ActorRow) -> dict[str, Any]:
     """Return an actor as a row of a table."""
     return {
         "path": row.path,
@@ -61,16 +54,16 @@ def row_cells(row: ActorRow) -> dict[str, Any]:
     }
 
 
-def table_cells(rows: Sequence[ActorRow]) -> list[dict[str, Any]]:
+def table_cells(rows: Sequence[admin.ActorRow]) -> list[dict[str, Any]]:
     """Return actors as the rows of a table, with the column `node` if one of them has a host."""
     if all(row.node is None for row in rows):
         return [row_cells(row) for row in rows]
     return [row_cells(row) | {"node": row.node or ""} for row in rows]
 
 
-def tree_text(rows: Iterable[ActorRow]) -> str:
+def tree_text(rows: Iterable[admin.ActorRow]) -> str:
     """Draw rows as a tree. Parents have to come before their children."""
-    below: dict[str, list[ActorRow]] = {}
+    below: dict[str, list[admin.ActorRow]] = {}
     seen: dict[str, None] = {}
     roots: list[str] = []
     for row in rows:
@@ -86,7 +79,7 @@ def tree_text(rows: Iterable[ActorRow]) -> str:
     return "\n".join(lines)
 
 
-def _draw_children(lines: list[str], below: dict[str, list[ActorRow]], root: str) -> None:
+def _draw_children(lines: list[str], below: dict[str, list[admin.ActorRow]], root: str) -> None:
     pending = _children_to_draw(below.get(root, []), "")
     while pending:
         row, prefix, last = pending.pop()
@@ -96,12 +89,14 @@ def _draw_children(lines: list[str], below: dict[str, list[ActorRow]], root: str
         )
 
 
-def _children_to_draw(rows: list[ActorRow], prefix: str) -> list[tuple[ActorRow, str, bool]]:
+def _children_to_draw(
+    rows: list[admin.ActorRow], prefix: str
+) -> list[tuple[admin.ActorRow, str, bool]]:
     """Return the children to draw in reverse order, since they are taken from the end."""
     return [(row, prefix, row is rows[-1]) for row in reversed(rows)]
 
 
-def printable_tree(prefix: str, joint: str, row: ActorRow) -> str:
+def printable_tree(prefix: str, joint: str, row: admin.ActorRow) -> str:
     """Return one line of a tree."""
     facts = [row.kind]
     if row.state != "running":
@@ -116,7 +111,7 @@ def printable_tree(prefix: str, joint: str, row: ActorRow) -> str:
     return f"{prefix}{joint}{visible(name)}  {visible(', '.join(facts))}"
 
 
-def stack_text(stack: Stack, indent: str = "  ") -> str:
+def stack_text(stack: admin.Stack, indent: str = "  ") -> str:
     """Return a stack like that of a traceback, with the innermost call last."""
     lines = []
     for frame in stack.frames:
@@ -128,7 +123,7 @@ def stack_text(stack: Stack, indent: str = "  ") -> str:
     return "\n".join(visible(line) for line in lines) or f"{indent}(no stack)"
 
 
-def detail_text(detail: ActorDetail) -> str:
+def detail_text(detail: admin.ActorDetail) -> str:
     """Return the full description of an actor."""
     row = detail.row
     facts: dict[str, Any] = {
@@ -161,14 +156,14 @@ def detail_text(detail: ActorDetail) -> str:
     return "\n".join(lines)
 
 
-def blocked_text(label: str, blocked: LoopBlocked) -> str:
+def blocked_text(label: str, blocked: admin.LoopBlocked) -> str:
     """Return the actor that blocks the event loop, and its stack."""
     who = f" by {blocked.path} handling {blocked.message}" if blocked.path else ""
     head = f"the event loop of {label} has been blocked for {blocked.seconds:.1f}s{who}"
     return f"{printable(head)}\n{stack_text(blocked.stack)}"
 
 
-def record_text(record: TraceRecord, clock: str) -> str:
+def record_text(record: admin.TraceRecord, clock: str) -> str:
     """Return a traced message as one line."""
     took = "" if record.took_s is None else f" in {age_text(record.took_s)}"
     return printable(
@@ -177,7 +172,7 @@ def record_text(record: TraceRecord, clock: str) -> str:
     )
 
 
-def event_text(event: SystemEvent, clock: str) -> str:
+def event_text(event: admin.SystemEvent, clock: str) -> str:
     """Return an event as text, with all lines but the first indented."""
     first, *more = event.text.splitlines() or [""]
     head = printable(f"{clock} {event.kind} {event.path} {first}")

@@ -12,16 +12,8 @@ from holon_actors.cli.errors import InputMissing
 from holon_actors.cli.formats import Format
 from holon_actors.cli.input.loading import autouse_resources, load_one
 from holon_actors.cli.input.run_input import input_of
+from holon_actors.cli.options import params
 from holon_actors.cli.options.command_group import DetailedCommand
-from holon_actors.cli.options.params import (
-    debug_option,
-    flow_argument,
-    input_format_option,
-    input_option,
-    json_option,
-    max_input_option,
-    timeout_option,
-)
 from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.settings import Settings
 from holon_actors.cli.streamed_run import with_item_list
@@ -39,18 +31,18 @@ JSON of `debug`: one line per response. A step prints `status`, plus `node`, `pa
 
 
 @click.command(name="debug", cls=DetailedCommand, epilog=_EPILOG)
-@flow_argument
-@input_option()
+@params.flow_argument
+@params.input_option()
 @click.option(
     "--isolation",
     type=click.Choice(("loop", "thread")),
     help="Where to run the flow.  [default: its own setting, with a thread for a process]",
 )
-@input_format_option
-@max_input_option("input")
-@timeout_option
-@json_option
-@debug_option
+@params.input_format_option
+@params.max_input_option("input")
+@params.timeout_option
+@params.json_option
+@params.debug_option
 @click.pass_context
 def command(
     ctx: click.Context,

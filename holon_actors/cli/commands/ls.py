@@ -8,14 +8,7 @@ from typing import Any
 
 import click
 
-from holon_actors.actors.admin import (
-    ActorPage,
-    GetIdentity,
-    Identity,
-    ListActors,
-    LocalSystem,
-    local_systems,
-)
+from holon_actors.actors import admin
 from holon_actors.actors.admin.runtime_folder import systems_elsewhere
 from holon_actors.cli.attach.connection import Access, Attached, attached, check_complete
 from holon_actors.cli.attach.options import access_options, words_argument
@@ -74,14 +67,14 @@ def command(
     async def look(system: Attached) -> None:
         path = given.path or TOP
         levels = 0 if path.strip("/") in ("", "user", "system") else 1
-        page: ActorPage = await system.ask(ListActors(path, "path", 0, LIMIT, levels))
+        page: admin.ActorPage = await system.ask(admin.ListActors(path, "path", 0, LIMIT, levels))
         _show(page, path, as_json)
         check_complete(page, "holon tree --limit shows more")
 
     run_attached(given, access, look)
 
 
-def _show(page: ActorPage, path: str, as_json: bool) -> None:
+def _show(page: admin.ActorPage, path: str, as_json: bool) -> None:
     rows = [row for row in page.rows if row.path != path.rstrip("/")]
     if as_json:
         click.echo(json_line([as_data(row) for row in rows]))
@@ -92,7 +85,7 @@ def _show(page: ActorPage, path: str, as_json: bool) -> None:
 
 async def _systems(access: Access) -> list[dict[str, Any]]:
     quick = replace(access, timeout_s=min(access.timeout_s, VERSION_S))
-    systems = [*local_systems(), *systems_elsewhere()]
+    systems = [*admin.local_systems(), *systems_elsewhere()]
     versions = await asyncio.gather(*(_version_of(system, quick) for system in systems))
     return [
         asdict(system) | {"version": version}
@@ -100,11 +93,11 @@ async def _systems(access: Access) -> list[dict[str, Any]]:
     ]
 
 
-async def _version_of(local: LocalSystem, access: Access) -> str | None:
+async def _version_of(local: admin.LocalSystem, access: Access) -> str | None:
     """Return the version of Holon that a system runs, or None if it does not respond."""
     try:
         async with attached(AttachTarget(label=local.name, local=local), access) as system:
-            identity: Identity = await system.ask(GetIdentity())
+            identity: admin.Identity = await system.ask(admin.GetIdentity())
     except HolonError:
         return None
     return identity.version

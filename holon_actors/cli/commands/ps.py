@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from holon_actors.actors.admin import ActorDetail, ActorPage, Inspect, ListActors, LoopBlocked
+from holon_actors.cli.attach import views
 from holon_actors.cli.attach.connection import Access, Attached, check_complete
 from holon_actors.cli.attach.options import (
     access_options,
@@ -17,13 +18,6 @@ from holon_actors.cli.attach.options import (
 )
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
-from holon_actors.cli.attach.views import (
-    as_data,
-    blocked_text,
-    detail_text,
-    stack_text,
-    table_cells,
-)
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.reporting import visible
 from holon_actors.cli.output.table import table_text
@@ -113,18 +107,18 @@ def _show(
         click.echo(json_line(_data(page, details, blocked)))
         return
     if blocked is not None:
-        click.echo(blocked_text(label, blocked))
+        click.echo(views.blocked_text(label, blocked))
     rows = page.rows
     for detail in details:
         if detail.row.path == (path or "").rstrip("/"):
-            click.echo(detail_text(detail))
+            click.echo(views.detail_text(detail))
             rows = [row for row in rows if row.path != detail.row.path]
         elif detail.stack is not None:
             click.echo(visible(f"{detail.row.path} handling {detail.row.current_message}"))
-            click.echo(stack_text(detail.stack))
+            click.echo(views.stack_text(detail.stack))
     if rows or not details:
         click.echo(
-            table_text(table_cells(rows), of="actors", width=terminal_width(), whole=["node"])
+            table_text(views.table_cells(rows), of="actors", width=terminal_width(), whole=["node"])
         )
 
 
@@ -134,14 +128,14 @@ def _data(
     """Return the actors as plain data, with the details that are known, and the stack of the actor
     that blocks the loop.
     """
-    full = {detail.row.path: as_data(detail) for detail in details}
+    full = {detail.row.path: views.as_data(detail) for detail in details}
     data = []
     for row in page.rows:
-        entry = as_data(row)
+        entry = views.as_data(row)
         extra = full.get(row.path)
         if extra is not None:
             entry |= {name: value for name, value in extra.items() if name != "row"}
         if blocked is not None and blocked.path == row.path:
-            entry |= {"blocks_loop_s": blocked.seconds, "stack": as_data(blocked.stack)}
+            entry |= {"blocks_loop_s": blocked.seconds, "stack": views.as_data(blocked.stack)}
         data.append(entry)
     return data

@@ -26,15 +26,7 @@ from holon_actors.cli.exits import ExitCode, exit_code_of
 from holon_actors.cli.output.reporting import note
 from holon_actors.distributed.consensus.apply.outcomes import Refusal
 from holon_actors.distributed.consensus.client.request_sender import member_path
-from holon_actors.distributed.consensus.core.reasons import (
-    DUPLICATE_MEMBER,
-    LAST_VOTER,
-    NO_LEADER,
-    NOT_A_MEMBER,
-    NOT_LEADER,
-    NOT_READY,
-    TOO_LARGE,
-)
+from holon_actors.distributed.consensus.core import reasons
 from holon_actors.distributed.consensus.errors import ChangeRefused
 from holon_actors.distributed.consensus.wire.requests import objection_to
 
@@ -46,9 +38,11 @@ _TRANSIT_S = 2.0
 _ACTORS_MAX = 20_000
 _PAUSE_S = 0.1
 # Rejections that end when a leader has been elected.
-_TEMPORARY = frozenset({NO_LEADER, NOT_LEADER, NOT_READY})
+_TEMPORARY = frozenset({reasons.NO_LEADER, reasons.NOT_LEADER, reasons.NOT_READY})
 # Rejections that would only be repeated.
-_PERMANENT = frozenset({DUPLICATE_MEMBER, LAST_VOTER, NOT_A_MEMBER, TOO_LARGE})
+_PERMANENT = frozenset(
+    {reasons.DUPLICATE_MEMBER, reasons.LAST_VOTER, reasons.NOT_A_MEMBER, reasons.TOO_LARGE}
+)
 
 
 @dataclass(frozen=True)
@@ -94,7 +88,7 @@ class MemberAddress:
         answers = await self.ask(request)
         rejection = _rejection(answers)
         leader, url = answers["leader"], answers["members"].get(answers["leader"])
-        if rejection is None or rejection["reason"] != NOT_LEADER or url is None:
+        if rejection is None or rejection["reason"] != reasons.NOT_LEADER or url is None:
             return answers
         note(f"forwarding the request to the leader, {leader} at {url}")
         async with attached(_target(leader, url), self.access) as system:
@@ -105,7 +99,7 @@ class MemberAddress:
         text = str(ChangeRefused(self.group, reason, rejection["detail"]))
         if rejection["unknown"]:
             text += "; the change may still have been applied"
-        if reason == NOT_LEADER:
+        if reason == reasons.NOT_LEADER:
             text += f"; the leader is {leader}" if leader else "; there is currently no leader"
         return Declined("rejected" if reason in _PERMANENT else "failed", "ChangeRefused", text)
 

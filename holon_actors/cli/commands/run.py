@@ -15,18 +15,9 @@ from holon_actors.cli.formats import Format
 from holon_actors.cli.input.loading import autouse_resources, load_one
 from holon_actors.cli.input.run_input import input_of
 from holon_actors.cli.interrupts import run_interruptible
+from holon_actors.cli.options import params
 from holon_actors.cli.options.cluster import JobTarget, check_each, each_options, elsewhere_options
 from holon_actors.cli.options.command_group import DetailedCommand
-from holon_actors.cli.options.params import (
-    debug_option,
-    flow_argument,
-    input_format_option,
-    input_option,
-    json_option,
-    max_input_option,
-    plan_options,
-    timeout_option,
-)
 from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.output.pipes import kept_stdout, until_stdout_closes, write_stdout
 from holon_actors.cli.output.progress import progress_bar
@@ -103,12 +94,12 @@ JSON of `run`: the result itself. With --trace, the node timings go to stderr as
 
 
 @click.command(name="run", cls=DetailedCommand, epilog=_EPILOG)
-@flow_argument
-@input_option(
+@params.flow_argument
+@params.input_option(
     "Input for the flow: a file, - for stdin, NAME=VALUE for a parameter (repeatable), JSON or "
     "plain text. If omitted, parameters keep their defaults.",
 )
-@input_format_option
+@params.input_format_option
 @each_options
 @click.option(
     "--format",
@@ -120,14 +111,14 @@ JSON of `run`: the result itself. With --trace, the node timings go to stderr as
 )
 @click.option("--output", metavar="FILE", help="Write the result to FILE instead of stdout.")
 @click.option("--caller", metavar="NAME", help="Identity that current_call().caller returns.")
-@plan_options
+@params.plan_options
 @click.option("--trace", is_flag=True, help="Print the time spent in each node to stderr.")
 @run_files_options
-@max_input_option("input")
-@timeout_option
+@params.max_input_option("input")
+@params.timeout_option
 @elsewhere_options
-@json_option
-@debug_option
+@params.json_option
+@params.debug_option
 def command(
     target: str,
     sources: tuple[str, ...],

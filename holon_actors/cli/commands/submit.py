@@ -16,6 +16,7 @@ from holon_actors.cli.commands.jobs import print_result, wait_timeout_of
 from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.input.run_input import input_of, untyped_input_of
 from holon_actors.cli.interrupts import run_interruptible
+from holon_actors.cli.options import params
 from holon_actors.cli.options.cluster import check_each, each_options, job_options, on_option
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.durable import (
@@ -27,13 +28,6 @@ from holon_actors.cli.options.durable import (
     store_or_coordinator,
 )
 from holon_actors.cli.options.job_filters import DELAY
-from holon_actors.cli.options.params import (
-    DURATION,
-    flow_argument,
-    input_format_option,
-    input_option,
-    max_input_option,
-)
 from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.output.reporting import note, visible
 from holon_actors.cli.output.writing import json_line
@@ -63,12 +57,12 @@ JSON of `submit`: `id`, or with --wait the result itself.
 
 
 @click.command(name="submit", cls=DetailedCommand, epilog=_EPILOG)
-@flow_argument
+@params.flow_argument
 @partial(on_option, required=False)
 @store_option
-@input_option()
-@input_format_option
-@max_input_option("input")
+@params.input_option()
+@params.input_format_option
+@params.max_input_option("input")
 @each_options
 @job_options
 @click.option(
@@ -87,7 +81,7 @@ JSON of `submit`: `id`, or with --wait the result itself.
 )
 @click.option(
     "--deadline",
-    type=DURATION,
+    type=params.DURATION,
     metavar="DURATION",
     help="Fail the job if it takes longer than this.",
 )

@@ -17,17 +17,8 @@ from holon_actors.cli.formats import Format
 from holon_actors.cli.input.documents import read_file
 from holon_actors.cli.input.loading import autouse_resources, load_for
 from holon_actors.cli.interrupts import run_interruptible
+from holon_actors.cli.options import params
 from holon_actors.cli.options.command_group import DetailedCommand
-from holon_actors.cli.options.params import (
-    DURATION,
-    debug_option,
-    flow_argument,
-    input_format_option,
-    json_option,
-    max_input_option,
-    plan_options,
-    timeout_option,
-)
 from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.output.progress import progress_bar
 from holon_actors.cli.output.reporting import note
@@ -56,7 +47,7 @@ JSON of `test`: `passed`, `failed`, `skipped`, and `cases` with `name`, `flow`, 
 
 
 @click.command(name="test", cls=DetailedCommand, epilog=_EPILOG)
-@flow_argument
+@params.flow_argument
 @click.option(
     "--test-cases", "cases_file", metavar="FILE", required=True, help="File with the test cases."
 )
@@ -67,7 +58,7 @@ JSON of `test`: `passed`, `failed`, `skipped`, and `cases` with `name`, `flow`, 
 @click.option("--junit", metavar="FILE", help="Write a JUnit XML report to FILE.")
 @click.option(
     "--case-timeout",
-    type=DURATION,
+    type=params.DURATION,
     metavar="DURATION",
     help='Timeout for each case that has no "timeout" of its own (such as "5s").',
 )
@@ -76,12 +67,12 @@ JSON of `test`: `passed`, `failed`, `skipped`, and `cases` with `name`, `flow`, 
     is_flag=True,
     help="Run each case as a durable job, and repeat it with a crash after each commit.",
 )
-@plan_options
-@input_format_option
-@max_input_option("test case file")
-@timeout_option
-@json_option
-@debug_option
+@params.plan_options
+@params.input_format_option
+@params.max_input_option("test case file")
+@params.timeout_option
+@params.json_option
+@params.debug_option
 @click.pass_context
 def command(
     ctx: click.Context,

@@ -8,14 +8,7 @@ from datetime import UTC, datetime, timedelta
 
 import click
 
-from holon_actors.actors.admin import (
-    ReadTrace,
-    StartTrace,
-    StopTrace,
-    TraceBatch,
-    TraceRecord,
-    TraceStarted,
-)
+from holon_actors.actors import admin
 from holon_actors.cli.attach.connection import Attached
 from holon_actors.cli.attach.errors import Declined
 from holon_actors.cli.attach.options import access_of, node_options, words_argument
@@ -98,17 +91,17 @@ class _Follower:
 
     async def follow(self, system: Attached) -> None:
         """Print records until `count` is reached or the task is cancelled."""
-        begun: TraceStarted = await system.ask(StartTrace(self._path))
+        begun: admin.TraceStarted = await system.ask(admin.StartTrace(self._path))
         note(f"following {actors_text(begun.actors)} at and below {self._path} of {system.label}")
         try:
             while self._left is None or self._left > 0:
-                batch: TraceBatch = await system.ask(ReadTrace(begun.trace))
+                batch: admin.TraceBatch = await system.ask(admin.ReadTrace(begun.trace))
                 self._show(batch)
                 await asyncio.sleep(READ_EVERY_S)
         finally:
             await _end(system, begun.trace)
 
-    def _show(self, batch: TraceBatch) -> None:
+    def _show(self, batch: admin.TraceBatch) -> None:
         records = batch.records[: self._left]
         now = datetime.now(UTC).astimezone()
         for record in records:
@@ -129,12 +122,12 @@ class _Follower:
 async def _end(system: Attached, trace: int) -> None:
     """End the trace on the node. If the node cannot be reached, the trace soon ends by itself."""
     try:
-        await system.ask(StopTrace(trace), END_S)
+        await system.ask(admin.StopTrace(trace), END_S)
     except HolonError:
         pass
 
 
-def _line(record: TraceRecord, at: datetime, as_json: bool) -> str:
+def _line(record: admin.TraceRecord, at: datetime, as_json: bool) -> str:
     if not as_json:
         return record_text(record, at.strftime("%H:%M:%S.%f")[:-3])
     data = as_data(record)

@@ -14,14 +14,7 @@ from typing import TextIO
 
 import click
 
-from holon_actors.cli.debugging.commands import (
-    HELP,
-    LEAVE,
-    Commands,
-    Response,
-    stop_response,
-    verb_of,
-)
+from holon_actors.cli.debugging import commands
 from holon_actors.cli.debugging.live import LiveRun
 from holon_actors.cli.debugging.stops import RecordedFlow
 from holon_actors.cli.execution import RunOptions, error_from
@@ -38,7 +31,7 @@ class DebugPrompt:
 
     def __init__(self, flow: LiveRun | RecordedFlow, settings: Settings) -> None:
         self._flow = flow
-        self._commands = Commands(flow)
+        self._commands = commands.Commands(flow)
         self._settings = settings
 
     def run(self) -> int:
@@ -48,7 +41,7 @@ class DebugPrompt:
         is_typed = sys.stdin.isatty()
         with _responses_only(is_typed) as out:
             begun = self._flow.start() if isinstance(self._flow, LiveRun) else self._flow.look()
-            self._print(stop_response(begun), out)
+            self._print(commands.stop_response(begun), out)
             lines = typed_lines(self._label, self._commands.completions) if is_typed else sys.stdin
             for line in lines:
                 code = self._line(line, out)
@@ -71,8 +64,8 @@ class DebugPrompt:
             return ExitCode.OK
         try:
             if word == "help":
-                response = Response(_help(), HELP)
-            elif verb_of(word) == LEAVE:
+                response = commands.Response(_help(), commands.HELP)
+            elif commands.verb_of(word) == commands.LEAVE:
                 return None
             else:
                 response = self._commands.run(line)
@@ -86,7 +79,7 @@ class DebugPrompt:
     def _run_out(self, flow: LiveRun, out: TextIO) -> None:
         """Run a flow to its end, as no command is left that could do it."""
         if flow.look().status == "paused":
-            self._print(stop_response(flow.run_out()), out)
+            self._print(commands.stop_response(flow.run_out()), out)
 
     def _outcome(self) -> int:
         """Report the error of a flow that has failed, and return the exit code."""
@@ -96,13 +89,13 @@ class DebugPrompt:
         flow = self._flow.flow
         return report(error_from(flow, error_of_run(error, flow), RunOptions(), ()), self._settings)
 
-    def _print(self, response: Response, out: TextIO) -> None:
+    def _print(self, response: commands.Response, out: TextIO) -> None:
         click.echo(json_line(response.data) if self._settings.json else response.text, file=out)
         out.flush()
 
 
 def _help() -> str:
-    return "\n".join(f"  {line:<32}{text}" for line, text in HELP.items())
+    return "\n".join(f"  {line:<32}{text}" for line, text in commands.HELP.items())
 
 
 @contextmanager

@@ -9,23 +9,14 @@ from holon_actors.cli.output.job_views import time_text
 from holon_actors.cli.output.reporting import shortened, visible
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import json_line
-from holon_actors.durable.admin import (
-    Dropped,
-    EntityDetails,
-    EntityInfo,
-    Event,
-    HostSummary,
-    StateProblem,
-    StateReport,
-    TypeInfo,
-)
+from holon_actors.durable import admin
 from holon_actors.typed_values.json_walker import fields_of
 
 _MESSAGE_SHOWN = 200  # characters
 _PROBLEMS_SHOWN = 100
 
 
-def types_text(types: Sequence[TypeInfo], width: int | None) -> str:
+def types_text(types: Sequence[admin.TypeInfo], width: int | None) -> str:
     """Return a table of types."""
     rows = [
         {
@@ -39,12 +30,12 @@ def types_text(types: Sequence[TypeInfo], width: int | None) -> str:
     return table_text(rows, of="entity types", width=width)
 
 
-def _host_text(host: HostSummary) -> str:
+def _host_text(host: admin.HostSummary) -> str:
     status = "" if host.status == "running" else f", {host.status}"
     return f"{host.engine} at {host.address or 'no address'} (version {host.version}{status})"
 
 
-def list_text(entities: Sequence[EntityInfo], width: int | None) -> str:
+def list_text(entities: Sequence[admin.EntityInfo], width: int | None) -> str:
     """Return a table of entities."""
     rows = [
         {
@@ -60,7 +51,7 @@ def list_text(entities: Sequence[EntityInfo], width: int | None) -> str:
     return table_text(rows, of="entities", width=width)
 
 
-def details_data(entity: EntityDetails) -> dict[str, Any]:
+def details_data(entity: admin.EntityDetails) -> dict[str, Any]:
     """Return an entity with its messages in the form that `holon entities ask` takes."""
     data = fields_of(entity)
     data["reminders"] = [fields_of(r) | {"message": r.message.json} for r in entity.reminders]
@@ -72,7 +63,7 @@ def details_data(entity: EntityDetails) -> dict[str, Any]:
     return data
 
 
-def details_text(entity: EntityDetails, width: int | None) -> str:
+def details_text(entity: admin.EntityDetails, width: int | None) -> str:
     """Return what is known of an entity."""
     failure = entity.failure
     values = {
@@ -112,12 +103,12 @@ def details_text(entity: EntityDetails, width: int | None) -> str:
     return "\n".join(lines)
 
 
-def dropped_data(dropped: Sequence[Dropped]) -> dict[str, Any]:
+def dropped_data(dropped: Sequence[admin.Dropped]) -> dict[str, Any]:
     """Return dropped messages in the form that `holon entities ask` takes."""
     return {"dropped": [fields_of(each) | {"message": each.message.json} for each in dropped]}
 
 
-def dropped_text(dropped: Sequence[Dropped]) -> str:
+def dropped_text(dropped: Sequence[admin.Dropped]) -> str:
     """Return what was dropped, with the ids of the dead letters."""
     lines = []
     for each in dropped:
@@ -129,13 +120,13 @@ def dropped_text(dropped: Sequence[Dropped]) -> str:
     return "\n".join(map(visible, lines))
 
 
-def event_line(event: Event) -> str:
+def event_line(event: admin.Event) -> str:
     """Return the number, the class and the value of an event."""
     kind = "" if event.type is None else f"{event.type} "
     return visible(f"{event.number}  {kind}{json_line(event.value)}")
 
 
-def check_text(report: StateReport) -> str:
+def check_text(report: admin.StateReport) -> str:
     """Return a line for each problem, and a summary."""
     problems = sorted(report.problems, key=lambda each: (each.key is not None, each.id is None))
     lines = [visible(_problem_text(each)) for each in problems[:_PROBLEMS_SHOWN]]
@@ -146,7 +137,7 @@ def check_text(report: StateReport) -> str:
     return "\n".join([*lines, f"checked {entities}: {verdict}"])
 
 
-def _problem_text(problem: StateProblem) -> str:
+def _problem_text(problem: admin.StateProblem) -> str:
     if problem.key is None:
         return f"{problem.type} ({problem.count} stored): {problem.reason}: {problem.detail}"
     if problem.id is not None:

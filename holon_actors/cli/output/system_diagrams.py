@@ -4,14 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from holon_actors.actors.admin import (
-    ActorDetail,
-    ActorPage,
-    GetIdentity,
-    Identity,
-    Inspect,
-    ListActors,
-)
+from holon_actors.actors import admin
 from holon_actors.cli.attach.connection import Access, Attached, check_complete
 from holon_actors.cli.attach.errors import Declined
 from holon_actors.cli.attach.session import run_attached
@@ -37,8 +30,8 @@ def actors(words: tuple[str, ...], access: Access) -> Picture:
     no_more(given)
 
     async def look(system: Attached) -> Picture:
-        who: Identity = await system.ask(GetIdentity())
-        page: ActorPage = await system.ask(ListActors("/user", "path", 0, _ACTORS_MAX))
+        who: admin.Identity = await system.ask(admin.GetIdentity())
+        page: admin.ActorPage = await system.ask(admin.ListActors("/user", "path", 0, _ACTORS_MAX))
         check_complete(page, "the others are not drawn", is_limit_chosen=True)
         parents = [row.path for row in page.rows if row.children][:_PARENTS_MAX]
         strategies = {path: await _supervision(system, path) for path in parents}
@@ -49,7 +42,7 @@ def actors(words: tuple[str, ...], access: Access) -> Picture:
 
 async def _supervision(system: Attached, path: str) -> str | None:
     try:
-        detail: ActorDetail = await system.ask(Inspect(path))
+        detail: admin.ActorDetail = await system.ask(admin.Inspect(path))
     except Declined:  # the actor has ended since
         return None
     return detail.supervision

@@ -11,15 +11,7 @@ from types import ModuleType
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from holon_actors.actors.remote.spawning import remotable_classes
-from holon_actors.cli.input.loading import (
-    load_all,
-    load_callable,
-    load_one,
-    load_public,
-    modules_in,
-    names_flow,
-    public_values,
-)
+from holon_actors.cli.input import loading
 from holon_actors.cli.output.reporting import printable
 from holon_actors.cli.servers.logs import notice
 from holon_actors.errors import ConfigError
@@ -42,7 +34,7 @@ def flows_to_serve(target: str) -> list[Flow[Any, Any]]:
     A flow keeps a name that it was given, so that a file can have several versions of it. Others go
     by their names in the file. Raises FlowLoadError.
     """
-    found = load_all(target)
+    found = loading.load_all(target)
     return [flow if _was_named(flow) else flow.with_meta(name=name) for name, flow in found.items()]
 
 
@@ -65,7 +57,7 @@ def flows_and_actors(target: str, *, has_store: bool) -> tuple[list[Flow[Any, An
     imports. With such classes it needs no flow. Raises as `flows_or_none`.
     """
     before = set(remotable_classes())
-    public = {id(value) for value in load_public(target).values()}
+    public = {id(value) for value in loading.load_public(target).values()}
     found = (cls for cls in remotable_classes() if cls not in before or id(cls) in public)
     actors = sorted({cls.__name__ for cls in found})
     if not actors:
@@ -85,7 +77,7 @@ def flows_and_authenticator(
     flows = flows_or_none(target, has_store=has_store)
     if authenticate is None:
         return flows, None
-    function = load_callable(authenticate)
+    function = loading.load_callable(authenticate)
     return [flow for flow in flows if flow.body is not getattr(function, "body", None)], function
 
 
@@ -93,10 +85,10 @@ def loaded_schedules(target: str) -> list[Schedule]:
     """Return the schedules that are bound to the public names of a file. With `FILE:FLOW`, only
     those of that flow. Raises FlowLoadError.
     """
-    public = load_public(target).values()
+    public = loading.load_public(target).values()
     module = sys.modules.get("holon_actors.durable.schedules.schedule")  # slow to import
     found = [each for each in public if module is not None and isinstance(each, module.Schedule)]
-    if found and names_flow(target):
+    if found and loading.names_flow(target):
         found = [each for each in found if _is_schedule_of(each, flow_to_call(target))]
     return list(dict.fromkeys(found))
 
@@ -110,7 +102,7 @@ def loaded_entities(target: str | None, packages: Iterable[str] = ()) -> list[ty
     """Return the entity classes that are bound to the public names of a file, or of the modules of
     packages. A base class without a state class is none. Raises FlowLoadError.
     """
-    public = public_values(target, packages)
+    public = loading.public_values(target, packages)
     module = sys.modules.get("holon_actors.durable.entities.entity")  # slow to import
     if module is None:
         return []
@@ -148,7 +140,7 @@ def flow_to_call(target: str) -> Flow[Any, Any]:
     """Return the flow that `target` names, under the name by which servers of its file have it.
     Raises FlowLoadError.
     """
-    load_one(target)  # raises an error if there are several
+    loading.load_one(target)  # raises an error if there are several
     return flows_to_serve(target)[0]
 
 
@@ -178,10 +170,10 @@ def bound_flows(target: str | None, packages: Sequence[str] = ()) -> list[Flow[A
     """Return the flows that a file and packages define or import, also as part of a module, under
     the names that `submit` uses. With `FILE:FLOW`, the file gives only that one.
     """
-    if target is not None and names_flow(target):
-        values = [load_one(target), *public_values(None, packages)]
+    if target is not None and loading.names_flow(target):
+        values = [loading.load_one(target), *loading.public_values(None, packages)]
     else:
-        values = public_values(target, packages)
+        values = loading.public_values(target, packages)
     flows = [each for each in values if issubclass(type(each), Flow)]  # evaluates no lazy object
     names = {each.meta.name for each in flows}
     roots = tuple({f"{each.__name__}." for each in values if type(each) is ModuleType})
@@ -204,7 +196,7 @@ def flows_of_packages(names: Iterable[str]) -> list[Flow[Any, Any]]:
 
 def _flows_in(package: str) -> list[Flow[Any, Any]]:
     found, empty = list[Flow[Any, Any]](), None
-    for name in modules_in(package):
+    for name in loading.modules_in(package):
         try:
             found += flows_to_serve(name)
         except NoFlows as error:

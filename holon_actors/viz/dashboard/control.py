@@ -4,16 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from holon_actors.actors.admin import (
-    Deliver,
-    PauseActor,
-    ReadTrace,
-    ResumeActor,
-    StartTrace,
-    StepActor,
-    StopActor,
-    StopTrace,
-)
+from holon_actors.actors import admin
 
 _TIMEOUT_S = 5.0
 _PAUSE_S = 60.0  # the page asks about the actor that it shows, which makes the pause go on
@@ -28,19 +19,19 @@ def request_of(order: Any) -> Any:
     """
     match order:
         case {"do": "stop" | "kill" as verb, "path": str(path)}:
-            return StopActor(path, verb == "kill", _TIMEOUT_S)
+            return admin.StopActor(path, verb == "kill", _TIMEOUT_S)
         case {"do": "pause", "path": str(path)}:
-            return PauseActor(path, _PAUSE_S)
+            return admin.PauseActor(path, _PAUSE_S)
         case {"do": "resume", "path": str(path)}:
-            return ResumeActor(path)
+            return admin.ResumeActor(path)
         case {"do": "step", "path": str(path)}:
-            return StepActor(path, _TIMEOUT_S)
+            return admin.StepActor(path, _TIMEOUT_S)
         case {"do": "trace", "path": str(path)}:
-            return StartTrace(path)
+            return admin.StartTrace(path)
         case {"do": "read", "trace": int(number)}:
-            return ReadTrace(number)
+            return admin.ReadTrace(number)
         case {"do": "end", "trace": int(number)}:
-            return StopTrace(number)
+            return admin.StopTrace(number)
         case {"do": "tell", "path": str(path), "message": str(text)}:
-            return Deliver(path, text, False, _TIMEOUT_S)
+            return admin.Deliver(path, text, False, _TIMEOUT_S)
     raise ValueError("not a valid command")

@@ -10,14 +10,7 @@ from collections.abc import Callable
 from importlib import import_module
 from typing import Any
 
-from holon_actors.actors.admin import (
-    AskActor,
-    Asked,
-    FindActors,
-    GetIdentity,
-    GetNodes,
-    Identity,
-)
+from holon_actors.actors import admin
 from holon_actors.errors import HolonError
 from holon_actors.viz.dashboard.routes import Source
 
@@ -73,9 +66,11 @@ class PartsReader:
 
     async def _read(self) -> dict[str, Any]:
         if self._clock() - self._found_at >= _FIND_EVERY_S:
-            found = await self._source.ask(FindActors([kind for kind, _, _ in KINDS.values()]))
+            found = await self._source.ask(
+                admin.FindActors([kind for kind, _, _ in KINDS.values()])
+            )
             self._found = {part: found[kind] for part, (kind, _, _) in KINDS.items()}
-            nodes = await self._source.ask(GetNodes())
+            nodes = await self._source.ask(admin.GetNodes())
             self._facts = {
                 "system": await self.read_system(),
                 "nodes": nodes["members"],
@@ -90,7 +85,7 @@ class PartsReader:
 
     async def read_system(self) -> dict[str, Any]:
         """Return who the system is. That works even while its event loop is blocked."""
-        identity: Identity = await self._source.ask(GetIdentity())
+        identity: admin.Identity = await self._source.ask(admin.GetIdentity())
         return {
             "name": identity.system,
             "endpoint": identity.endpoint,
@@ -105,7 +100,7 @@ class PartsReader:
         module, _, name = KINDS[part][1].partition(":")
         question = getattr(import_module(module), name)(*KINDS[part][2])
         try:
-            reply: Asked = await self._source.ask(AskActor(path, question, _ASK_S))
+            reply: admin.Asked = await self._source.ask(admin.AskActor(path, question, _ASK_S))
         except HolonError:
             if self._source.blocked is not None:
                 raise
