@@ -11,7 +11,7 @@ import logging
 from collections.abc import Coroutine
 from typing import Any
 
-from holon_actors.actors.admin import _control
+from holon_actors.actors.admin import _control, messages
 from holon_actors.actors.admin._history import EventHistory
 from holon_actors.actors.admin._live_view import LIVE, LiveView
 from holon_actors.actors.admin._local_server import LocalServer
@@ -21,18 +21,6 @@ from holon_actors.actors.admin._queries import QueryHandler, not_found
 from holon_actors.actors.admin._trace_buffer import TraceBuffer
 from holon_actors.actors.admin._tracing import ActiveTraces
 from holon_actors.actors.admin.errors import RuntimeFolderRefused
-from holon_actors.actors.admin.messages import (
-    Deliver,
-    Done,
-    Inspect,
-    ListActors,
-    ReadTrace,
-    Refused,
-    StartTrace,
-    StopActor,
-    StopTrace,
-    TraceStarted,
-)
 from holon_actors.actors.errors import AlreadyReplied
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.reasons import UNHANDLED
@@ -42,7 +30,14 @@ from holon_actors.actors.kernel.reply import DeferredReply
 _RUNNING_MAX = 256
 _TRACES_MAX = 16
 _SWEEP_S = 2.0
-_BY_PATH = (ListActors, Inspect, Deliver, StopActor, StartTrace, *PAUSING)
+_BY_PATH = (
+    messages.ListActors,
+    messages.Inspect,
+    messages.Deliver,
+    messages.StopActor,
+    messages.StartTrace,
+    *PAUSING,
+)
 
 _logger = logging.getLogger("holon_actors")
 
@@ -102,29 +97,29 @@ class Admin(Actor):
 
     def _handle_request(self, message: Any, sender: ActorRef[Any] | None) -> Any:
         match message:
-            case ListActors():
+            case messages.ListActors():
                 return self._run(self._queries.list_actors(message))
-            case Inspect(path=path):
+            case messages.Inspect(path=path):
                 return self._run(self._queries.inspect(path))
-            case Deliver():
+            case messages.Deliver():
                 return self._run(_control.deliver(self.system, self._queries, message))
-            case StopActor():
+            case messages.StopActor():
                 return self._run(_control.stop(self._queries, message))
             case _ if isinstance(message, LIVE):
                 return self._run(self._live.answer(message))
             case _ if isinstance(message, PAUSING):
                 return self._run(self._pausing.answer(message))
-            case StartTrace(path=path):
+            case messages.StartTrace(path=path):
                 return self._start_trace(path)
-            case ReadTrace(trace=number) | StopTrace(trace=number):
-                return self._with_trace(number, end=isinstance(message, StopTrace))
+            case messages.ReadTrace(trace=number) | messages.StopTrace(trace=number):
+                return self._with_trace(number, end=isinstance(message, messages.StopTrace))
             case _Sweep():
                 return self._sweep()
         reply = self._queries.answer(message)
         if reply is None:
             # `unhandled` would fail the ask, but clients expect rejections.
             self.system.dead_letter(message, sender, self.ref, UNHANDLED)
-            return Refused(
+            return messages.Refused(
                 "rejected", "TypeError", f"not an admin request: {type(message).__name__}"
             )
         return reply
@@ -139,7 +134,7 @@ class Admin(Actor):
         """Reply later with the result of `work`, and handle other requests in the meantime."""
         if self._running >= _RUNNING_MAX:
             work.close()
-            return Refused(
+            return messages.Refused(
                 "busy", "MailboxFull", f"{_RUNNING_MAX} requests are already in flight; retry later"
             )
         self._running += 1
@@ -167,7 +162,7 @@ class Admin(Actor):
             return not_found(path)
         traces = self._tracer.traces
         if len(traces) >= _TRACES_MAX:
-            return Refused(
+            return messages.Refused(
                 "busy", "MailboxFull", f"{_TRACES_MAX} traces are already running; stop one first"
             )
         if not traces:
@@ -175,16 +170,16 @@ class Admin(Actor):
         self._trace_number += 1
         trace = TraceBuffer(self._trace_number, path, self.system.clock())
         self._tracer.begin(trace, tops)
-        return TraceStarted(trace.number, self._tracer.actors)
+        return messages.TraceStarted(trace.number, self._tracer.actors)
 
     def _with_trace(self, number: int, *, end: bool) -> Any:
         trace = next((trace for trace in self._tracer.traces if trace.number == number), None)
         if trace is None:
-            return Refused("not-found", "LookupError", f"trace {number} has stopped")
+            return messages.Refused("not-found", "LookupError", f"trace {number} has stopped")
         if not end:
             return self._tracer.read(trace)
         self._tracer.end(trace)
-        return Done()
+        return messages.Done()
 
     def _sweep(self) -> None:
         now = self.system.clock()

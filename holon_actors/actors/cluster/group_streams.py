@@ -12,15 +12,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.cluster.group_table import (
-    Entry,
-    GroupChange,
-    GroupEffects,
-    GroupMessage,
-    GroupResend,
-    GroupSnapshot,
-    GroupTable,
-)
+from holon_actors.actors.cluster import group_table
 from holon_actors.actors.cluster.record import MemberRecord
 from holon_actors.actors.errors import InvalidAddress
 from holon_actors.actors.kernel.address import Address
@@ -43,21 +35,21 @@ class GroupStreams:
     def __init__(
         self,
         system: ActorSystem,
-        on_change: Callable[[Entry], None],
+        on_change: Callable[[group_table.Entry], None],
         on_open: Callable[[str], None],
     ) -> None:
-        self.table = GroupTable()
+        self.table = group_table.GroupTable()
         self.members: dict[str, MemberRecord] = {}  # the others, by address
         self._system = system
         self._on_change = on_change
         self._on_open = on_open
         self._receivers = _Agents(self._receiver_lost)
         self._senders = _Agents(lambda address: self._apply(self.table.lose(address)))
-        self._unsent: deque[tuple[str, GroupMessage]] = deque()
+        self._unsent: deque[tuple[str, group_table.GroupMessage]] = deque()
         self._timer: asyncio.TimerHandle | None = None
         self._is_closed = False
 
-    def set_own(self, entry: Entry, *, is_member: bool) -> None:
+    def set_own(self, entry: group_table.Entry, *, is_member: bool) -> None:
         """Start or end a membership of this node."""
         self._apply(self.table.set_own(entry, is_member=is_member))
         if self._timer is None:
@@ -71,7 +63,7 @@ class GroupStreams:
         self._apply(self.table.set_members(me.incarnation if me.present else None, incarnations))
         self._connect()
 
-    def receive(self, received: GroupMessage, sender: ActorRef[Any]) -> None:
+    def receive(self, received: group_table.GroupMessage, sender: ActorRef[Any]) -> None:
         """Take a message of the agent of another node."""
         address = sender.address.endpoint
         if address is None or type(sender) is not RemoteRef:
@@ -82,9 +74,9 @@ class GroupStreams:
         if self._senders.refs.get(address, sender) != sender:
             self._senders.end(address)  # the node has restarted
         self._apply(self.table.receive(address, received))
-        if isinstance(received, GroupSnapshot):
+        if isinstance(received, group_table.GroupSnapshot):
             self._senders.watch(address, sender)
-        elif isinstance(received, GroupResend):
+        elif isinstance(received, group_table.GroupResend):
             self._connect()
 
     def close(self) -> None:
@@ -140,7 +132,7 @@ class GroupStreams:
 
     # --- effects ---
 
-    def _apply(self, effects: GroupEffects) -> None:
+    def _apply(self, effects: group_table.GroupEffects) -> None:
         # Sending can end a link, and a listener of that event can change a group. The queue keeps
         # the order of the messages then.
         self._unsent.extend(effects.send)
@@ -151,9 +143,9 @@ class GroupStreams:
         if self.table.has_lost_streams:
             self._retry_later()
 
-    def _send(self, address: str, outgoing: GroupMessage) -> None:
+    def _send(self, address: str, outgoing: group_table.GroupMessage) -> None:
         own = self._system.cluster._agent
-        if isinstance(outgoing, GroupResend):
+        if isinstance(outgoing, group_table.GroupResend):
             peer = self._system._remote.peer_at(address)
             if peer is not None:
                 asked = RemoteRef(self._system._remote, Address(peer.name, own.path, None, address))
@@ -204,11 +196,11 @@ def _takes_groups(agent: RemoteRef) -> bool:
 
 def _is_valid(received: object) -> bool:
     match received:
-        case GroupSnapshot(int(), int(), tuple(entries)):
+        case group_table.GroupSnapshot(int(), int(), tuple(entries)):
             return all(map(is_entry, entries))
-        case GroupChange(int(), entry, bool()):
+        case group_table.GroupChange(int(), entry, bool()):
             return is_entry(entry)
-        case GroupResend(int()):
+        case group_table.GroupResend(int()):
             return True
     return False
 

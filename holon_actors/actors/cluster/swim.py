@@ -22,23 +22,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 
+from holon_actors.actors.cluster import messages
 from holon_actors.actors.cluster.detector import Detector
 from holon_actors.actors.cluster.effects import MembershipEffects
-from holon_actors.actors.cluster.messages import (
-    Ack,
-    Addressee,
-    Confirm,
-    Gossip,
-    Invite,
-    Join,
-    Message,
-    Nack,
-    Ping,
-    PingRequest,
-    Poll,
-    Sync,
-    Welcome,
-)
 from holon_actors.actors.cluster.record import MemberRecord
 from holon_actors.actors.cluster.seeds import SeedIdentity, Seeds
 from holon_actors.actors.cluster.settings import SwimSettings
@@ -72,7 +58,7 @@ class SuspicionPoll:
         self,
         view: View,
         settings: SwimSettings,
-        send: Callable[[str, Message], None],
+        send: Callable[[str, messages.Message], None],
         is_busy: Callable[[str], bool] = lambda _: False,
     ) -> None:
         self._is_busy = is_busy
@@ -101,7 +87,7 @@ class SuspicionPoll:
         self._polls[self._number] = open_poll
         for accuser in self._accusers(address)[0]:
             if accuser != self._view.address:
-                poll = Poll(
+                poll = messages.Poll(
                     self._number,
                     address,
                     record.incarnation,
@@ -112,7 +98,7 @@ class SuspicionPoll:
         if self._may_confirm(address, now):
             self._confirmed(open_poll, self._view.address, now)
 
-    def on_poll(self, source: str, poll: Poll, now: float) -> None:
+    def on_poll(self, source: str, poll: messages.Poll, now: float) -> None:
         """Confirm if this node still accuses the target, and no earlier promise forbids it."""
         entry = self._view.table.get(poll.target)
         if entry is None or entry.record.state != "suspect":
@@ -120,9 +106,9 @@ class SuspicionPoll:
         life = (entry.record.incarnation, entry.record.refutation)
         if life == (poll.incarnation, poll.refutation) and self._may_confirm(poll.target, now):
             self._pledge(source, poll.target, now)
-            self._send(source, Confirm(poll.number, self._view.news(poll.target)))
+            self._send(source, messages.Confirm(poll.number, self._view.news(poll.target)))
 
-    def on_confirm(self, source: str, confirm: Confirm, now: float) -> None:
+    def on_confirm(self, source: str, confirm: messages.Confirm, now: float) -> None:
         """Count a confirmation, and declare the suspect down once a majority has confirmed."""
         open_poll = self._polls.get(confirm.number)
         if open_poll is not None and now < open_poll.until:
@@ -139,7 +125,7 @@ class SuspicionPoll:
         if sum(a in open_poll.confirmed for a in accusers) >= needed:
             self._view.end(open_poll.target, "down", now)
             for other in open_poll.confirmed:
-                self._send(other, Gossip(self._view.news(open_poll.target)))
+                self._send(other, messages.Gossip(self._view.news(open_poll.target)))
 
     def _accusers(self, address: str) -> tuple[list[str], int]:
         present = self._view.table.present()
@@ -181,7 +167,7 @@ class Swim:
         self._settings = settings
         self._rng = rng
         self._first_incarnation = incarnation
-        self._send: list[tuple[str, Message]] = []
+        self._send: list[tuple[str, messages.Message]] = []
         self._welcomed: list[int] = []
         self._view = View(MemberRecord(address, name, incarnation, version=version), settings, now)
         self._detector = Detector(self._view, settings, rng, self._post, heard_at, now, is_busy)
@@ -287,7 +273,7 @@ class Swim:
         """Handle the response from an endpoint that was in `MembershipEffects.contact`."""
         self._detect_pause(now)
         if self._seeds.should_invite(endpoint, found, now):
-            self._post(found.address, Invite(self._seeds.names(), (self.me,)))
+            self._post(found.address, messages.Invite(self._seeds.names(), (self.me,)))
         return self._effects(now)
 
     def _return_after_leaving(self, now: float) -> None:
@@ -332,7 +318,7 @@ class Swim:
         self._contact += self._seeds.take_due(now)
         return self._effects(now)
 
-    def receive(self, source: str, message: Message, now: float) -> MembershipEffects:
+    def receive(self, source: str, message: messages.Message, now: float) -> MembershipEffects:
         """Handle a message from the node at `source`."""
         if source == self.me.address:
             return MembershipEffects()
@@ -343,7 +329,7 @@ class Swim:
         if message.to is not None and self._is_for_predecessor(message, message.to):
             self._report_predecessor(source, message, message.to)
             return self._effects(now)
-        if isinstance(message, Invite):
+        if isinstance(message, messages.Invite):
             if not self._seeds.has_any(message.seeds):
                 return self._effects(now)
             self._view.give_up_vote(now)
@@ -352,7 +338,7 @@ class Swim:
         self._react(source, message, now)
         return self._effects(now)
 
-    def _is_for_predecessor(self, message: Message, to: Addressee) -> bool:
+    def _is_for_predecessor(self, message: messages.Message, to: messages.Addressee) -> bool:
         """Return whether a stranger has sent a message to an earlier process at this address."""
         if self._first_incarnation <= to.incarnation <= self.me.incarnation:
             return False
@@ -362,41 +348,43 @@ class Swim:
             return False  # this node has joined the same cluster
         return not to.is_seed or self._join_number > 0  # a seed need not call `join`
 
-    def _report_predecessor(self, source: str, message: Message, to: Addressee) -> None:
+    def _report_predecessor(
+        self, source: str, message: messages.Message, to: messages.Addressee
+    ) -> None:
         """Its members cannot find out by themselves, as the link to its address is up."""
         if self._view.joining:  # perhaps that cluster, which then learns of the new incarnation
             return
         if not message.records[0].present:  # a report itself: two successors would never stop
             return
         gone = MemberRecord(self.me.address, self.me.name, to.incarnation).ended("down")
-        reply = Gossip((gone,), to=Addressee(message.records[0].incarnation))
+        reply = messages.Gossip((gone,), to=messages.Addressee(message.records[0].incarnation))
         self._send.append((source, reply))
 
-    def _react(self, source: str, message: Message, now: float) -> None:
+    def _react(self, source: str, message: messages.Message, now: float) -> None:
         match message:
-            case Ping():
+            case messages.Ping():
                 self._detector.on_ping(source, message)
-            case Ack():
+            case messages.Ack():
                 self._detector.on_ack(source, message)
-            case PingRequest():
+            case messages.PingRequest():
                 self._detector.on_request(source, message, now)
-            case Nack():
+            case messages.Nack():
                 self._detector.on_nack(source, message)
-            case Poll():
+            case messages.Poll():
                 self._suspicion_poll.on_poll(source, message, now)
-            case Confirm():
+            case messages.Confirm():
                 self._suspicion_poll.on_confirm(source, message, now)
-            case Sync():
+            case messages.Sync():
                 self._on_sync(source, message, now)
-            case Invite():
-                self._post(source, Sync(self.digest, self._view.whole(), whole=True))
-            case Join():
+            case messages.Invite():
+                self._post(source, messages.Sync(self.digest, self._view.whole(), whole=True))
+            case messages.Join():
                 self._seeds.note_join()
                 self._view.settle(now)  # the new member may get a vote at once
-                self._post(source, Welcome(message.number, self._view.whole()))
-            case Welcome():
+                self._post(source, messages.Welcome(message.number, self._view.whole()))
+            case messages.Welcome():
                 self._on_welcome(message)
-            case Gossip():
+            case messages.Gossip():
                 pass
 
     # --- time ---
@@ -420,14 +408,14 @@ class Swim:
             if now >= at:
                 again = now + self._settings.probe_interval_s / 2
                 self._joins[number] = (seed, again)
-                self._post(seed, Join(number, self._view.whole()))
+                self._post(seed, messages.Join(number, self._view.whole()))
 
     def _gossip(self, now: float) -> None:
         if now < self._gossip_at or not len(self._view.broadcasts):
             return
         self._gossip_at = now + self._settings.gossip_interval_s
         for address in self._some(self._settings.fanout):
-            self._post(address, Gossip(self._view.news(address)))
+            self._post(address, messages.Gossip(self._view.news(address)))
 
     def _sync(self, now: float) -> None:
         if now >= self._sync_at:
@@ -461,47 +449,50 @@ class Swim:
             if record.address not in self._leave_acks
         ]
         for address in self._rng.sample(others, min(self._settings.fanout, len(others))):
-            self._post(address, Ping(0, (self.me,)))
+            self._post(address, messages.Ping(0, (self.me,)))
 
     # --- messages ---
 
-    def _receive_after_leaving(self, source: str, message: Message) -> None:
-        if isinstance(message, Ack):
+    def _receive_after_leaving(self, source: str, message: messages.Message) -> None:
+        if isinstance(message, messages.Ack):
             self._leave_acks[source] = None
-        elif isinstance(message, Ping):
-            self._post(source, Ack(message.number, (self.me,)))
+        elif isinstance(message, messages.Ping):
+            self._post(source, messages.Ack(message.number, (self.me,)))
 
-    def _on_sync(self, source: str, sync: Sync, now: float) -> None:
+    def _on_sync(self, source: str, sync: messages.Sync, now: float) -> None:
         self._view.settle(now)
         if sync.digest == self._view.table.digest() or sync.final:
             return
-        reply = Sync(self._view.table.digest(), self._view.whole(), whole=True, final=sync.whole)
+        reply = messages.Sync(
+            self._view.table.digest(), self._view.whole(), whole=True, final=sync.whole
+        )
         self._post(source, reply)
 
-    def _on_welcome(self, welcome: Welcome) -> None:
+    def _on_welcome(self, welcome: messages.Welcome) -> None:
         if welcome.number in self._joins:
             self._welcomed.append(welcome.number)
             # Voters get the record of this node at once, as they can give it a vote.
             for record in self._view.table.present().values():
                 if record.voter and record.address != self.me.address:
-                    self._post(record.address, Gossip((self.me,)))
+                    self._post(record.address, messages.Gossip((self.me,)))
 
     # --- output ---
 
-    def _digest_only(self) -> Sync:
-        return Sync(self._view.table.digest(), (self.me,))
+    def _digest_only(self) -> messages.Sync:
+        return messages.Sync(self._view.table.digest(), (self.me,))
 
     def _some(self, count: int) -> list[str]:
         """Return up to `count` random members other than this node."""
         others = [a for a in self._view.table.present() if a != self.me.address]
         return self._rng.sample(others, min(count, len(others)))
 
-    def _post(self, address: str, message: Message) -> None:
+    def _post(self, address: str, message: messages.Message) -> None:
         if address == self.me.address:
             return
         entry = self._view.table.get(address)
-        if entry is not None and not isinstance(message, Join | Invite):  # meant for any node
-            to = Addressee(entry.record.incarnation, self._seeds.has_address(address))
+        is_for_any_node = isinstance(message, messages.Join | messages.Invite)
+        if entry is not None and not is_for_any_node:
+            to = messages.Addressee(entry.record.incarnation, self._seeds.has_address(address))
             message = replace(message, to=to)
         self._send.append((address, message))
 

@@ -15,22 +15,8 @@ from dataclasses import fields, replace
 from itertools import pairwise
 from typing import Any, TypeAlias
 
+from holon_actors.actors.cluster import messages
 from holon_actors.actors.cluster.errors import InvalidGossip
-from holon_actors.actors.cluster.messages import (
-    Ack,
-    Addressee,
-    Confirm,
-    Gossip,
-    Invite,
-    Join,
-    Message,
-    Nack,
-    Ping,
-    PingRequest,
-    Poll,
-    Sync,
-    Welcome,
-)
 from holon_actors.actors.cluster.record import NUMBER_MAX, RANKS, MemberRecord, State, Vote
 from holon_actors.actors.errors import InvalidAddress
 from holon_actors.actors.kernel.address import check_name
@@ -38,18 +24,18 @@ from holon_actors.actors.kernel.address import check_name
 Plain: TypeAlias = list[Any]
 
 # The position is the code on the wire: only ever append.
-_KINDS: tuple[type[Message], ...] = (
-    Ping,
-    Ack,
-    PingRequest,
-    Nack,
-    Poll,
-    Confirm,
-    Gossip,
-    Sync,
-    Join,
-    Welcome,
-    Invite,
+_KINDS: tuple[type[messages.Message], ...] = (
+    messages.Ping,
+    messages.Ack,
+    messages.PingRequest,
+    messages.Nack,
+    messages.Poll,
+    messages.Confirm,
+    messages.Gossip,
+    messages.Sync,
+    messages.Join,
+    messages.Welcome,
+    messages.Invite,
 )
 _CODES = {kind: code for code, kind in enumerate(_KINDS)}
 _STATES: tuple[State, ...] = tuple(RANKS)
@@ -60,7 +46,7 @@ _SEEDS_MAX = 1_024
 _VERSION = re.compile(r"[!-~]{1,64}")
 
 
-def pack(message: Message) -> Plain:
+def pack(message: messages.Message) -> Plain:
     """Return the message as plain data."""
     names = [field.name for field in fields(message) if field.name in _FIELDS]
     return [
@@ -70,7 +56,7 @@ def pack(message: Message) -> Plain:
     ]
 
 
-def pack_versions(message: Message) -> Plain:
+def pack_versions(message: messages.Message) -> Plain:
     """Return the version in each record of the message, in the order of the records."""
     return [record.version for record in message.records]
 
@@ -94,7 +80,7 @@ def unpack(
     members_max: int,
     versions: Sequence[object] = (),
     to: Sequence[object] = (),
-) -> Message:
+) -> messages.Message:
     """Return the message that `plain`, received from `source`, encodes.
 
     Lists may have up to `members_max` items. `versions` is empty if the sender runs 0.1.0. Raises
@@ -112,7 +98,7 @@ class _Unfit(Exception):
 
 def _unpack(
     source: str, plain: object, most: int, versions: Sequence[object], to: Sequence[object]
-) -> Message:
+) -> messages.Message:
     code, records, *rest = _list(plain, 2, 8)
     kind = _KINDS[_number(code, len(_KINDS) - 1)]
     member_records = tuple(_unpack_record(item, most) for item in _list(records, 1, most))
@@ -124,11 +110,11 @@ def _unpack(
     return kind(**given, records=_with_versions(member_records, versions), to=_addressee(to))
 
 
-def _addressee(plain: Sequence[object]) -> Addressee | None:
+def _addressee(plain: Sequence[object]) -> messages.Addressee | None:
     if not plain:
         return None
     incarnation, is_seed, *_ = _list(plain, 2, 8)
-    return Addressee(_number(incarnation), _flag(is_seed))
+    return messages.Addressee(_number(incarnation), _flag(is_seed))
 
 
 def _with_versions(

@@ -9,6 +9,7 @@ from typing import Any
 from holon_actors import __version__
 from holon_actors.actors import Actor, ActorRef
 from holon_actors.actors.remote.error_codec import describe
+from holon_actors.distributed import messages
 from holon_actors.distributed.backends.cluster import (
     Labels,
     NotStarted,
@@ -17,18 +18,6 @@ from holon_actors.distributed.backends.cluster import (
     WorkerDied,
 )
 from holon_actors.distributed.backends.submitter import Submitter
-from holon_actors.distributed.messages import (
-    BatchCrashed,
-    BatchDone,
-    BatchLogged,
-    BatchRefused,
-    CancelBatch,
-    RunBatch,
-    SlotsChanged,
-    TasksReturned,
-    WorkerLeaving,
-    WorkerReady,
-)
 from holon_actors.distributed.reports import LogLine
 from holon_actors.distributed.scheduling.worker import ANY_FLOW
 
@@ -50,7 +39,7 @@ class _Ended:
 class _InFlight:
     task: asyncio.Task[Any] | None = None
     logged: int = 0  # lines that the coordinator was sent
-    returned: TasksReturned | None = None  # likewise
+    returned: messages.TasksReturned | None = None  # likewise
 
     def new_lines(self, status: Status) -> list[LogLine]:
         """Return the lines that no earlier call has returned."""
@@ -93,12 +82,12 @@ class ClusterWorker(Actor):
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
         """Run a batch, or cancel it."""
         match message:
-            case RunBatch(lease=lease) if not self._slots:
-                self._tell(BatchRefused(lease, "the workers have left"))
-            case RunBatch(lease=lease):
+            case messages.RunBatch(lease=lease) if not self._slots:
+                self._tell(messages.BatchRefused(lease, "the workers have left"))
+            case messages.RunBatch(lease=lease):
                 self._running[lease] = _InFlight()
                 self.pipe_to_self(self._run(message))
-            case CancelBatch(lease=lease):
+            case messages.CancelBatch(lease=lease):
                 self._cancel(lease)
             case _Ended(lease=lease, outcome=outcome):
                 self._finish(lease, outcome)
@@ -116,10 +105,10 @@ class ClusterWorker(Actor):
 
     def _offer(self) -> None:
         flows, labels = [[*ANY_FLOW, True]], sorted(self._labels)
-        ready = WorkerReady(self._name, self._slots, flows, __version__, labels=labels)
-        self._tell(ready if self._slots else WorkerLeaving())
+        ready = messages.WorkerReady(self._name, self._slots, flows, __version__, labels=labels)
+        self._tell(ready if self._slots else messages.WorkerLeaving())
 
-    async def _run(self, batch: RunBatch) -> _Ended:
+    async def _run(self, batch: messages.RunBatch) -> _Ended:
         lease = batch.lease
         if lease not in self._running:
             return _Ended(lease, Outcome([]))
@@ -127,11 +116,11 @@ class ClusterWorker(Actor):
         try:
             outcome = await self._submitter.run(batch, lambda status: self._report(lease, status))
         except WorkerDied as error:
-            outcome = Outcome([BatchCrashed(lease, str(error))])
+            outcome = Outcome([messages.BatchCrashed(lease, str(error))])
         except NotStarted as error:
-            outcome = Outcome([BatchRefused(lease, str(error))])
+            outcome = Outcome([messages.BatchRefused(lease, str(error))])
         except Exception as error:  # noqa: BLE001  # of the cluster, or of loading the flow there
-            failed = BatchDone(lease, batch.start, batch.start, None, describe(error), 0.0)
+            failed = messages.BatchDone(lease, batch.start, batch.start, None, describe(error), 0.0)
             outcome = Outcome([failed])
         return _Ended(lease, outcome)
 
@@ -139,7 +128,7 @@ class ClusterWorker(Actor):
         running = self._running.get(lease)
         if running is not None:
             if lines := running.new_lines(status):
-                self._tell(BatchLogged(lease, lines))
+                self._tell(messages.BatchLogged(lease, lines))
             self._note_returned(running, status)
             self._note_waiting(lease, is_waiting=status.is_waiting)
 
@@ -151,7 +140,7 @@ class ClusterWorker(Actor):
     def _note_waiting(self, lease: int, *, is_waiting: bool) -> None:
         if is_waiting != (lease in self._waiting):
             self._waiting ^= {lease}
-            self._tell(SlotsChanged(0, len(self._waiting)))
+            self._tell(messages.SlotsChanged(0, len(self._waiting)))
 
     def _cancel(self, lease: int) -> None:
         running = self._running.pop(lease, None)
@@ -167,10 +156,10 @@ class ClusterWorker(Actor):
         self._note_returned(running, outcome.status)
         lines = running.new_lines(outcome.status)
         for reply in outcome.answers:
-            if isinstance(reply, BatchDone):
+            if isinstance(reply, messages.BatchDone):
                 self._tell(replace(reply, log=lines or None, worker=outcome.worker))
             else:
                 if lines:
-                    self._tell(BatchLogged(lease, lines))
+                    self._tell(messages.BatchLogged(lease, lines))
                 self._tell(reply)
             lines = []

@@ -17,21 +17,9 @@ from holon_actors.actors.remote.endpoints import endpoint_text
 from holon_actors.actors.remote.error_codec import describe
 from holon_actors.actors.remote.flow_control import has_capacity, tell_always, wait_capacity
 from holon_actors.actors.remote.remote_ref import sends_copies
+from holon_actors.distributed import messages
 from holon_actors.distributed.client.open_job import OpenedJob
 from holon_actors.distributed.errors import CoordinatorUnreachable
-from holon_actors.distributed.messages import (
-    PROTOCOL,
-    CancelJob,
-    ClientHello,
-    CoordinatorAddresses,
-    FollowJob,
-    JobEnded,
-    JobOpened,
-    JobWarning,
-    Leading,
-    OpenJob,
-    Results,
-)
 from holon_actors.distributed.nested_jobs import current_nesting, waiting_for_job
 from holon_actors.distributed.packed import Packed, owned
 from holon_actors.distributed.peer_link import Linked, NotLinked, PeerLink
@@ -57,7 +45,7 @@ class Contact:
     def __init__(self, rng: Callable[[], RandomSource]) -> None:
         self._rng = rng  # known once the system runs
         self.leader: ActorRef[Any] | None = None
-        self.protocol = PROTOCOL  # of the leader
+        self.protocol = messages.PROTOCOL  # of the leader
         self.actor: ActorRef[Any] | None = None
         self.found = asyncio.Event()
         self.is_stopped = False
@@ -165,7 +153,7 @@ class Contact:
         self.found.set()
         error = describe(_stopped())
         for job in list(self.jobs.values()):
-            job.on_ended(JobEnded(job.opened.id, "unknown", error=error))
+            job.on_ended(messages.JobEnded(job.opened.id, "unknown", error=error))
             self.end(job)
 
     async def ask(self, question: Any, timeout: float = REPLY_TIMEOUT_S) -> Any:
@@ -220,22 +208,24 @@ class Contact:
         """Start a job, or follow one that was started elsewhere. Raises `JobError` if the leader
         would ignore one of its options.
         """
-        if self.protocol < PROTOCOL and (error := _unknown_option(job.opened)) is not None:
+        if self.protocol < messages.PROTOCOL and (error := _unknown_option(job.opened)) is not None:
             raise error
         self.jobs[job.opened.id] = job
         job.held_from = None
         job.may_run = self.leader is not None
-        self.send(job.opened if job.opened.flow else FollowJob(job.opened.id, PROTOCOL))
+        self.send(
+            job.opened if job.opened.flow else messages.FollowJob(job.opened.id, messages.PROTOCOL)
+        )
 
     def follow(self, job: OpenedJob) -> None:
         """Read the results of a durable job from the first one."""
         self.jobs[job.opened.id] = job
-        self.send(FollowJob(job.opened.id, PROTOCOL))
+        self.send(messages.FollowJob(job.opened.id, messages.PROTOCOL))
 
     def cancel(self, job: OpenedJob) -> None:
         """End a job without a result, now or as soon as a coordinator leads."""
         job.is_cancelled = True
-        self.send(CancelJob(job.opened.id))
+        self.send(messages.CancelJob(job.opened.id))
 
     def close(self, job: OpenedJob) -> None:
         """Read no more of a job. It ends with that, unless it is durable and accepted."""
@@ -244,10 +234,10 @@ class Contact:
         del self.jobs[job.opened.id]
         job.changed.set()  # for a second `submit` with its id
         if job.ended is None:
-            self.send(CancelJob(job.opened.id, withdrawn=True))
+            self.send(messages.CancelJob(job.opened.id, withdrawn=True))
 
 
-def _unknown_option(opened: OpenJob) -> JobError | None:
+def _unknown_option(opened: messages.OpenJob) -> JobError | None:
     """Return the error of a job that a coordinator of an older release would run wrongly."""
     options = {
         "compositions": opened.composition is not None,
@@ -302,17 +292,17 @@ class ClientActor(Actor):
 
     def _greet(self, coordinator: ActorRef[Any]) -> None:
         self.watch(coordinator)
-        tell_always(coordinator, ClientHello(), self.ref)
+        tell_always(coordinator, messages.ClientHello(), self.ref)
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
         """Handle results and changes of the leader."""
         contact = self._contact
         match message:
-            case Results() | JobOpened() | JobEnded():
+            case messages.Results() | messages.JobOpened() | messages.JobEnded():
                 job = contact.jobs.get(message.job)
                 if job is not None and sender == contact.leader:
                     self._on_job(job, message)
-            case JobWarning(text=text):
+            case messages.JobWarning(text=text):
                 self._warn(text)
             case LocalReplaced() if self._local is not None:
                 self._greet(self._local.ref)
@@ -323,10 +313,10 @@ class ClientActor(Actor):
             case NotLinked(url=url, reason=reason, busy=busy):
                 contact.unreachable[url] = reason
                 (contact.busy.add if busy else contact.busy.discard)(url)
-            case CoordinatorAddresses(urls=urls):
+            case messages.CoordinatorAddresses(urls=urls):
                 if self._local is None:  # a coordinator's own client knows them
                     self._dial(urls)
-            case Leading() if sender is not None:
+            case messages.Leading() if sender is not None:
                 self._on_leading(message, sender)
             case Terminated() | NotLeading():
                 self._on_gone(message.ref if isinstance(message, Terminated) else sender)
@@ -344,7 +334,7 @@ class ClientActor(Actor):
         if coordinator == self._contact.leader and not self._contact.is_stopped:
             self._contact.lose_leader()
 
-    def _on_leading(self, leading: Leading, sender: ActorRef[Any]) -> None:
+    def _on_leading(self, leading: messages.Leading, sender: ActorRef[Any]) -> None:
         """Follow the leader of the newest epoch. That leader may be linked at two addresses."""
         epoch = leading.epoch
         is_known = epoch == self._epoch and self._contact.found.is_set()
@@ -353,33 +343,37 @@ class ClientActor(Actor):
             self._epoch, self._contact.protocol = epoch, leading.protocol
             self._follow(sender, is_new=is_new)
 
-    def _on_job(self, job: OpenedJob, message: Results | JobOpened | JobEnded) -> None:
+    def _on_job(
+        self, job: OpenedJob, message: messages.Results | messages.JobOpened | messages.JobEnded
+    ) -> None:
         match message:
-            case Results():
+            case messages.Results():
                 self._on_results(job, message)
-            case JobEnded():
+            case messages.JobEnded():
                 job.on_ended(message)
                 self._contact.end(job)
-            case JobOpened():
+            case messages.JobOpened():
                 self._on_opened(job, message)
 
-    def _on_results(self, job: OpenedJob, results: Results) -> None:
+    def _on_results(self, job: OpenedJob, results: messages.Results) -> None:
         value = results.results
         if value is not None and value.buffers and sends_copies(self._contact.leader):
             results = replace(results, results=owned(value))
         try:
             job.on_results(results)
         except CodecError as error:  # a submitted job goes on, for clients that can read it
-            self._contact.send(CancelJob(results.job, withdrawn=True))
-            self._on_job(job, JobEnded(results.job, "failed", 0, describe(error), results.start))
+            self._contact.send(messages.CancelJob(results.job, withdrawn=True))
+            self._on_job(
+                job, messages.JobEnded(results.job, "failed", 0, describe(error), results.start)
+            )
 
-    def _on_opened(self, job: OpenedJob, message: JobOpened) -> None:
+    def _on_opened(self, job: OpenedJob, message: messages.JobOpened) -> None:
         if message.opened is not None:
             job.opened, job.total = message.opened, message.total
         elif not job.opened.durable:
             job.slots = message.slots
         elif not job.is_accepted and not message.is_followed:
-            self._contact.send(FollowJob(job.opened.id, PROTOCOL))
+            self._contact.send(messages.FollowJob(job.opened.id, messages.PROTOCOL))
         if message.opened is not None or message.is_followed:
             job.is_confirmed = True
         job.is_accepted = job.was_opened = True
@@ -394,15 +388,15 @@ class ClientActor(Actor):
         for job in list(contact.jobs.values()):
             if is_new and job.may_run and not job.opened.repeatable and not job.opened.durable:
                 error = describe(OutcomeUnknown(job.opened.flow))
-                self._on_job(job, JobEnded(job.opened.id, "failed", error=error))
+                self._on_job(job, messages.JobEnded(job.opened.id, "failed", error=error))
                 continue
             if is_new and job.may_run:
                 job.opened = replace(job.opened, seen=True)
             job.may_run = True
             if job.opened.durable and (job.is_accepted or not job.opened.flow):
-                contact.send(FollowJob(job.opened.id, PROTOCOL))
+                contact.send(messages.FollowJob(job.opened.id, messages.PROTOCOL))
                 if job.is_cancelled:
-                    contact.send(CancelJob(job.opened.id))
+                    contact.send(messages.CancelJob(job.opened.id))
             else:
                 self._open_again(job)
 
@@ -413,5 +407,5 @@ class ClientActor(Actor):
             for piece in job.unfinished_input():
                 contact.send(piece)
         except (CodecError, JobError) as error:  # the new leader runs an older release
-            contact.send(CancelJob(job.opened.id, withdrawn=True))
-            self._on_job(job, JobEnded(job.opened.id, "failed", error=describe(error)))
+            contact.send(messages.CancelJob(job.opened.id, withdrawn=True))
+            self._on_job(job, messages.JobEnded(job.opened.id, "failed", error=describe(error)))

@@ -9,28 +9,9 @@ from typing import Any
 
 from holon_actors.actors import Actor, ActorRef, DeferredReply, Terminated
 from holon_actors.actors.remote.flow_control import tell_always
+from holon_actors.distributed import messages
 from holon_actors.distributed.coordinator.job_runner import JobRunner
 from holon_actors.distributed.kept import KeptSent, ReadKept
-from holon_actors.distributed.messages import (
-    PROTOCOL,
-    AddInput,
-    BatchCrashed,
-    BatchDone,
-    BatchLogged,
-    BatchRefused,
-    CancelJob,
-    ClientHello,
-    CoordinatorAddresses,
-    Enlist,
-    FollowJob,
-    HoldJob,
-    Leading,
-    OpenJob,
-    SlotsChanged,
-    TasksReturned,
-    WorkerLeaving,
-    WorkerReady,
-)
 from holon_actors.distributed.peer_link import Linked, NotLinked, PeerLink
 from holon_actors.distributed.reports import (
     DescribeJob,
@@ -46,18 +27,20 @@ TICK_S = 0.2
 
 _OF_WORKERS = frozenset(
     {
-        BatchDone,
-        BatchRefused,
-        BatchCrashed,
-        BatchLogged,
-        TasksReturned,
+        messages.BatchDone,
+        messages.BatchRefused,
+        messages.BatchCrashed,
+        messages.BatchLogged,
+        messages.TasksReturned,
         KeptSent,
-        SlotsChanged,
-        WorkerLeaving,
-        WorkerReady,
+        messages.SlotsChanged,
+        messages.WorkerLeaving,
+        messages.WorkerReady,
     }
 )
-_OF_CLIENTS = frozenset({OpenJob, AddInput, FollowJob, HoldJob, CancelJob})
+_OF_CLIENTS = frozenset(
+    {messages.OpenJob, messages.AddInput, messages.FollowJob, messages.HoldJob, messages.CancelJob}
+)
 
 Tell = Callable[[ActorRef[Any], Any], None]
 MakeRunner = Callable[[int, Tell, Mapping[str, str]], JobRunner]
@@ -105,7 +88,7 @@ class CoordinatorActor(Actor):
         self._members = list(members)  # all coordinators, if there are several
         self._epoch = 0
         self._runner: JobRunner | None = None
-        self._workers: dict[ActorRef[Any], WorkerReady] = {}
+        self._workers: dict[ActorRef[Any], messages.WorkerReady] = {}
         self._clients: dict[ActorRef[Any], None] = {}
         self.unreachable: dict[str, str] = {}  # workers that are dialled, with the reason
         self._busy: set[str] = set()  # those of them that run, but have not responded yet
@@ -131,7 +114,7 @@ class CoordinatorActor(Actor):
 
     def _on_other(self, message: Any, sender: ActorRef[Any] | None) -> None:
         match message:
-            case ClientHello() if sender is not None:
+            case messages.ClientHello() if sender is not None:
                 self._welcome(sender)
             case Linked() | NotLinked():
                 self._on_link(message)
@@ -155,9 +138,9 @@ class CoordinatorActor(Actor):
         self._clients[client] = None
         self.watch(client)
         if self._members:
-            self._send(client, CoordinatorAddresses(self._members))
+            self._send(client, messages.CoordinatorAddresses(self._members))
         if self._runner is not None:
-            self._send(client, Leading(self._epoch, PROTOCOL))
+            self._send(client, messages.Leading(self._epoch, messages.PROTOCOL))
 
     def _go_on(self) -> None:
         """Send tasks to workers that have capacity, and end a drain once nothing is left to do."""
@@ -205,30 +188,30 @@ class CoordinatorActor(Actor):
             return
         self.unreachable.pop(message.url, None)
         # Workers are known before this coordinator leads, so that it can go on at once.
-        message.ref.tell(Enlist(0 if self._runner is None else self._epoch), self.ref)
+        message.ref.tell(messages.Enlist(0 if self._runner is None else self._epoch), self.ref)
 
     def _on_worker(self, message: Any, sender: ActorRef[Any]) -> None:
-        if isinstance(message, WorkerReady):
+        if isinstance(message, messages.WorkerReady):
             if sender not in self._workers:
                 self.watch(sender)
             self._workers[sender] = message
-        elif isinstance(message, WorkerLeaving):
+        elif isinstance(message, messages.WorkerLeaving):
             self._workers.pop(sender, None)
         runner = self._runner
         if runner is None:
             return
         match message:
-            case BatchDone():
+            case messages.BatchDone():
                 runner.on_done(message)
-            case BatchLogged():
+            case messages.BatchLogged():
                 runner.on_logged(message)
-            case TasksReturned():
+            case messages.TasksReturned():
                 runner.on_returned(message)
             case KeptSent():
                 runner.kept.on_sent(message)
-            case BatchRefused():
+            case messages.BatchRefused():
                 runner.on_rejected(message)
-            case BatchCrashed():
+            case messages.BatchCrashed():
                 runner.on_crashed(message)
             case _:
                 self._on_worker_change(runner, message, sender)
@@ -236,24 +219,24 @@ class CoordinatorActor(Actor):
     @staticmethod
     def _on_worker_change(runner: JobRunner, message: Any, sender: ActorRef[Any]) -> None:
         match message:
-            case SlotsChanged():
+            case messages.SlotsChanged():
                 runner.change_slots(sender, message)
-            case WorkerReady():
+            case messages.WorkerReady():
                 runner.add_worker(sender, message)
-            case WorkerLeaving():
+            case messages.WorkerLeaving():
                 runner.drain_worker(sender)
 
     def _on_client(self, runner: JobRunner, message: Any, sender: ActorRef[Any]) -> None:
         match message:
-            case OpenJob():
+            case messages.OpenJob():
                 runner.open(message, sender)
-            case AddInput():
+            case messages.AddInput():
                 runner.add_input(message, sender)
-            case FollowJob(job=job, protocol=protocol):
+            case messages.FollowJob(job=job, protocol=protocol):
                 runner.follow(job, sender, protocol)
-            case HoldJob(job=job, start=start):
+            case messages.HoldJob(job=job, start=start):
                 runner.hold(job, start, sender)
-            case CancelJob(job=job, withdrawn=withdrawn):
+            case messages.CancelJob(job=job, withdrawn=withdrawn):
                 runner.cancel(job, sender if withdrawn else None)
 
     def _on_end(self, ref: ActorRef[Any]) -> None:
@@ -273,12 +256,12 @@ class CoordinatorActor(Actor):
         self._epoch = epoch
         self._runner = runner = self._make_runner(epoch, self._send, self.unreachable)
         for worker, ready in self._workers.items():
-            self._send(worker, Enlist(epoch))
+            self._send(worker, messages.Enlist(epoch))
             runner.add_worker(worker, ready)
         runner.resume()
-        self._tell_clients(Leading(epoch, PROTOCOL))
+        self._tell_clients(messages.Leading(epoch, messages.PROTOCOL))
 
-    def _tell_clients(self, message: Leading | NotLeading) -> None:
+    def _tell_clients(self, message: messages.Leading | NotLeading) -> None:
         for client in self._clients:
             self._send(client, message)
 

@@ -14,6 +14,7 @@ from typing import Any
 from holon_transports import CodecError
 
 from holon_actors.actors import ActorRef
+from holon_actors.distributed import messages
 from holon_actors.distributed.coordinator.job_reports import (
     JobReports,
     changed_code,
@@ -40,22 +41,6 @@ from holon_actors.distributed.coordinator.kept_reads import KeptReads
 from holon_actors.distributed.coordinator.running_job import JobTimes, RunningJob
 from holon_actors.distributed.coordinator.worker_registry import WorkerRegistry
 from holon_actors.distributed.errors import JobNotKept
-from holon_actors.distributed.messages import (
-    AddInput,
-    BatchCrashed,
-    BatchDone,
-    BatchLogged,
-    BatchRefused,
-    JobEnded,
-    JobOpened,
-    JobWarning,
-    OpenJob,
-    RecallBatch,
-    RunBatch,
-    SlotsChanged,
-    TasksReturned,
-    WorkerReady,
-)
 from holon_actors.distributed.packed import size_of
 from holon_actors.distributed.reports import LogLine
 from holon_actors.distributed.scheduling import (
@@ -125,7 +110,7 @@ class JobRunner:
 
     # --- workers ---
 
-    def add_worker(self, ref: Ref, ready: WorkerReady) -> None:
+    def add_worker(self, ref: Ref, ready: messages.WorkerReady) -> None:
         """Send tasks to a worker. One that is known has changed."""
         self._workers.add(ref, ready)
 
@@ -141,7 +126,7 @@ class JobRunner:
         """Send a worker no more tasks."""
         self._workers.drain(ref)
 
-    def change_slots(self, ref: Ref, changed: SlotsChanged) -> None:
+    def change_slots(self, ref: Ref, changed: messages.SlotsChanged) -> None:
         """Record how many slots a worker really has for batches."""
         name = self._workers.names.get(ref)
         if name is not None:
@@ -187,10 +172,10 @@ class JobRunner:
 
     # --- jobs ---
 
-    def open(self, opened: OpenJob, client: Ref) -> None:
+    def open(self, opened: messages.OpenJob, client: Ref) -> None:
         """Take a job. A client opens it again when it does not know what became of it."""
         if opened.id in self._store.table.jobs:
-            self._tell(client, JobOpened(opened.id))
+            self._tell(client, messages.JobOpened(opened.id))
             return
         if (ending := self._ending.get(opened.id)) is not None:  # cancelled before it was stored
             if client not in ending.followers:
@@ -198,7 +183,7 @@ class JobRunner:
             return
         if self.is_draining and opened.id not in self.jobs:
             error = described(ServerDraining(0.0))
-            self._tell(client, JobEnded(opened.id, "failed", error=error))
+            self._tell(client, messages.JobEnded(opened.id, "failed", error=error))
             return
         known = self.jobs.get(opened.id)
         if known is not None and known.submitter != client:
@@ -208,7 +193,7 @@ class JobRunner:
             error = described(
                 JobError(f"job {opened.id!r}: another client is submitting it right now")
             )
-            self._tell(client, JobEnded(opened.id, "failed", error=error))
+            self._tell(client, messages.JobEnded(opened.id, "failed", error=error))
             return
         if known is not None and known.client is None:
             return  # it is being accepted, and the client will be notified
@@ -218,7 +203,7 @@ class JobRunner:
         if not opened.durable:
             tasks = self._schedule(job)
             job.slots = tasks.work.slots
-            self._tell(client, JobOpened(opened.id, slots=job.slots))
+            self._tell(client, messages.JobOpened(opened.id, slots=job.slots))
             if opened.protocol:
                 self._streamed[opened.id] = job
 
@@ -246,9 +231,9 @@ class JobRunner:
         job.add_log("", [LogLine(self._wall(), "WARNING", "holon_actors", text)])
         if job.opened.protocol and job.submitter in job.followers:
             assert job.submitter is not None
-            self._tell(job.submitter, JobWarning(job.opened.id, text))
+            self._tell(job.submitter, messages.JobWarning(job.opened.id, text))
 
-    def add_input(self, piece: AddInput, client: Ref) -> None:
+    def add_input(self, piece: messages.AddInput, client: Ref) -> None:
         """Take input of a job. A durable job is accepted once it has all."""
         job = self.jobs.get(piece.job)
         if job is None or job.client != client or job.input.total is not None:
@@ -273,17 +258,19 @@ class JobRunner:
             if error is not None:
                 self.jobs.pop(job.opened.id, None)
                 for each in (client, *job.followers):
-                    self._tell(each, JobEnded(job.opened.id, "failed", error=described(error)))
+                    self._tell(
+                        each, messages.JobEnded(job.opened.id, "failed", error=described(error))
+                    )
                 return
             for successor in job.followers:
-                self._tell(successor, JobOpened(job.opened.id))
+                self._tell(successor, messages.JobOpened(job.opened.id))
             is_running = job.opened.id in self.jobs  # else it was cancelled meanwhile
             is_followed = is_running and bool(job.opened.protocol)
             if is_followed:
                 job.followers.append(client)
             if is_running:
                 self._schedule(job)  # first, for the warnings of a client that is about to leave
-            self._tell(client, JobOpened(job.opened.id, is_followed=is_followed))
+            self._tell(client, messages.JobOpened(job.opened.id, is_followed=is_followed))
             if is_running:
                 self._start_stored(job)
 
@@ -326,19 +313,19 @@ class JobRunner:
         stored = self._store.table.jobs.get(job_id)
         if stored is None:
             error = described(JobNotFound(f"no job {job_id!r} is known to the coordinator"))
-            self._tell(client, JobEnded(job_id, "unknown", error=error))
+            self._tell(client, messages.JobEnded(job_id, "unknown", error=error))
             return
         if stored.opened.gives_list and not protocol:
             error = described(JobError(f"job {job_id!r} needs a client of a newer release"))
-            self._tell(client, JobEnded(job_id, "unknown", error=error))
+            self._tell(client, messages.JobEnded(job_id, "unknown", error=error))
             return
         opened = replace(stored.opened, others=None, context=None, composition=None)
-        self._tell(client, JobOpened(job_id, opened, stored.total))
+        self._tell(client, messages.JobOpened(job_id, opened, stored.total))
         for each in stored.results:
             self._tell(client, each.for_client(job_id))
         if stored.status != "running":
             place = (stored.task, stored.worker)
-            ended = JobEnded(job_id, stored.status, stored.total, stored.error, *place)
+            ended = messages.JobEnded(job_id, stored.status, stored.total, stored.error, *place)
             self._tell(client, ended)
         else:
             job = self.jobs.get(job_id) or self._ending.get(job_id)
@@ -349,7 +336,7 @@ class JobRunner:
         """End a job without a result: with `client` only one that still needs this client."""
         job = self.jobs.get(job_id)
         if job is not None and (client is None or job.client == client):
-            self._end(job, JobEnded(job_id, "cancelled"))
+            self._end(job, messages.JobEnded(job_id, "cancelled"))
 
     def hold(self, job_id: str, start: int | None, client: Ref) -> None:
         """Start no tasks of a client's map from `start` on, or all again without one."""
@@ -382,7 +369,7 @@ class JobRunner:
         job = self.jobs[lease.job.plan.id]
         if job.opened.seen and not job.opened.durable and not lease.may_repeat:
             error = described(OutcomeUnknown(job.opened.flow))
-            self._end(job, JobEnded(job.opened.id, "failed", 0, error, lease.span[0]))
+            self._end(job, messages.JobEnded(job.opened.id, "failed", 0, error, lease.span[0]))
             return
         if job.times is None:
             job.times = JobTimes(lease.started)
@@ -403,7 +390,7 @@ class JobRunner:
         # The next coordinator that leads has to know that these tasks may have run.
         self._store.commit(TasksBegun(job.opened.id, *lease.span), begun)
 
-    def _send_batch(self, job: RunningJob, lease: Lease, batch: RunBatch) -> None:
+    def _send_batch(self, job: RunningJob, lease: Lease, batch: messages.RunBatch) -> None:
         try:
             self._workers.send(lease.worker.name, batch)
         except CodecError as error:  # too large for a worker of an older release
@@ -416,7 +403,7 @@ class JobRunner:
         elif code != job.opened.own_code:
             self._warn(job, other_code(job.needs, job.opened.own_code, code))
 
-    def on_done(self, done: BatchDone) -> None:
+    def on_done(self, done: messages.BatchDone) -> None:
         """Take results. Those of a lease that has ended are late, and dropped."""
         scheduler = self._scheduler
         lease = scheduler.leases.get(done.lease)
@@ -441,17 +428,17 @@ class JobRunner:
         if job.failure is not None:
             self._check_done(job)
 
-    def on_returned(self, returned: TasksReturned) -> None:
+    def on_returned(self, returned: messages.TasksReturned) -> None:
         """Share the rest of a slow batch among all workers."""
         self._scheduler.on_returned(returned.lease, returned.start, returned.ran_s)
 
-    def on_logged(self, logged: BatchLogged) -> None:
+    def on_logged(self, logged: messages.BatchLogged) -> None:
         """Keep lines of a batch that still runs."""
         lease = self._scheduler.leases.get(logged.lease)
         if lease is not None:
             self.jobs[lease.job.plan.id].add_log(lease.worker.name, logged.log)
 
-    def _note_times(self, job: RunningJob, lease: Lease, done: BatchDone) -> None:
+    def _note_times(self, job: RunningJob, lease: Lease, done: messages.BatchDone) -> None:
         times, worker = job.times, done.worker or lease.worker.name
         assert times is not None  # a batch was sent
         if done.log:
@@ -475,7 +462,7 @@ class JobRunner:
                 for follower in job.followers:
                     self._tell(follower, results.for_client(job.opened.id, wanted, job.slots))
             except CodecError as unsendable:  # too large for a client of an older release
-                self._end(job, JobEnded(job.opened.id, "failed", 0, described(unsendable)))
+                self._end(job, messages.JobEnded(job.opened.id, "failed", 0, described(unsendable)))
                 return
             if job.client is not None and not self._has_capacity(job.client):
                 self._scheduler.pause(job.client)
@@ -489,7 +476,7 @@ class JobRunner:
         else:
             kept(None)
 
-    def on_rejected(self, refused: BatchRefused) -> None:
+    def on_rejected(self, refused: messages.BatchRefused) -> None:
         """Give a batch to another worker."""
         backoff_s = max(REJECTED_BACKOFF_S, refused.retry_after_s)
         lease = self._scheduler.leases.get(refused.lease)
@@ -497,7 +484,7 @@ class JobRunner:
             self._scheduler.on_rejected(refused.lease, self._clock() + backoff_s)
             self._check_failed(lease)
 
-    def on_crashed(self, crashed: BatchCrashed) -> None:
+    def on_crashed(self, crashed: messages.BatchCrashed) -> None:
         """Record that a batch has ended its process, as if it had ended the whole worker."""
         lease = self._scheduler.leases.get(crashed.lease)
         if lease is not None:
@@ -510,11 +497,11 @@ class JobRunner:
             if job.tasks is None or not job.tasks.has_tasks:
                 self._end(job, job.failure)
         elif total is not None and job.told >= total:
-            self._end(job, JobEnded(job.opened.id, "done", total))
+            self._end(job, messages.JobEnded(job.opened.id, "done", total))
 
     def _fail(self, job: RunningJob, error: list[Any], task: int | None, worker: str) -> None:
         """Fail a job. An ordered map finishes the tasks before the failed one, as `map` does."""
-        ended = JobEnded(job.opened.id, "failed", 0, error, task, worker)
+        ended = messages.JobEnded(job.opened.id, "failed", 0, error, task, worker)
         if task is None or not job.opened.ordered or self.jobs.get(job.opened.id) is not job:
             self._end(job, ended)
             return
@@ -523,7 +510,7 @@ class JobRunner:
         self._workers.cancel(self._scheduler.end_at(job.opened.id, task))
         self._check_done(job)
 
-    def _end(self, job: RunningJob, ended: JobEnded) -> None:
+    def _end(self, job: RunningJob, ended: messages.JobEnded) -> None:
         """End a job, once. Its leases are cancelled."""
         if self.jobs.get(job.opened.id) is not job:
             return
@@ -561,7 +548,7 @@ class JobRunner:
         for ref, name in self._workers.names.items():
             self._scheduler.set_busy(name, busy=self._is_busy(ref))
         for lease in self._scheduler.recall(now):
-            self._workers.send(lease.worker.name, RecallBatch(lease.number))
+            self._workers.send(lease.worker.name, messages.RecallBatch(lease.number))
         for lease in self._scheduler.copy_stragglers(now):
             self._send(lease)
         self._tell_slots()
@@ -598,4 +585,4 @@ class JobRunner:
             assert job.client is not None
             if job.slots != job.tasks.work.slots:
                 job.slots = job.tasks.work.slots
-                self._tell(job.client, JobOpened(job.opened.id, slots=job.slots))
+                self._tell(job.client, messages.JobOpened(job.opened.id, slots=job.slots))

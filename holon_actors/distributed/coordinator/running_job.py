@@ -10,14 +10,7 @@ from operator import attrgetter
 from typing import Any
 
 from holon_actors.actors import ActorRef
-from holon_actors.distributed.messages import (
-    PROTOCOL,
-    AddInput,
-    InputPiece,
-    JobEnded,
-    OpenJob,
-    RunBatch,
-)
+from holon_actors.distributed import messages
 from holon_actors.distributed.packed import size_of
 from holon_actors.distributed.reports import JobTrace, LogLine, WorkerShare
 from holon_actors.distributed.scheduling import JobPlan, JobTasks, Lease, Needs, Spans
@@ -37,11 +30,11 @@ class JobInput:
     __slots__ = ("_pieces", "size", "total")
 
     def __init__(self) -> None:
-        self._pieces: list[AddInput] = []
+        self._pieces: list[messages.AddInput] = []
         self.size = 0  # in bytes
         self.total: int | None = None  # the number of tasks, once it is known
 
-    def add(self, piece: AddInput) -> None:
+    def add(self, piece: messages.AddInput) -> None:
         """Keep a piece. Pieces do not overlap."""
         if piece.value is not None:
             insort(self._pieces, piece, key=_start)
@@ -49,7 +42,7 @@ class JobInput:
         if piece.complete:
             self.total = piece.stop
 
-    def between(self, start: int, stop: int) -> list[InputPiece]:
+    def between(self, start: int, stop: int) -> list[messages.InputPiece]:
         """Return the input of some tasks."""
         pieces = []
         at = bisect_right(self._pieces, start, key=_start) - 1
@@ -57,7 +50,7 @@ class JobInput:
             piece = self._pieces[at]
             end = min(stop, piece.stop)
             assert piece.value is not None
-            pieces.append(InputPiece(piece.value, start - piece.start, end - piece.start))
+            pieces.append(messages.InputPiece(piece.value, start - piece.start, end - piece.start))
             start = end
             at += 1
         return pieces
@@ -74,7 +67,7 @@ class JobInput:
                 self.size -= size_of(piece.value)
                 del self._pieces[at]
 
-    def __iter__(self) -> Iterator[AddInput]:
+    def __iter__(self) -> Iterator[messages.AddInput]:
         return iter(self._pieces)
 
 
@@ -160,7 +153,7 @@ class RunningJob:
         "warning",
     )
 
-    def __init__(self, opened: OpenJob, client: ActorRef[Any] | None, now: float) -> None:
+    def __init__(self, opened: messages.OpenJob, client: ActorRef[Any] | None, now: float) -> None:
         self.opened = opened
         self.client = client  # which the job needs; None for a durable one that has all its input
         self.submitter = client
@@ -176,7 +169,7 @@ class RunningJob:
         self.code: str | None = None  # of the worker that had the last batch
         self.warning: str | None = None  # the last one
         self.slots = 0  # of its workers, as reported to its client
-        self.failure: JobEnded | None = None  # it ends so, once the tasks before are done
+        self.failure: messages.JobEnded | None = None  # it ends so, once the tasks before are done
         if client is not None and not opened.durable:
             self.followers.append(client)
 
@@ -212,12 +205,12 @@ class RunningJob:
 
     def batch_of(
         self, lease: Lease, epoch: int, now: float, keep_above: int | None = None
-    ) -> RunBatch:
+    ) -> messages.RunBatch:
         """Return the message that gives a worker the tasks of a lease."""
         opened = self.opened
         # Workers wait a little longer, so that the job ends with `JobTimeout`, and not with theirs.
         left_s = None if opened.timeout_s is None else self.until - now + SPARE_S
-        return RunBatch(
+        return messages.RunBatch(
             epoch=epoch,
             lease=lease.number,
             flow=opened.flow,
@@ -236,7 +229,7 @@ class RunningJob:
             plain=opened.plain,
             keep_above=keep_above,
             code=opened.code,
-            protocol=PROTOCOL,
+            protocol=messages.PROTOCOL,
             composition=opened.composition,
             requires=opened.requires,
             depth=opened.depth,

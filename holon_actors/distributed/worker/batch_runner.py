@@ -11,14 +11,7 @@ from typing import Any
 from holon_transports import CodecError
 
 from holon_actors.actors.remote.error_codec import describe
-from holon_actors.distributed.messages import (
-    BatchCrashed,
-    BatchDone,
-    BatchLogged,
-    BatchRefused,
-    RunBatch,
-    TasksReturned,
-)
+from holon_actors.distributed import messages
 from holon_actors.distributed.nested_jobs import Nesting, current_nesting
 from holon_actors.distributed.packed import Packed, pack, pack_parts, unpack
 from holon_actors.distributed.slices import input_of_slice, join_neighbours, sliced
@@ -37,7 +30,7 @@ from holon_actors.util.secret_errors import without_secrets
 _OF_EXECUTIONS = (MemoryLimitExceeded, CpuTimeExceeded)
 _SLOW_S = 0.25  # then the rest of a batch goes back to the coordinator
 
-BatchReply = BatchDone | BatchRefused | BatchCrashed
+BatchReply = messages.BatchDone | messages.BatchRefused | messages.BatchCrashed
 
 
 class BatchRunner:
@@ -51,7 +44,7 @@ class BatchRunner:
     def __init__(
         self,
         server: FlowServer,
-        message: RunBatch,
+        message: messages.RunBatch,
         clock: Callable[[], float],
         send: Callable[[BatchReply], None],
         log: TaskLog,
@@ -151,7 +144,7 @@ class BatchRunner:
         self.cancel()
         return True
 
-    def give_back(self) -> TasksReturned | None:
+    def give_back(self) -> messages.TasksReturned | None:
         """Give up the tasks that wait behind slow ones, if there are any."""
         batch = self._batch
         if batch is None or batch.progress is None or not self._message.protocol:
@@ -162,12 +155,12 @@ class BatchRunner:
             return None
         batch.stopped = True  # first: a thread may be about to start the next task
         self._stop = min(self._stop, self._next + len(results) + width)
-        return TasksReturned(self._message.lease, self._stop, ran_s)
+        return messages.TasksReturned(self._message.lease, self._stop, ran_s)
 
-    def logged(self, *, live: bool) -> BatchLogged | None:
+    def logged(self, *, live: bool) -> messages.BatchLogged | None:
         """Return the lines that have not been sent, if the coordinator takes them separately."""
         lines = self._log.take(live=live) if self._message.protocol else None
-        return None if lines is None else BatchLogged(self._message.lease, lines)
+        return None if lines is None else messages.BatchLogged(self._message.lease, lines)
 
     def cancel(self) -> None:
         """Stop, as nobody needs the results."""
@@ -186,11 +179,13 @@ class BatchRunner:
                 self._done_slice(value)
             case Code.OVERLOADED | Code.DRAINING | Code.NOT_FOUND:
                 retry_s = answer.retry_after or 0.0
-                self._send(BatchRefused(self._message.lease, str(answer.error), retry_s))
+                self._send(messages.BatchRefused(self._message.lease, str(answer.error), retry_s))
             case Code.CANCELLED:  # by a drain that took too long
-                self._send(BatchCrashed(self._message.lease, "the worker has cancelled the task"))
+                self._send(
+                    messages.BatchCrashed(self._message.lease, "the worker has cancelled the task")
+                )
             case _ if isinstance(answer.error, WorkerCrashed):
-                self._send(BatchCrashed(self._message.lease, str(answer.error)))
+                self._send(messages.BatchCrashed(self._message.lease, str(answer.error)))
             case _ if isinstance(answer.error, _OF_EXECUTIONS) and self._may_split():
                 self._one_by_one = True
                 self._run_rest()
@@ -264,7 +259,7 @@ class BatchRunner:
         took_s = self._clock() - self._started_at if is_last else None
         described = None if error is None else describe(error)
         facts = self._message.lease, self._next, stop, results, described, took_s, self._log.take()
-        self._send(BatchDone(*facts, "", self._waited_s, returned and is_last))
+        self._send(messages.BatchDone(*facts, "", self._waited_s, returned and is_last))
 
 
 def _decoded(packed: Packed) -> Any:

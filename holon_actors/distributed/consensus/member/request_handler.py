@@ -13,14 +13,7 @@ from typing import Any
 from holon_transports import CodecError
 
 from holon_actors.actors.kernel.reply import DeferredReply
-from holon_actors.distributed.consensus.apply.entry_codec import (
-    EntryReader,
-    clock_entry,
-    close_entry,
-    command_entry,
-    open_entry,
-    read_body,
-)
+from holon_actors.distributed.consensus.apply import entry_codec
 from holon_actors.distributed.consensus.apply.outcomes import (
     EXPIRED,
     UNREADABLE,
@@ -114,7 +107,7 @@ class RequestHandler:
         self._proposals: list[tuple[int, bytes]] = []
         self._reads: dict[bool, ReadCall] = {}
         self._flushing = False  # a call of `flush` is scheduled
-        self._read_entry = EntryReader().read
+        self._read_entry = entry_codec.EntryReader().read
         self._clock_call: _ClockCall | None = None
         self._ticks = TickCounter(member_state.settings.tick_s, clock())
         self._takers: dict[type, Callable[[Any, DeferredReply], None]] = {
@@ -171,7 +164,7 @@ class RequestHandler:
         due = deadline()
         now = self._now()
         if due is not None and now >= due:
-            data = clock_entry(now)
+            data = entry_codec.clock_entry(now)
             self._clock_call = _ClockCall(None, self._read_entry(data))
             self._propose(data, self._clock_call)
 
@@ -200,7 +193,7 @@ class RequestHandler:
             reply.send(self._member_state.make_reply([Refusal(EXPIRED, "", unknown=False)]))
             return
         try:
-            data = command_entry(
+            data = entry_codec.command_entry(
                 request.session, request.below, self._now(), request.left_out, request.body
             )
             read = self._read_entry(data)
@@ -212,11 +205,11 @@ class RequestHandler:
         self._propose(data, LogCall(reply, read))
 
     def _open(self, request: requests.OpenSession, reply: DeferredReply) -> None:
-        data = open_entry(self._member_state.settings.sessions_max, self._now())
+        data = entry_codec.open_entry(self._member_state.settings.sessions_max, self._now())
         self._propose(data, LogCall(reply, self._read_entry(data)))
 
     def _close(self, request: requests.CloseSession, reply: DeferredReply) -> None:
-        data = close_entry(request.session, self._now())
+        data = entry_codec.close_entry(request.session, self._now())
         self._propose(data, LogCall(reply, self._read_entry(data)))
 
     def _propose(self, data: bytes, call: MemberCall) -> None:
@@ -226,7 +219,7 @@ class RequestHandler:
 
     def _read(self, request: requests.Reads, reply: DeferredReply) -> None:
         try:
-            commands = read_body(request.body)
+            commands = entry_codec.read_body(request.body)
         except CodecError as error:
             reply.fail(error)
             return
@@ -238,7 +231,7 @@ class RequestHandler:
 
     def _wait(self, request: requests.WaitingRead, reply: DeferredReply) -> None:
         try:
-            commands = read_body(request.body)
+            commands = entry_codec.read_body(request.body)
         except CodecError as error:
             reply.fail(error)
             return

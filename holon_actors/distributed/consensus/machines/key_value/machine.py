@@ -12,6 +12,7 @@ from types import MappingProxyType
 from typing import Any
 
 from holon_actors.distributed.consensus.machines.errors import InvalidCommand
+from holon_actors.distributed.consensus.machines.key_value import commands
 from holon_actors.distributed.consensus.machines.key_value.changes import (
     change_of,
     changes_of,
@@ -22,19 +23,6 @@ from holon_actors.distributed.consensus.machines.key_value.changes import (
     checked_ttl,
     holds,
     swap_of,
-)
-from holon_actors.distributed.consensus.machines.key_value.commands import (
-    AcquireLock,
-    CompareAndSet,
-    Delete,
-    DeletePrefix,
-    GrantLease,
-    KeepLease,
-    Put,
-    ReleaseLock,
-    RevokeLease,
-    Transacted,
-    Transaction,
 )
 from holon_actors.distributed.consensus.machines.key_value.items import KeyChange
 from holon_actors.distributed.consensus.machines.key_value.queries import GetEvents, GetTicket
@@ -136,23 +124,23 @@ class KeyValue(StateMachine):
 # --- command handlers ---
 
 
-def _put(state: KeyValueState, command: Put) -> int:
+def _put(state: KeyValueState, command: commands.Put) -> int:
     return state.change((change_of(command, state.leases),))
 
 
-def _delete(state: KeyValueState, command: Delete) -> bool:
+def _delete(state: KeyValueState, command: commands.Delete) -> bool:
     change = change_of(command, state.leases)
     before = state.revision
     return state.change((change,)) > before
 
 
-def _delete_prefix(state: KeyValueState, command: DeletePrefix) -> int:
+def _delete_prefix(state: KeyValueState, command: commands.DeletePrefix) -> int:
     keys = list(state.items.matching(checked_text(command, command.prefix, "prefix")))
     state.change(KeyChange(key, None) for key in keys)
     return len(keys)
 
 
-def _compare_and_set(state: KeyValueState, command: CompareAndSet) -> bool:
+def _compare_and_set(state: KeyValueState, command: commands.CompareAndSet) -> bool:
     comparison, change = swap_of(command, state.leases)
     if not holds(comparison, state.items):
         return False
@@ -160,23 +148,23 @@ def _compare_and_set(state: KeyValueState, command: CompareAndSet) -> bool:
     return True
 
 
-def _transact(state: KeyValueState, command: Transaction) -> Transacted:
+def _transact(state: KeyValueState, command: commands.Transaction) -> commands.Transacted:
     comparisons = checked_comparisons(command)
     then = changes_of(command, "then", state.leases)
     otherwise = changes_of(command, "otherwise", state.leases)
     done = all(holds(each, state.items) for each in comparisons)
-    return Transacted(done, state.change(then if done else otherwise))
+    return commands.Transacted(done, state.change(then if done else otherwise))
 
 
-def _grant_lease(state: KeyValueState, command: GrantLease) -> int:
+def _grant_lease(state: KeyValueState, command: commands.GrantLease) -> int:
     return state.leases.grant(checked_ttl(command, command.ttl))
 
 
-def _keep_lease(state: KeyValueState, command: KeepLease) -> float:
+def _keep_lease(state: KeyValueState, command: commands.KeepLease) -> float:
     return state.leases.keep(checked_count(command, command.lease, "lease", 1))
 
 
-def _revoke_lease(state: KeyValueState, command: RevokeLease) -> bool:
+def _revoke_lease(state: KeyValueState, command: commands.RevokeLease) -> bool:
     number = checked_count(command, command.lease, "lease", 1)
     if state.leases.find(number) is None:
         return False
@@ -184,28 +172,28 @@ def _revoke_lease(state: KeyValueState, command: RevokeLease) -> bool:
     return True
 
 
-def _acquire_lock(state: KeyValueState, command: AcquireLock) -> int:
+def _acquire_lock(state: KeyValueState, command: commands.AcquireLock) -> int:
     name = checked_key(command, command.name, "name")
     lease = state.leases.get(checked_count(command, command.lease, "lease", 1))
     return state.locks.acquire(name, lease.number)
 
 
-def _release_lock(state: KeyValueState, command: ReleaseLock) -> bool:
+def _release_lock(state: KeyValueState, command: commands.ReleaseLock) -> bool:
     name = checked_key(command, command.name, "name")
     return state.locks.release(name, checked_count(command, command.lease, "lease", 1))
 
 
 _HANDLERS: Mapping[type, Callable[[KeyValueState, Any], Any]] = MappingProxyType(
     {
-        Put: _put,
-        Delete: _delete,
-        DeletePrefix: _delete_prefix,
-        CompareAndSet: _compare_and_set,
-        Transaction: _transact,
-        GrantLease: _grant_lease,
-        KeepLease: _keep_lease,
-        RevokeLease: _revoke_lease,
-        AcquireLock: _acquire_lock,
-        ReleaseLock: _release_lock,
+        commands.Put: _put,
+        commands.Delete: _delete,
+        commands.DeletePrefix: _delete_prefix,
+        commands.CompareAndSet: _compare_and_set,
+        commands.Transaction: _transact,
+        commands.GrantLease: _grant_lease,
+        commands.KeepLease: _keep_lease,
+        commands.RevokeLease: _revoke_lease,
+        commands.AcquireLock: _acquire_lock,
+        commands.ReleaseLock: _release_lock,
     }
 )

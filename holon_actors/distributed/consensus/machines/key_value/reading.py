@@ -10,6 +10,7 @@ from holon_transports.codec import loads
 
 from holon_actors.distributed.consensus.errors import NotYet
 from holon_actors.distributed.consensus.machines.errors import InvalidCommand
+from holon_actors.distributed.consensus.machines.key_value import queries
 from holon_actors.distributed.consensus.machines.key_value.changes import (
     LIMIT_MAX,
     checked_count,
@@ -19,21 +20,6 @@ from holon_actors.distributed.consensus.machines.key_value.changes import (
 )
 from holon_actors.distributed.consensus.machines.key_value.history import Past
 from holon_actors.distributed.consensus.machines.key_value.items import StoredValue
-from holon_actors.distributed.consensus.machines.key_value.queries import (
-    Event,
-    EventPage,
-    Get,
-    GetEvents,
-    GetLease,
-    GetLock,
-    GetRevision,
-    GetTicket,
-    Item,
-    LeaseInfo,
-    LockInfo,
-    Page,
-    Range,
-)
 from holon_actors.distributed.consensus.machines.key_value.state import KeyValueState
 
 # A page ends when its values have this many bytes, so that it fits into a message.
@@ -54,38 +40,38 @@ def evaluate(state: KeyValueState, request: Any) -> Any:
     return reader(state, request)
 
 
-def _get(state: KeyValueState, request: Get) -> Item | None:
+def _get(state: KeyValueState, request: queries.Get) -> queries.Item | None:
     key = checked_key(request, request.key)
     stored = state.items.get(key)
     return None if stored is None else _item(key, stored)
 
 
-def _range(state: KeyValueState, request: Range) -> Page:
+def _range(state: KeyValueState, request: queries.Range) -> queries.Page:
     prefix = checked_text(request, request.prefix, "prefix")
     after = checked_text(request, request.after, "after")
     limit = checked_count(request, request.limit, "limit", 1, LIMIT_MAX)
-    items: list[Item] = []
+    items: list[queries.Item] = []
     size = 0
     for key in state.items.matching(prefix, after):
         if len(items) == limit or size >= _PAGE_BYTES:
-            return Page(items, True, state.revision)
+            return queries.Page(items, True, state.revision)
         stored = state.items.get(key)
         assert stored is not None
         items.append(_item(key, stored))
         size += len(stored.value)
-    return Page(items, False, state.revision)
+    return queries.Page(items, False, state.revision)
 
 
-def _revision(state: KeyValueState, request: GetRevision) -> int:
+def _revision(state: KeyValueState, request: queries.GetRevision) -> int:
     return state.revision
 
 
-def _lease(state: KeyValueState, request: GetLease) -> LeaseInfo | None:
+def _lease(state: KeyValueState, request: queries.GetLease) -> queries.LeaseInfo | None:
     number = checked_count(request, request.lease, "lease")
     lease = state.leases.find(number)
     if lease is None:
         return None
-    return LeaseInfo(
+    return queries.LeaseInfo(
         number,
         lease.ttl,
         state.leases.remaining(lease),
@@ -94,13 +80,15 @@ def _lease(state: KeyValueState, request: GetLease) -> LeaseInfo | None:
     )
 
 
-def _lock(state: KeyValueState, request: GetLock) -> LockInfo | None:
+def _lock(state: KeyValueState, request: queries.GetLock) -> queries.LockInfo | None:
     name = checked_key(request, request.name, "name")
     lock = state.locks.get(name)
-    return None if lock is None else LockInfo(name, lock.lease, lock.token, list(lock.waiting))
+    return (
+        None if lock is None else queries.LockInfo(name, lock.lease, lock.token, list(lock.waiting))
+    )
 
 
-def _ticket(state: KeyValueState, request: GetTicket) -> int | None:
+def _ticket(state: KeyValueState, request: queries.GetTicket) -> int | None:
     name = checked_key(request, request.name, "name")
     ticket = state.locks.ticket(name, checked_count(request, request.lease, "lease"))
     if ticket == 0 and checked_flag(request, request.wait, "wait"):
@@ -108,7 +96,7 @@ def _ticket(state: KeyValueState, request: GetTicket) -> int | None:
     return ticket
 
 
-def _events(state: KeyValueState, request: GetEvents) -> EventPage:
+def _events(state: KeyValueState, request: queries.GetEvents) -> queries.EventPage:
     prefix = checked_text(request, request.prefix, "prefix")
     after = checked_count(request, request.after, "after")
     limit = checked_count(request, request.limit, "limit", 1, LIMIT_MAX)
@@ -116,40 +104,40 @@ def _events(state: KeyValueState, request: GetEvents) -> EventPage:
     history = state.history
     start = history.start_of(prefix, after) if wait else after
     if start < history.forgotten:
-        return EventPage([], state.revision, history.forgotten)
+        return queries.EventPage([], state.revision, history.forgotten)
     forgotten = min(after, history.forgotten)  # the later ones were changes of other keys
-    events: list[Event] = []
+    events: list[queries.Event] = []
     size = 0
     for past in history.after(start):
         full = len(events) >= limit or size >= _PAGE_BYTES
         if full and past.revision != events[-1].revision:
-            return EventPage(events, events[-1].revision, forgotten)
+            return queries.EventPage(events, events[-1].revision, forgotten)
         if past.key.startswith(prefix):
             events.append(_event(past))
             size += len(past.value or b"")
     recent = max(state.revision - _OTHERS_MAX + 1, history.forgotten, history.keys.checkpoint)
     if not events and wait and after >= recent:
         raise NotYet
-    return EventPage(events, max(after, state.revision), forgotten)
+    return queries.EventPage(events, max(after, state.revision), forgotten)
 
 
-def _item(key: str, stored: StoredValue) -> Item:
-    return Item(key, loads(stored.value), stored.revision, stored.created, stored.lease)
+def _item(key: str, stored: StoredValue) -> queries.Item:
+    return queries.Item(key, loads(stored.value), stored.revision, stored.created, stored.lease)
 
 
-def _event(past: Past) -> Event:
+def _event(past: Past) -> queries.Event:
     value = None if past.value is None else loads(past.value)
-    return Event(past.revision, past.kind, past.key, value)
+    return queries.Event(past.revision, past.kind, past.key, value)
 
 
 _READERS: Mapping[type, Callable[[KeyValueState, Any], Any]] = MappingProxyType(
     {
-        Get: _get,
-        Range: _range,
-        GetRevision: _revision,
-        GetLease: _lease,
-        GetLock: _lock,
-        GetTicket: _ticket,
-        GetEvents: _events,
+        queries.Get: _get,
+        queries.Range: _range,
+        queries.GetRevision: _revision,
+        queries.GetLease: _lease,
+        queries.GetLock: _lock,
+        queries.GetTicket: _ticket,
+        queries.GetEvents: _events,
     }
 )
