@@ -34,16 +34,9 @@ from holon_actors.flows.errors import add_note
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.flows.read_once import may_be_used
 from holon_actors.flows.running import current_caller
+from holon_actors.mesh import errors
 from holon_actors.mesh.attempts import AttemptResult, may_retry, outcome_of
 from holon_actors.mesh.balancing import HealthOutcome, Pick
-from holon_actors.mesh.errors import (
-    CallTimeout,
-    MeshError,
-    NoHealthyEndpoint,
-    ServiceNotFound,
-    ServiceOverloaded,
-    note_may_have_run,
-)
 from holon_actors.mesh.messages import Answered, CallFlow, CancelCall, Offer
 from holon_actors.mesh.node_link import Check
 from holon_actors.mesh.service_table import BUSY, KnownNode, Service, ServiceTable
@@ -151,7 +144,7 @@ class CallState:
             error.args = original.args
             vars(error).update(vars(original))
         if self.lost and isinstance(error, _BEFORE_A_RUN):
-            note_may_have_run(error, "a node was lost during the call")
+            errors.note_may_have_run(error, "a node was lost during the call")
 
 
 class Caller:
@@ -212,7 +205,7 @@ class Caller:
             return start(timeout)
         except _NO_NODE as error:
             started_at = now = self._time()
-            is_unknown = isinstance(error, ServiceNotFound)
+            is_unknown = isinstance(error, errors.ServiceNotFound)
             if is_unknown and self.table.missing_s(error.service, now) >= NODE_WAIT_S:
                 raise
         left_s = self._seconds(timeout, now)
@@ -346,7 +339,7 @@ class Caller:
         other = other or found.balancer.pick_except(now, state.hash_key, {*state.tried, *skip})
         if other is None:
             reason = "no node whose version takes the input is available"
-            raise NoHealthyEndpoint(state.service, reason, dict.fromkeys(state.urls))
+            raise errors.NoHealthyEndpoint(state.service, reason, dict.fromkeys(state.urls))
         return other
 
     async def pick_with_retries(self, state: CallState) -> Pick:
@@ -460,7 +453,7 @@ class Caller:
         state.urls.append(pick.endpoint.address)
         if end.kind == "timed out":
             urls = dict.fromkeys(state.urls)
-            raise CallTimeout(state.service, _NO_RESPONSE, urls)
+            raise errors.CallTimeout(state.service, _NO_RESPONSE, urls)
         found = state.found
         state.lost += end.kind == "lost"
         again = may_retry(end, state.lost, at_most_once=state.at_most_once)
@@ -497,16 +490,16 @@ class Caller:
     def _give_up(self, state: CallState, end: AttemptResult) -> NoReturn:
         urls = dict.fromkeys(state.urls)
         if end.reason == Code.OVERLOADED.value:
-            raise ServiceOverloaded(state.service, end.reason, urls, end.retry_after or 1.0)
-        raise NoHealthyEndpoint(state.service, end.reason, urls)
+            raise errors.ServiceOverloaded(state.service, end.reason, urls, end.retry_after or 1.0)
+        raise errors.NoHealthyEndpoint(state.service, end.reason, urls)
 
 
-_NO_NODE = (NoHealthyEndpoint, ServiceNotFound)
+_NO_NODE = (errors.NoHealthyEndpoint, errors.ServiceNotFound)
 _SAME_S = 0.001
 _NODE_WAIT_SHARE = 0.9  # of a call's time
 _NO_RESPONSE = "timed out without a response; the flow may have run"
 # Errors that by themselves mean that the flow has not run.
-_BEFORE_A_RUN = (MeshError, FlowInputError, CodecError, SystemNotRunning)
+_BEFORE_A_RUN = (errors.MeshError, FlowInputError, CodecError, SystemNotRunning)
 _CALL = wire_name(CallFlow)
 _OK = Code.OK.value
 _CODES = {code.value: code for code in Code}
@@ -577,30 +570,32 @@ def of_flow(error: BaseException, code: str) -> BaseException:
     """
     if code in (Code.FAILED.value, Code.REJECTED.value):
         mark_in_flow(error)  # nodes before 0.4.0 do not
-    if code == Code.FAILED.value and isinstance(error, MeshError):
-        note_may_have_run(error, "the called flow raised this error")
+    if code == Code.FAILED.value and isinstance(error, errors.MeshError):
+        errors.note_may_have_run(error, "the called flow raised this error")
     return error
 
 
-def missing_service(table: ServiceTable, name: str, version: str | None) -> MeshError:
+def missing_service(table: ServiceTable, name: str, version: str | None) -> errors.MeshError:
     """Return the error for a service that the table does not have."""
     if ending := table.ending(name, version):
-        return NoHealthyEndpoint(name, "all nodes that serve it are draining", ending)
+        return errors.NoHealthyEndpoint(name, "all nodes that serve it are draining", ending)
     versions = table.versions(name)
     if version is not None and versions:
-        return ServiceNotFound(name, f"no version {version!r}; available: {listed(versions)}")
+        return errors.ServiceNotFound(
+            name, f"no version {version!r}; available: {listed(versions)}"
+        )
     flows = table.flows
     names = ", ".join(flows[:20]) + (", ..." if len(flows) > 20 else "")
     nodes = len(table.nodes)
     out_of_reach = table.out_of_reach
     if not nodes and out_of_reach:
         reason = next(iter(out_of_reach.values()))
-        return NoHealthyEndpoint(name, f"no node is reachable: {reason}", out_of_reach)
+        return errors.NoHealthyEndpoint(name, f"no node is reachable: {reason}", out_of_reach)
     if not nodes and table.is_awaited:
-        return NoHealthyEndpoint(name, "discovery has not responded yet")
+        return errors.NoHealthyEndpoint(name, "discovery has not responded yet")
     if not nodes:
-        return ServiceNotFound(name, "discovery found no reachable node")
+        return errors.ServiceNotFound(name, "discovery found no reachable node")
     text = f"none of {nodes} nodes serves it; available: {names or 'none'}"
     if out_of_reach:
         text += f"; another node is not used: {next(iter(out_of_reach.values()))}"
-    return ServiceNotFound(name, text, out_of_reach)
+    return errors.ServiceNotFound(name, text, out_of_reach)

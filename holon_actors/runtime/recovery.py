@@ -17,15 +17,7 @@ from typing import Literal, cast
 from holon_actors.flows import FlowInputError
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.retrying import asked_backoff, check_retry_on, is_covered
-from holon_actors.runtime.errors import (
-    CpuTimeExceeded,
-    EngineClosed,
-    FlowExited,
-    MemoryLimitExceeded,
-    NotPicklable,
-    WorkerCrashed,
-    WrongIsolation,
-)
+from holon_actors.runtime import errors
 from holon_actors.typed_values.setting_checks import (
     check_integer,
     check_number,
@@ -38,13 +30,13 @@ from holon_actors.util.random_source import UniformSource
 from holon_actors.util.wire_names import wire_named
 
 _FAILS_AGAIN = (
-    CpuTimeExceeded,
-    EngineClosed,
-    FlowExited,
+    errors.CpuTimeExceeded,
+    errors.EngineClosed,
+    errors.FlowExited,
     FlowInputError,
-    MemoryLimitExceeded,
-    NotPicklable,
-    WrongIsolation,
+    errors.MemoryLimitExceeded,
+    errors.NotPicklable,
+    errors.WrongIsolation,
 )
 
 
@@ -144,7 +136,7 @@ class ErrorRecovery:
             return False
         if not isinstance(error, Exception):  # cancellations and interrupts are final
             return False
-        if isinstance(error, WorkerCrashed) and crashes >= self.max_crashes:
+        if isinstance(error, errors.WorkerCrashed) and crashes >= self.max_crashes:
             return False
         return asked_backoff(error) is not None or is_covered(error, self.retry_on)
 

@@ -16,7 +16,7 @@ from functools import partial
 from itertools import groupby
 from typing import Any
 
-from holon_actors.flows import Flow, FlowMeta
+from holon_actors.flows import Flow, FlowMeta, wiring
 from holon_actors.flows.combinators.branching import ParallelBody, SplitBody
 from holon_actors.flows.combinators.items import MapBody
 from holon_actors.flows.combinators.pacing import ThrottleBody
@@ -29,17 +29,6 @@ from holon_actors.flows.generators import read_to_end
 from holon_actors.flows.resources import Resource
 from holon_actors.flows.stages import NO_SETTINGS, Limit, summary_of
 from holon_actors.flows.steps import as_in_thread
-from holon_actors.flows.wiring import (
-    Part,
-    Wiring,
-    child_path,
-    compile_traced,
-    lifted,
-    locate_async,
-    locate_sync,
-    located,
-    reported,
-)
 from holon_actors.runtime.offloading import Call, Offload, Offloader
 from holon_actors.runtime.process_stage import Stage, place_of_whole
 from holon_actors.util.cgroups import available_cores
@@ -107,9 +96,9 @@ class Compiler:
         is_plain = not needs_staging(flow) and site.here == site.home
         if is_plain or not flow.body.parts:
             self.resources += summary_of(flow).resources
-            return compile_traced(flow, site.path) if self.traced else flow.compiled
+            return wiring.compile_traced(flow, site.path) if self.traced else flow.compiled
         call = self._wired(flow, site)
-        return reported(call, flow, site.path) if self.traced else call
+        return wiring.reported(call, flow, site.path) if self.traced else call
 
     def _wired(self, flow: AnyFlow, site: Site) -> Call:
         body = flow.body
@@ -120,17 +109,17 @@ class Compiler:
         calls = [self._part(flow, part, site) for part in body.parts]
         if flow.is_async:
             blocking = _blocking_parts(flow) if self.has_threads else frozenset()
-            call = body.asynchronous(Wiring(flow.label, calls, blocking=blocking))
+            call = body.asynchronous(wiring.Wiring(flow.label, calls, blocking=blocking))
             if blocking and _is_unbounded_in_processes(flow):
                 return partial(self.offloader.with_process_quota, processes_at_once(), call)
             return call
         if site.here == "loop":
-            return body.sync(Wiring(flow.label, calls))
+            return body.sync(wiring.Wiring(flow.label, calls))
         if isinstance(body, TimeoutBody) and _has_to_wait(flow, site.held):
             offload = partial(self.offloader.within, body.limit_s, body.flow.label, calls[0])
             return partial(body.with_items, partial(self.offloader.blocking, offload))
         wait = self.offloader.wait if _has_to_wait(flow, frozenset()) else None
-        return body.sync(Wiring(flow.label, calls, self._together(flow, site), wait))
+        return body.sync(wiring.Wiring(flow.label, calls, self._together(flow, site), wait))
 
     def _together(self, flow: AnyFlow, site: Site) -> Any:
         body, concurrent = flow.body, _blocking_parts(flow)
@@ -144,25 +133,25 @@ class Compiler:
             most = body.concurrency or (usual if limit is None else limit.most)
         return partial(self.offloader.together, concurrent, most)
 
-    def _part(self, parent: AnyFlow, part: Part, site: Site) -> Any:
+    def _part(self, parent: AnyFlow, part: wiring.Part, site: Site) -> Any:
         pipe = parent.body if isinstance(parent.body, PipeBody) else None
         is_read = site.is_read or (pipe is not None and part.selector != pipe.last_selector)
         is_recovered = (parent.is_async and parent.body.starts_generators) or (
             site.is_recovered and parent.body.outcome is not None
         )
-        path = child_path(site.path, part)
+        path = wiring.child_path(site.path, part)
         at = replace(site, path=path, is_read=is_read, is_recovered=is_recovered)
         body, limits = parent.body, self._limits_of(part.flow, at)
         if isinstance(body, ThrottleBody | RateLimitBody) and limits:
             # Calls that have had their turns would otherwise start together once permits are free.
             call = self._stage(part.flow, replace(at, held=at.held | limits), awaited=True)
-            call = body.after_limit.asynchronous(Wiring(parent.label, [call]))
+            call = body.after_limit.asynchronous(wiring.Wiring(parent.label, [call]))
             call = partial(self.offloader.limited_async, in_order(limits), call)
         else:
             call = self._stage(part.flow, at, awaited=parent.is_async)
-        return located(call, parent, part, is_async=parent.is_async)
+        return wiring.located(call, parent, part, is_async=parent.is_async)
 
-    def _pipe(self, pipe: AnyFlow, pieces: list[Part], site: Site) -> Call:
+    def _pipe(self, pipe: AnyFlow, pieces: list[wiring.Part], site: Site) -> Call:
         """Return the callable of a pipe in which adjacent stages are offloaded together."""
         calls = []
         for part in pieces:
@@ -170,7 +159,7 @@ class Compiler:
             if isinstance(part.flow.body, SegmentBody):  # it knows the paths of its stages
                 calls.append(self._stage(part.flow, at, awaited=pipe.is_async))
             else:
-                locate: Any = locate_async if pipe.is_async else locate_sync
+                locate: Any = wiring.locate_async if pipe.is_async else wiring.locate_sync
                 prefix = f"{pipe.label}{part.selector}/"
                 calls.append(locate(self._part(pipe, part, at), prefix, part.flow))
         assert isinstance(pipe.body, PipeBody)
@@ -222,7 +211,7 @@ class Compiler:
             return self._from(offload, awaited=awaited)
         moves = target != site.here
         if not flow.is_async and (awaited or moves):
-            call = lifted(self._watched(call, flow) if target == "loop" else call, flow)
+            call = wiring.lifted(self._watched(call, flow) if target == "loop" else call, flow)
         elif not flow.is_async:
             return call
         if moves:
@@ -286,7 +275,7 @@ def _names(flow: AnyFlow) -> str:
     return ", ".join(dict.fromkeys(_names(part.flow) for part in flow.body.parts))
 
 
-def _pieces_of(pipe: AnyFlow, site: Site) -> Iterator[Part]:
+def _pieces_of(pipe: AnyFlow, site: Site) -> Iterator[wiring.Part]:
     """Yield the stages of a pipe, with one segment for adjacent ones offloaded together."""
     assert isinstance(pipe.body, PipeBody)
     numbered = list(enumerate(pipe.body.parts, pipe.body.first))
@@ -298,12 +287,14 @@ def _pieces_of(pipe: AnyFlow, site: Site) -> Iterator[Part]:
                 yield first
             else:
                 meta = FlowMeta(name=pipe.label)
-                yield Part("", build(SegmentBody(stages, offset), meta, NO_SETTINGS))
+                yield wiring.Part("", build(SegmentBody(stages, offset), meta, NO_SETTINGS))
 
 
-def _with_one_limit(parts: list[tuple[int, Part]]) -> Iterator[list[tuple[int, Part]]]:
+def _with_one_limit(
+    parts: list[tuple[int, wiring.Part]],
+) -> Iterator[list[tuple[int, wiring.Part]]]:
     """Split adjacent stages so that no run has two limits, as each has processes of its own."""
-    run: list[tuple[int, Part]] = []
+    run: list[tuple[int, wiring.Part]] = []
     limits: frozenset[Limit] = frozenset()
     for numbered in parts:
         own = summary_of(numbered[1].flow).limits

@@ -22,14 +22,7 @@ from holon_actors.errors import ResultNotJson
 from holon_actors.flows import FlowInputError
 from holon_actors.flows.result_type import result_encoder
 from holon_actors.flows.running import Origin
-from holon_actors.integrations.grpc.descriptors import (
-    SCHEMA_KEY,
-    ServiceFile,
-    file_of,
-    methods_of,
-    schema_digest,
-    split_name,
-)
+from holon_actors.integrations.grpc import descriptors
 from holon_actors.integrations.grpc.forms import Form
 from holon_actors.integrations.grpc.misfits import Misfit
 from holon_actors.integrations.grpc.requests import RequestFields
@@ -171,9 +164,9 @@ class Methods:
 
     def __init__(self, service: str, catalog: Catalog, lock: str | os.PathLike[str] | None) -> None:
         self.service = service
-        self._package = split_name(service)[0]
-        self._flows = methods_of(catalog)
-        self._file = file_of(service, self._flows, lock)
+        self._package = descriptors.split_name(service)[0]
+        self._flows = descriptors.methods_of(catalog)
+        self._file = descriptors.file_of(service, self._flows, lock)
         file, computed = self._file.file, self._file.with_computed_fields
         if computed and lock is None:
             _log.warning(
@@ -252,7 +245,7 @@ class _Method:
     """
 
     def __init__(
-        self, served: ServedFlow, serving: Serving, described: Any, file: ServiceFile
+        self, served: ServedFlow, serving: Serving, described: Any, file: descriptors.ServiceFile
     ) -> None:
         self._served = served
         self._serving = serving
@@ -261,7 +254,7 @@ class _Method:
         # An idempotency key stands for this reading, in which every release fills the same fields.
         self._filled_request = Form(described.input_type, file.nullable)
         self._reply = Form(described.output_type)
-        self._schema = schema_digest(described)
+        self._schema = descriptors.schema_digest(described)
         self._fields = RequestFields.of(served)
         self._values = result_encoder(served.flow).values
         self.server: Any = None  # it would end with the last reference to it
@@ -338,7 +331,7 @@ class _Method:
         call.trace, call.baggage = TraceContext.from_headers(metadata), metadata.get("baggage", "")
         if self._serving.authenticator is not None:
             call.caller = await self._serving.caller_of(context, origin, served.name)
-        if metadata.get(SCHEMA_KEY, self._schema) != self._schema:
+        if metadata.get(descriptors.SCHEMA_KEY, self._schema) != self._schema:
             self._flows.count_error(served.name, Code.INVALID_INPUT)
             await context.abort_with_status(rpc_status.to_status(schema_changed(served.name)))
         call.timeout = self._serving.timeout_of(context)

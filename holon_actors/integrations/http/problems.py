@@ -17,15 +17,7 @@ from urllib.parse import quote
 
 from pydantic import ValidationError
 
-from holon_actors.errors import (
-    Conflict,
-    NotFound,
-    PermissionDenied,
-    Rejected,
-    Unauthenticated,
-    http_settings_of,
-    rejection_class,
-)
+from holon_actors import errors
 from holon_actors.flows import FlowInputError
 from holon_actors.integrations.http.flow_headers import add_headers
 from holon_actors.integrations.http.messages import Response
@@ -50,11 +42,11 @@ CODES = {
     Code.REJECTED: 422,
 }
 _REJECTIONS = {
-    Rejected: 422,
-    Unauthenticated: 401,
-    PermissionDenied: 403,
-    NotFound: 404,
-    Conflict: 409,
+    errors.Rejected: 422,
+    errors.Unauthenticated: 401,
+    errors.PermissionDenied: 403,
+    errors.NotFound: 404,
+    errors.Conflict: 409,
 }
 _OF_ENTITIES = {"timeout": 504, "unavailable": 503, "reused": 422}
 _TITLES = {status.value: status.phrase for status in HTTPStatus}
@@ -124,7 +116,7 @@ def problem_of(
     if code in (Code.INVALID_INPUT, Code.REJECTED) and isinstance(error, FlowInputError):
         misfits = (_misfits(each, sent, names, whole) for each in (error, *error.others))
         more["errors"] = [each for found in misfits for each in found][:_MISFITS_MAX]
-    chosen, of_flow = http_settings_of(error) if code is Code.REJECTED else (None, {})
+    chosen, of_flow = errors.http_settings_of(error) if code is Code.REJECTED else (None, {})
     status = chosen or _status_of(answer)
     if status == 503 and key is None:  # a call with the same key would get the same error
         headers.setdefault("Retry-After", str(_spread(1.0)))
@@ -138,7 +130,7 @@ def problem_of(
 def _status_of(answer: Answer) -> int:
     error = answer.error
     if answer.code is Code.REJECTED:
-        return _REJECTIONS[rejection_class(error)]
+        return _REJECTIONS[errors.rejection_class(error)]
     if answer.code is Code.FAILED and (failure := entity_failure(error)) is not None:
         return _OF_ENTITIES[failure.kind]
     if answer.code is Code.OUTCOME_UNKNOWN and isinstance(error, StoreUnavailable):

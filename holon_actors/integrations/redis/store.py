@@ -16,17 +16,9 @@ from holon_transports.codec.values import dumps_result, loads_result
 
 from holon_actors.integrations.closing import ClosedByBlock
 from holon_actors.integrations.consuming.ending import end_tasks
+from holon_actors.integrations.redis import scripts
 from holon_actors.integrations.redis.connection import connect, disconnect, is_outage
 from holon_actors.integrations.redis.eviction import KEYS, LIMITS, eviction_check
-from holon_actors.integrations.redis.scripts import (
-    BEGIN_KEY,
-    FINISH_KEY,
-    FORGET_KEY,
-    RENEW,
-    RENEW_KEY,
-    TAKE,
-    free,
-)
 from holon_actors.integrations.store_outages import mark_store_outage
 from holon_actors.serving import Record
 from holon_actors.serving.catalog import allow_hinted_classes
@@ -66,12 +58,12 @@ class RedisStore(ClosedByBlock):
         self._client = client
         self._prefix = prefix
         self._id = secrets.token_hex(8)
-        self._renew = client.register_script(RENEW)
-        self._take = client.register_script(TAKE)
-        self._begin = client.register_script(BEGIN_KEY)
-        self._renew_key = client.register_script(RENEW_KEY)
-        self._finish = client.register_script(FINISH_KEY)
-        self._forget = client.register_script(FORGET_KEY)
+        self._renew = client.register_script(scripts.RENEW)
+        self._take = client.register_script(scripts.TAKE)
+        self._begin = client.register_script(scripts.BEGIN_KEY)
+        self._renew_key = client.register_script(scripts.RENEW_KEY)
+        self._finish = client.register_script(scripts.FINISH_KEY)
+        self._forget = client.register_script(scripts.FORGET_KEY)
         self._key_eviction = eviction_check(url, KEYS)
         self._limit_eviction = eviction_check(url, LIMITS)
         self._requests = itertools.count()
@@ -122,7 +114,7 @@ class RedisStore(ClosedByBlock):
                 await self._keep(key, dumps_result(result), ttl)
                 return result
             finally:
-                await free(self._client, lock, owner)
+                await scripts.free(self._client, lock, owner)
         return known
 
     async def _known(self, key: str) -> Any:
@@ -159,7 +151,7 @@ class RedisStore(ClosedByBlock):
         try:
             return bool(await self._client.set(lock, owner, nx=True, px=int(1000 * HOLD_S)))
         except asyncio.CancelledError:  # the server may have given it
-            await free(self._client, lock, owner)
+            await scripts.free(self._client, lock, owner)
             raise
         except ResponseError as error:
             if not is_outage(error):

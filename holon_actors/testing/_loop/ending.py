@@ -11,14 +11,8 @@ from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel._tasks import StartsFirst
+from holon_actors.testing import errors
 from holon_actors.testing._loop.life import CRASHED
-from holon_actors.testing.errors import (
-    SimulationDeadlock,
-    StepLimitReached,
-    TimeLimitReached,
-    UnhandledErrors,
-    describe_context,
-)
 from holon_actors.util.asyncio_private import (
     async_generators_of,
     has_unretrieved_error,
@@ -62,11 +56,11 @@ def is_dead(task: asyncio.Task[Any]) -> bool:
 def _wind_down_after(loop: SimLoop, error: BaseException) -> None:
     try:
         _wind_down(loop)
-    except UnhandledErrors as more:
+    except errors.UnhandledErrors as more:
         for context in more.contexts:
             if context.get("exception") is not error:
-                add_note(error, f"also unhandled: {describe_context(context)}")
-    except (SimulationDeadlock, StepLimitReached, TimeLimitReached) as more:
+                add_note(error, f"also unhandled: {errors.describe_context(context)}")
+    except (errors.SimulationDeadlock, errors.StepLimitReached, errors.TimeLimitReached) as more:
         add_note(error, f"while cancelling the remaining tasks: {more}")
 
 
@@ -83,7 +77,7 @@ def _wind_down(loop: SimLoop) -> None:
             message = f"the error of {task.get_name()} was never retrieved"
             failures.append({"message": message, "exception": task.exception(), "task": task})
     if failures:
-        raise UnhandledErrors(failures)
+        raise errors.UnhandledErrors(failures)
 
 
 def _cancel(loop: SimLoop, tasks: list[asyncio.Task[Any]]) -> None:

@@ -10,24 +10,7 @@ import asyncio
 from typing import Protocol
 
 from holon_actors.testing._loop.timing import Timing
-from holon_actors.testing._nemesis.acts import (
-    Act,
-    Busy,
-    Clog,
-    Crash,
-    FaultPlanner,
-    NodeAct,
-    NodesView,
-    Pause,
-    Reset,
-    Restart,
-    Resume,
-    Skew,
-    Slow,
-    Storm,
-    Streams,
-    Unclog,
-)
+from holon_actors.testing._nemesis import acts
 from holon_actors.testing.faults import FaultPlan
 from holon_actors.testing.network import SimNetwork
 
@@ -59,13 +42,13 @@ class Nemesis:
     def __init__(
         self,
         plan: FaultPlan,
-        choices: Streams,
+        choices: acts.Streams,
         loop: asyncio.AbstractEventLoop,
         network: SimNetwork,
         target: FaultTarget,
     ) -> None:
         self._plan = plan
-        self._planner = FaultPlanner(plan, choices)
+        self._planner = acts.FaultPlanner(plan, choices)
         self._timing = Timing(loop)
         self._network = network
         self._target = target
@@ -98,37 +81,37 @@ class Nemesis:
             self._timer = self._timing.call_at_ns(due_ns, self._fire, context=neutral)
 
     def _fire(self) -> None:
-        view = NodesView(self._target.states(), self._target.restartable(), self.servers)
+        view = acts.NodesView(self._target.states(), self._target.restartable(), self.servers)
         for act in self._planner.due(self._timing.now_ns, view):
             self._perform(act)
         self._arm()
 
-    def _perform(self, act: Act) -> None:
+    def _perform(self, act: acts.Act) -> None:
         match act:
-            case Storm(pairs, text):
+            case acts.Storm(pairs, text):
                 self._network.storm(pairs, text)
-            case Reset(a, b):
+            case acts.Reset(a, b):
                 self._network.reset(a, b)
-            case Slow(a, b, factor):
+            case acts.Slow(a, b, factor):
                 self._network.slow(a, b, factor, one_way=True)
-            case Clog(a, b):
+            case acts.Clog(a, b):
                 self._network.hold(a, b, one_way=True)
-            case Unclog(a, b):
+            case acts.Unclog(a, b):
                 self._network.release(a, b, one_way=True)
             case _:
                 self._perform_on_node(act)
 
-    def _perform_on_node(self, act: NodeAct) -> None:
+    def _perform_on_node(self, act: acts.NodeAct) -> None:
         match act:
-            case Crash(node):
+            case acts.Crash(node):
                 self._target.crash(node)
-            case Restart(node):
+            case acts.Restart(node):
                 self._target.restart(node)
-            case Pause(node):
+            case acts.Pause(node):
                 self._target.pause(node)
-            case Busy(node):
+            case acts.Busy(node):
                 self._target.busy(node)
-            case Resume(node):
+            case acts.Resume(node):
                 self._target.resume(node)
-            case Skew(node, offset_s, drift):
+            case acts.Skew(node, offset_s, drift):
                 self._target.skew(node, offset_s, drift)
