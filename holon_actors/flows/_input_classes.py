@@ -10,12 +10,12 @@ from dis import get_instructions
 from functools import lru_cache
 from inspect import unwrap
 from types import CodeType, GetSetDescriptorType, MemberDescriptorType
-from typing import Any
+from typing import Any, NamedTuple
 
 DATA_DESCRIPTORS = (MemberDescriptorType, GetSetDescriptorType)
 ITERATING = ("__iter__", "__aiter__")
 _OF_RECORDS = ("__init__", "__repr__", "__str__", "__eq__", "__ne__", "__hash__", "__annotate")
-_NOT_READING = ("write", "close", "aclose")
+_IGNORED = ("write", "save", "close", "aclose")  # they keep no track of reads
 _NOT_COPIED = ("__del__", "__new__", "__setattr__", "__getattribute__")
 _ASSIGNING = frozenset({"setattr", "__setattr__", "__dict__", "vars"})
 
@@ -39,24 +39,30 @@ def is_record(cls: Any) -> bool:
     return not _methods_of(cls)
 
 
+class Usage(NamedTuple):
+    """What the methods of a class that can be read do."""
+
+    users: dict[str, set[str]]  # for each name in their code, the methods that have it
+    is_stateless: bool  # none assigns an attribute, and a copy does no harm
+
+
 @lru_cache(1024)
-def names_in_wrapper(cls: Any) -> dict[str, set[str]]:
-    """Return for each name in the methods of a class which of them use it. It is empty if the class
-    cannot be read, or if a method assigns an attribute.
-    """
-    methods = _methods_of(cls)
+def usage_in(cls: Any) -> Usage:
+    """Return what the methods of a class do. It has no names unless the class can be read."""
+    methods = [each for each in _methods_of(cls) if each[0] not in _IGNORED]
     if all(name not in (*ITERATING, "read") for name, _ in methods):
-        return {}
+        return Usage({}, False)
     users: dict[str, set[str]] = {}
-    for name, method in (each for each in methods if each[0] not in _NOT_READING):
+    is_stateless = all(name not in _NOT_COPIED for name, _ in methods)
+    for name, method in methods:
         codes: list[Any] = [getattr(unwrap(getattr(method, "fget", method)), "__code__", None)]
-        for code in codes:
-            if code is None or name in _NOT_COPIED or _assigns(code):
-                return {}
+        is_stateless &= None not in codes
+        for code in filter(None, codes):
+            is_stateless &= not _assigns(code)
             codes += (each for each in code.co_consts if type(each) is CodeType)
             for used in code.co_names:
                 users.setdefault(used, set()).add(name)
-    return users
+    return Usage(users, is_stateless)
 
 
 def _assigns(code: CodeType) -> bool:

@@ -12,7 +12,9 @@ from contextlib import suppress
 from enum import Enum
 from functools import lru_cache, partial
 from inspect import GEN_CREATED, getgeneratorstate, isgenerator
+from io import BytesIO
 from itertools import count, cycle, islice, repeat
+from operator import length_hint
 from types import (
     BuiltinMethodType,
     FunctionType,
@@ -23,13 +25,14 @@ from types import (
     MethodWrapperType,
 )
 from typing import Any
+from weakref import ProxyTypes
 
 from holon_actors.flows._input_classes import (
     DATA_DESCRIPTORS,
     ITERATING,
     can_return,
     is_record,
-    names_in_wrapper,
+    usage_in,
 )
 from holon_actors.flows._input_views import FileReader, Reader
 from holon_actors.flows.inputs import CallArguments
@@ -45,8 +48,9 @@ DICT_VIEWS: dict[type, Callable[[Any], Any]] = {
 }
 _ENDLESS = (count, cycle, repeat)  # in an attribute, they are a source of ids and not an input
 _CALLABLES = (FunctionType, MethodType, BuiltinMethodType, MethodWrapperType, partial)
-_LOOKED_MAX = 10  # containers and objects within an object
+_CONTAINERS_MAX, _OBJECTS_MAX = 30, 8  # that are looked at within an object
 _OF_ITEMS = ("posix", "fileinput", "encodings.", "pandas.")  # modules without cursors
+_CLOSING = ("close", "aclose", "__exit__", "__aexit__")
 _COMMANDS = ("send", "subscribe", "unsubscribe")
 _WITH_INPUTS = {"argparse", "subprocess", "types"}  # of the standard library
 _WITHOUT_INPUTS = {*sys.stdlib_module_names, "holon_actors", "holon_transports"} - _WITH_INPUTS
@@ -62,7 +66,7 @@ def kind_of(cls: Any) -> str | None:
     is_file = cls.__module__ in ("_io", "tempfile") or hasattr(cls, "seekable")
     if cls is FileReader or (is_file and hasattr(cls, "__iter__")):
         return "file"
-    if issubclass(cls, Iterator | AsyncIterator):
+    if issubclass(cls, Iterator | AsyncIterator) and cls not in ProxyTypes:
         if issubclass(cls, Reader) or cls.__module__.startswith(_OF_ITEMS):
             return "iterator"
         if not any(hasattr(cls, name) for name in ("execute", "__enter__", "__aenter__")):
@@ -124,19 +128,28 @@ def entries_of(value: Any, most: int | None = None) -> Iterable[tuple[Any, Any]]
 def _wrapped_by(value: Any) -> list[tuple[str, Any]]:
     """Return the inputs that an object passes on, if nothing else in it can change with that."""
     cls: Any = type(value)
-    if not (users := names_in_wrapper(cls)):
-        return []
-    found = []
-    for name, part in attributes_of(value).items():
-        cls = type(part)
-        is_frozen = issubclass(cls, Mapping) and not issubclass(cls, MutableMapping)
-        if name not in users or cls in SCALARS or is_frozen:
-            continue
-        readers = (*ITERATING, "read") if kind_of(cls) == "file" else ITERATING
-        if users[name].isdisjoint(readers) or not _is_replaceable(part):
-            return []
-        found.append((name, part))
-    return found
+    users, is_stateless = usage_in(cls)
+    parts = attributes_of(value).items() if is_stateless else ()
+    used = [(name, part) for name, part in parts if name in users and not _is_constant(part)]
+    has_iterator = any(_position_of(part) is None for _, part in used)
+    if has_iterator and any(hasattr(cls, name) for name in _CLOSING):
+        return []  # a reader could not close its iterator
+    return used if all(_is_passed_on(part, users[name]) for name, part in used) else []
+
+
+def _is_constant(part: Any) -> bool:
+    cls = type(part)
+    return cls in SCALARS or (issubclass(cls, Mapping) and not issubclass(cls, MutableMapping))
+
+
+def _is_passed_on(part: Any, users: set[str]) -> bool:
+    """Return whether an attribute is an input, and the methods that use it only read it."""
+    cls: Any = type(part)
+    if kind_of(cls) == "file":
+        is_alike = all(name.startswith("_") or hasattr(BytesIO, name) for name in users)
+        return is_alike and not users.isdisjoint((*ITERATING, "read")) and _is_replaceable(part)
+    is_special = all(name.startswith("__") for name in users)
+    return is_special and not users.isdisjoint(ITERATING) and _is_replaceable(part)
 
 
 def _is_unused(part: Any) -> bool:
@@ -153,36 +166,38 @@ def _is_replaceable(part: Any) -> bool:
 
 def _is_endless(items: Any) -> bool:
     cls = type(items)
-    if cls is map or (cls is GeneratorType and items.__name__ == "<genexpr>"):
-        parts = gc.get_referents(items)
-        parts += gc.get_referents(*(each for each in parts if type(each) is tuple))
-        return any(type(each) in _ENDLESS for each in parts)
-    return cls in _ENDLESS or (cls is GeneratorType and not can_return(items.gi_code))
+    if cls is map:
+        return all(map(_is_endless, items.__reduce__()[1][1:]))
+    if cls is not GeneratorType:
+        return cls in _ENDLESS and length_hint(items, -1) < 0
+    if items.__name__ == "<genexpr>" and items.gi_frame is not None:
+        return _is_endless(items.gi_frame.f_locals.get(".0"))  # what its loop iterates over
+    return not can_return(items.gi_code)
 
 
 def inputs_of(value: Any) -> list[Any]:
     """Return the iterators and files in an object or a function, and in its nearest parts."""
-    containers, found = [value], []
-    for container in islice(containers, _LOOKED_MAX):
+    containers, found, objects = [value], [], 0
+    for container in islice(containers, _CONTAINERS_MAX):
         for part in _parts_of(container):
             cls: Any = type(part)
             if cls in SCALARS or (kind := kind_of(cls)) is None:
                 continue
-            if kind not in READ_ONCE:
+            if kind in READ_ONCE:
+                found += [part] if cls not in _ENDLESS and is_input(part) else []
+            elif kind != "object" or (objects := objects + 1) <= _OBJECTS_MAX:
                 containers.append(part)
-            elif cls not in _ENDLESS and is_input(part):
-                found.append(part)
     return found
 
 
 def _parts_of(value: Any) -> Iterable[Any]:
     cls: Any = type(value)
     if cls is FunctionType:  # without its globals
-        return [*gc.get_referents(*value.__closure__ or ()), *(value.__defaults__ or ())]
+        return gc.get_referents(*value.__closure__ or (), value.__defaults__, value.__kwdefaults__)
     if cls in _CALLABLES:
         return gc.get_referents(value)
     if kind_of(cls) == "items":
-        return [each for _, each in entries_of(value, 10)]
+        return [each for _, each in entries_of(value, _CONTAINERS_MAX)]
     return attributes_of(value).values()
 
 
@@ -197,15 +212,20 @@ def watched_for_loss(value: Any) -> Callable[[], bool]:
             for each in attributes_of(value).values()
         ]
 
-    if not any(hasattr(type(value), name) for name in ITERATING):
-        return lambda: False
-    parts, before = filter(_is_replaceable, attributes_of(value).values()), content()
-    unread = [each for each in parts if _position_of(each) is None and is_at_start(each)]
+    cls: Any = type(value)
+    users, unread = usage_in(cls).users, list[Any]()
+    for name, part in attributes_of(value).items():
+        if users.get(name, set()).isdisjoint(ITERATING) or _is_constant(part) or callable(part):
+            continue
+        if not (_is_passed_on(part, users[name]) and _position_of(part) is None):
+            return lambda: False  # it may keep the items there, or rewind a file
+        unread += filter(is_at_start, [part])
+    before = content() if unread else None
     return lambda: not all(map(is_at_start, unread)) and content() == before
 
 
 def _size_of(value: Any) -> int | None:
-    return len(value) if type(value) in (list, dict, deque, set, bytearray) else None
+    return len(value) if issubclass(type(value), list | dict | deque | set | bytearray) else None
 
 
 def is_input(value: Any) -> bool:

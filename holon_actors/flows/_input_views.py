@@ -11,7 +11,7 @@ from functools import partial
 from threading import RLock
 from types import GeneratorType, coroutine
 from typing import TYPE_CHECKING, Any
-from weakref import ref
+from weakref import WeakSet, ref
 
 from holon_actors.flows.errors import FlowInputError
 
@@ -39,6 +39,9 @@ class Source:
         self.kept: deque[tuple[Any, int]] = deque()  # with their sizes
         self.count = self.size = 0
         self.end: BaseException | None = None  # what each reader gets after the last item
+        self.users: WeakSet[object] = WeakSet()  # while it has any, no reader closes the iterator
+        self.latest = 0  # the id of the latest reader
+        self.steps = items  # or what its own `__iter__` has returned
         self.owner: object = None  # the reader that has bypassed `kept`
         self.why_lost = _LOST
         self.lock = RLock()
@@ -90,7 +93,7 @@ def _advanced(source: Source) -> Generator[Any, Any, Any]:
     """Await the next item. While that is suspended, readers may change their items. A change of a
     buffer counts nevertheless, as the event loop or a thread may be filling it.
     """
-    awaited, before = source.advance(anext, source.items), source.latest_content()
+    awaited, before = source.advance(anext, source.steps), source.latest_content()
     steps = awaited if isinstance(awaited, GeneratorType) else awaited.__await__()
     step: Callable[[Any], Any] = steps.send
     sent = None
@@ -108,7 +111,7 @@ def _advanced(source: Source) -> Generator[Any, Any, Any]:
 
 
 class _View:
-    """Stands for an object that others read too, and therefore does not close it."""
+    """Stands for an object that others read too, and closes it only once no other can follow."""
 
     _target: Any
 
@@ -123,13 +126,18 @@ class _View:
         return self
 
     def __exit__(self, *_: object) -> None:
-        pass
+        self.close()
 
     def close(self) -> None:
-        pass
+        if self._is_last() and hasattr(self._target, "close"):
+            self._target.close()
 
     async def aclose(self) -> None:
-        pass
+        if self._is_last() and hasattr(self._target, "aclose"):
+            await self._target.aclose()
+
+    def _is_last(self) -> bool:
+        raise NotImplementedError
 
 
 class Reader(_View):
@@ -138,6 +146,7 @@ class Reader(_View):
     def __init__(self, source: Source, at: int, parent: Reader | None = None) -> None:
         self._source, self._at, self._target = source, at, source.items
         self._parent = ref(self if parent is None else parent)
+        source.latest = id(self)
 
     def __getattr__(self, name: str) -> Any:
         found = getattr(self._target, name)
@@ -149,6 +158,24 @@ class Reader(_View):
     def __reduce_ex__(self, protocol: Any) -> Any:
         self._check(self._at == self._source.count)
         return copy, (self._target,)
+
+    def _is_last(self) -> bool:
+        return self._source.latest == id(self) and not self._source.users
+
+    def _iterated(self, name: str) -> Any:
+        """Call a method like `__iter__` unless it only returns the iterator: it may restart."""
+        source, method = self._source, getattr(type(self._target), name, None)
+        if not getattr(getattr(method, "__code__", None), "co_names", ()):
+            return self
+        with source.lock:
+            if self._at:
+                self._check(self._at == source.count)
+                source.owner = self
+            if source.owner is self:
+                return getattr(self._target, name)()
+            if not source.count and source.end is None:
+                source.steps = getattr(self._target, name)()
+        return self
 
     def _check(self, holds: bool = True) -> None:
         if not holds or self._source.is_lost(self._at, self):
@@ -175,14 +202,14 @@ class SyncReader(Reader):
     """The reader of an iterator."""
 
     def __iter__(self) -> Any:
-        return self
+        return self._iterated("__iter__")
 
     def __next__(self) -> Any:
         source = self._source
         with source.lock:
             if is_new := self._is_ahead():
                 try:
-                    source.keep(source.advance(next, source.items))
+                    source.keep(source.advance(next, source.steps))
                 except BaseException as error:
                     source.stop(error)
                     raise
@@ -193,7 +220,7 @@ class AsyncReader(Reader):
     """The reader of an async iterator."""
 
     def __aiter__(self) -> Any:
-        return self
+        return self._iterated("__aiter__")
 
     async def __anext__(self) -> Any:
         source = self._source
@@ -227,6 +254,9 @@ class FileReader(_View):
         self._target.seek(self.tell())
         return copy, (self._target,)
 
+    def _is_last(self) -> bool:
+        return self._at is None and self._turns() is None
+
     def _call(self, method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
         with self._lock:
             if self._at is None:
@@ -254,7 +284,7 @@ class Turns:
 
     def __init__(self, file: Any, at: int) -> None:
         self._lock = file._lock if type(file) is FileReader else RLock()
-        if type(file) is FileReader and file._at is None and file._turns() is None:
+        if type(file) is FileReader and file._is_last():
             file = file._target  # nothing can replace that reader, and each call would add one
         self._file, self._at, self._latest = file, at, FileReader(file, at, self._lock)
 

@@ -200,6 +200,7 @@ class Readers:
         if source.owner is not None:
             source, at = self._source(items), 0
         self._starts.append((source, at))
+        source.users.add(source if self._together else self)
         parent = items if source.items is not items else None
         reader = SyncReader if hasattr(type(items), "__next__") else AsyncReader
 
@@ -211,7 +212,9 @@ class Readers:
 
     def _of_file(self, file: Any, *, is_shared: bool = False) -> Maker | None:
         try:
-            if not hasattr(file, "__enter__") or not file.readable():
+            if not hasattr(file, "__enter__"):
+                return self._share(file, [file] if is_input(file) else inputs_of(file))
+            if not file.readable():
                 return None
             if not file.seekable():
                 return None if file.writable() else self._of_iterator(file)

@@ -134,6 +134,7 @@ class SharedRuns:
         if len(deadlines) == len(callers) and not open_ended:
             run.deadline = max(deadlines)
         run.trace, run.attempts, run.started = first.trace, first.attempts, True
+        run.has_begun = True
         run.retried_above = all(each is not None and each.retried_above for each in callers)
         lease = run.lease = workload.planner.leases.grant_suspended("loop", deque(), loop.time())
         lease.owner = run

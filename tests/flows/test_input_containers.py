@@ -1,6 +1,7 @@
 """Iterators and files in all kinds of containers, and items that their iterator changes."""
 
 import asyncio
+import gc
 import io
 import itertools
 from argparse import Namespace
@@ -203,6 +204,60 @@ def test_an_object_whose_read_takes_the_next_value_goes_on_in_a_retry():
             return next(self.values)
 
     assert flows.retry(lambda sensor: 1 / sensor.read(), delay=0)(Sensor()) == 0.25
+
+
+def test_an_iterable_that_also_hands_out_single_items_gives_each_once():
+    class Pool(Rows):
+        def take(self):
+            return next(self.rows)
+
+    assert flows.parallel([Pool.take] * 2)(Pool(iter(range(9)))) == [0, 1]
+
+
+class Restarting:
+    def __iter__(self):
+        self.left = [*LINES]
+        return self
+
+    def __next__(self):
+        if not self.left:
+            raise StopIteration
+        return self.left.pop(0)
+
+
+@pytest.mark.parametrize("around", [lambda rows: rows, Rows])
+def test_an_iterator_that_restarts_is_read_whole_each_time(around):
+    assert flows.parallel([list, list])(around(Restarting())) == [LINES] * 2
+    assert flows.retry(lambda rows: [*rows, *rows])(around(Restarting())) == LINES * 2
+
+
+def test_a_generator_in_an_input_can_be_closed_after_a_retry():
+    given = Slotted(rows := lines())
+
+    def read(given):
+        line = next(given.rows)
+        given.rows.close()
+        return line
+
+    assert flows.retry(failing_once(read), delay=0)(given) == LINES[0]
+    assert rows.gi_frame is not None
+    gc.collect()  # the traceback of the failed attempt
+    given.rows.close()
+    assert rows.gi_frame is None
+
+
+def test_an_attempt_closes_the_generator_of_an_iterable_that_can_be_closed():
+    class Closing(Rows):
+        def close(self):
+            self.rows.close()
+
+    flows.retry(Closing.close)(given := Closing(lines()))
+    assert given.rows.gi_frame is None
+
+
+def test_a_finite_iterator_over_an_endless_one_reaches_each_branch():
+    given = Slotted(map(pow, [1, 2, 3], itertools.repeat(2)))
+    assert flows.parallel([lambda given: [*given.rows]] * 2)(given) == [[1, 4, 9]] * 2
 
 
 def numbers():

@@ -249,3 +249,18 @@ def test_a_call_whose_caller_has_seen_it_end_in_a_wait_does_not_go_on(is_over: b
     may_go_on = variables.run(start_waiting, [made.body])
     assert execution.has_begun is False
     assert may_go_on() is not is_over
+
+
+@virtual
+async def test_a_task_that_a_batch_has_started_joins_a_later_batch() -> None:
+    later = []
+
+    async def send(orders: list[int]) -> list[int]:
+        if orders == [1]:
+            later.append(asyncio.create_task(made(2)))
+        await asyncio.sleep(0)
+        return orders
+
+    made = flows.batch(send, 5, 1)
+    async with Engine() as engine:
+        assert (await engine.submit(made, 1), await later[0]) == (1, 2)
