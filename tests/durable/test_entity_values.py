@@ -2,14 +2,16 @@
 
 import logging
 import threading
+from collections import deque
 from dataclasses import InitVar, dataclass, field, make_dataclass
+from decimal import Decimal
 from functools import cached_property
 from random import Random
 from typing import Annotated, Any, NamedTuple
 from uuid import UUID, uuid4
 
 import pytest
-from pydantic import AfterValidator, BaseModel, PrivateAttr
+from pydantic import AfterValidator, BaseModel, Field, PrivateAttr
 
 from holon_actors import ConfigError, message
 from holon_actors.durable import CodecError, Entity, EntityRef, StateUnreadable
@@ -134,6 +136,61 @@ def test_an_upgrade_of_a_nested_field_leaves_its_neighbours_alone():
     data = stored(holding(list[Login]), value=[Login(password="p", name="ada")])
     (login,) = read(holding(list[Login], upgrade), data).value
     assert dict(login) == {"password": "p!", "name": "bob!"}
+
+
+Doubled = Annotated[Decimal, AfterValidator(lambda amount: amount * 2)]
+
+
+@pytest.mark.parametrize(
+    ("hint", "value", "change", "expected"),
+    [
+        (list[Marked], ["aa", "bb"], lambda old: [old[1], "cc"], ["bb", "cc!"]),
+        (deque[Marked], deque(["aa", "bb"]), lambda old: [old[1]], deque(["bb"])),
+        (set[Marked], {"aa", "bb"}, lambda old: {*old} - {"aa"}, {"bb"}),
+        (dict[str, Marked], {"A": "aa"}, lambda old: {"a": old["A"]}, {"a": "aa"}),
+        (
+            dict[str, Doubled],
+            {"a": Decimal(6), "b": Decimal(7)},
+            lambda old: {"a": old["a"], "b": old["a"] + 1 + 1},
+            {"a": 6, "b": 16},
+        ),
+        (
+            list[Login],
+            [Login(password="pp", name="ada"), Login(password="qq", name="bob")],
+            lambda old: [{**old[1], "name": "cleo"}],
+            [Login(password="qq", name="cleo")],
+        ),
+    ],
+)
+def test_an_upgrade_leaves_alone_what_it_moves_within_a_collection(hint, value, change, expected):
+    later = holding(hint, lambda state: {"value": change(state["value"])})
+    data = stored(holding(hint), value=value)
+    assert later.load(NAME, data, 1, exact=True).state.value == expected
+
+
+def test_a_field_that_becomes_optional_is_not_validated_again():
+    assert read(holding(Marked | None), stored(holding(Marked), value="aa")).value == "aa"
+
+
+@pytest.mark.parametrize(
+    ("hint", "change", "expected"),
+    [
+        (Annotated[Marked, Field(max_length=9)], None, "aa!"),
+        (list[Marked], lambda state: {"value": [state["value"]]}, ["aa!"]),
+    ],
+)
+def test_a_validator_that_may_run_twice_is_logged_and_fails_a_check(caplog, hint, change, expected):
+    later, data = holding(hint, change), stored(holding(Marked), value="aa")
+    assert read(later, data).value == expected
+    assert "changes a value each time" in caplog.text
+    with pytest.raises(StateUnreadable, match="changes a value each time"):
+        later.load(NAME, data, 1, exact=True)
+
+
+def test_a_new_validator_that_leaves_its_results_alone_passes_a_check():
+    later = holding(Annotated[str, AfterValidator(str.upper)])
+    data = stored(holding(str), value="aa")
+    assert later.load(NAME, data, 1, exact=True).state.value == "AA"
 
 
 def stored_fee(**fields):

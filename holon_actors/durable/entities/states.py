@@ -22,6 +22,7 @@ import re
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
+from decimal import Decimal
 from enum import Enum
 from functools import cache
 from types import FunctionType, ModuleType, UnionType
@@ -38,6 +39,7 @@ from holon_actors.durable.entities.attributes import Attributes, attributes_of
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.refs import allow_reply
 from holon_actors.durable.entities.shared_objects import DICTS, objects_in, public_attributes
+from holon_actors.durable.entities.stored_leaves import Restorer, StoredLeaves, has_field
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name, pack, unpack
 from holon_actors.errors import ConfigError
@@ -55,10 +57,15 @@ STATE_BYTES_MAX = 1024 * 1024
 # Modules and addresses in the text of a hint, which change without the hint changing.
 _INCIDENTAL = re.compile(r"(?<![\w.])[A-Za-z_][\w.<>]*\.(?=\w)| at 0x[0-9a-f]+")
 _INLINE = frozenset({str, float, bool, type(None)})
+_NUMBERS_AND_TEXTS = (str, bytes, int, float, Decimal)
 _SHARED = "shared/1"
 _COPIES = (
     "the state refers to an object twice, and is loaded with two copies, so a change to one misses"
     " the other: store it once and refer to it by a key"
+)
+_TWICE = (
+    "a validator of the field {!r} changes a value each time, and may change stored values again:"
+    " they have a new hint, or a new place. Make it leave its own results as they are"
 )
 _UNSET = object()
 _NO_HINT = 0  # the checksum of a field that its next reader has to validate
@@ -110,6 +117,11 @@ class EntityType:
                 *hidden.serialized,
             } & self._hints.keys():
                 self._checksums[name] = float(self._checksums[name])
+        # The checksums of the values that need no validation: a hint may have become optional.
+        self._valid_for = {
+            name: {_checksum(each) for each in (hint, *_choices_of(hint))}
+            for name, hint in self._hints.items()
+        }
         self._classes = {name: hinted_classes([hint]) for name, hint in self._hints.items()}
         self._checks: dict[str, Callable[[Any], Any]] = {}
         nested = hinted_classes([*self._hints.values()])
@@ -173,16 +185,16 @@ class EntityType:
 
     def load(self, entity: Name, data: bytes, version: int, *, exact: bool = False) -> Loaded:
         """Return a stored state, upgraded to this version. Raises `StateUnreadable`, with `exact`
-        also if a shared object becomes copies.
+        also if a shared object becomes copies, or a validator may have changed a value twice.
         """
         if version > self.version:
             reason = f"it has version {version}, and this code has version {self.version}"
             raise StateUnreadable(*entity, None, reason)
         try:
             old, shared = _contents_of(data)
-            fields = old
+            fields, given, leaves = old, dict[str, Any](), StoredLeaves()
             if version < self.version:
-                fields = self._upgraded(entity, fields, version)
+                fields, given = self._upgraded(entity, fields, version, leaves)
         except CodecError as error:
             raise StateUnreadable(*entity, None, str(error)) from error
         known: dict[str, Any] = {}
@@ -196,18 +208,26 @@ class EntityType:
             value = self._field(entity, name, checksum, stored, is_upgraded=fields is not old)
             if has_replaced_classes and checksum == _NO_HINT:
                 self._check_classes_known(entity, name, value, stored)
+            if abs(checksum) not in self._valid_for[name]:
+                is_changed = checksum == _NO_HINT and name in given
+                plain = given[name] if is_changed else _value(stored, values.load_untyped)
+                restorer = self._restorer(name, plain, leaves if is_changed else None, old)
+                value = restorer.restored(value, plain, (name,))
+                if restorer.has_doubt and self._changes_again(name, value):
+                    self._report(entity, _TWICE.format(name), exact=exact)
             if name in old and type(stored) is bytes and checksum == _NO_HINT:
-                plain = (_value(each, values.load_untyped) for each in (old[name][1], stored))
-                value = _with_untouched(value, *plain)
+                forms = (_value(each, values.load_untyped) for each in (old[name][1], stored))
+                value = _with_untouched(value, *forms)
             known[name] = value
         for name, (_, stored) in tuple(fields.items()) if has_extra else ():
             with suppress(CodecError):  # it stays unknown
                 known[name] = _value(stored, values.load_exact)
                 del fields[name]
         if shared and not _join_all(known, shared, names):
-            if exact:
-                raise StateUnreadable(*entity, None, _COPIES)
-            self.attributes.warn_once(_COPIES)
+            self._report(entity, _COPIES, exact=exact)
+        return Loaded(self._state_with(entity, known), fields)
+
+    def _state_with(self, entity: Name, known: dict[str, Any]) -> Any:
         extra = {name: known.pop(name) for name in [*known] if name not in self._hints}
         try:
             state = record_of(self._state_class).with_fields(known)
@@ -216,17 +236,42 @@ class EntityType:
         self.attributes.note(state)
         if extra:
             state.__pydantic_extra__.update(extra)
-        return Loaded(state, fields)
+        return state
 
-    def _upgraded(self, entity: Name, fields: Fields, first: int) -> Fields:
-        """Run the upgrades. A value that they leave as it is keeps its classes and its checksum,
-        also under another name.
+    def _report(self, entity: Name, reason: str, *, exact: bool) -> None:
+        if exact:
+            raise StateUnreadable(*entity, None, reason)
+        self.attributes.warn_once(reason)
+
+    def _restorer(
+        self, name: str, plain: Any, leaves: StoredLeaves | None, old: Fields
+    ) -> Restorer:
+        """Without the `leaves` of an upgrade that has changed the field, only its hint is new."""
+        if leaves is None:
+            (leaves := StoredLeaves()).add(plain, (name,))
+            return Restorer(leaves)
+        alike = [each for each in old if abs(old[each][0]) in self._valid_for[name]]
+        hints = _hints_within(self._hints[name])
+        return Restorer(leaves, alike, name, any(hasattr(each, "__total__") for each in hints))
+
+    def _changes_again(self, name: str, value: Any) -> bool:
+        """Return whether the validators of a field change their own result."""
+        with suppress(Exception):  # of a validator, which then cannot have run twice
+            return bool(_plain(self._validated(name, _plain(value))) != _plain(value))
+        return False
+
+    def _upgraded(
+        self, entity: Name, fields: Fields, first: int, leaves: StoredLeaves
+    ) -> tuple[Fields, dict[str, Any]]:
+        """Run the upgrades, and return the fields and their values. A value that they leave as it
+        is keeps its classes and its checksum, also under another name.
         """
         state: Any = {name: _value(each[1], values.load_untyped) for name, each in fields.items()}
         before = {name: _stored(value) for name, value in state.items()}
         given = dict(state)
         origins = _Origins()
         for name, (_, stored) in fields.items():
+            leaves.add(given[name], (name,))
             with suppress(CodecError):  # a class is unknown here, or has changed
                 typed = _value(stored, values.load_exact)
                 origins.add(given[name], _value(stored, values.load_untyped), typed)
@@ -250,13 +295,13 @@ class EntityType:
             else:
                 typed = origins.with_classes(value, tuple(self._classes.get(name, ())))
                 upgraded[name] = _NO_HINT, _stored(typed, any_class=True)
-        return upgraded
+        return upgraded, state
 
     def _field(
         self, entity: Name, name: str, checksum: float, stored: Any, *, is_upgraded: bool
     ) -> Any:
         """Return the value of a field, with the stored classes or else with those of its hint."""
-        is_same = abs(checksum) == self._checksums[name]
+        is_same = abs(checksum) in self._valid_for[name]
         failure = None
         try:
             typed = _value(stored, values.load_exact)
@@ -436,13 +481,13 @@ def _with_untouched(found: Any, before: Any, after: Any) -> Any:
         for key in before.keys() & after.keys():
             if isinstance(found, dict) and key in found:
                 found[key] = _with_untouched(found[key], before[key], after[key])
-            elif key in attributes_of(found) or key in getattr(found, "__slots__", ()):
+            elif has_field(found, key):
                 kept = _with_untouched(getattr(found, key), before[key], after[key])
                 object.__setattr__(found, key, kept)
         return found
     if type(found) is type(before) is type(after) is list and len(found) == len(after):
         return [*map(_with_untouched, found, before, after), *found[len(before) :]]
-    is_scalar = type(found) is type(before) and isinstance(found, str | bytes | int | float)
+    is_scalar = type(found) is type(before) and isinstance(found, _NUMBERS_AND_TEXTS)
     return before if is_scalar and before == after else found
 
 
@@ -504,11 +549,9 @@ def _count_of(classes: tuple[type, ...], value: Any) -> int:
 def _alike_classes(hint: Any) -> Iterator[tuple[type, type]]:
     """Yield the pairs of classes in a union that have the same fields, at any depth of a hint."""
     classes = hinted_classes([hint])
-    pending = [hint, *(each for cls in classes for each in _field_hints(cls).values())]
-    for each in pending:
-        pending += get_args(each)
+    for each in _hints_within(hint):
         by_fields: dict[frozenset[tuple[str, str]], type] = {}
-        for cls in get_args(each) if get_origin(each) in (Union, UnionType) else ():
+        for cls in _choices_of(each):
             if cls not in classes or issubclass(cls, Enum):
                 continue
             fields = frozenset((name, _text_of(h)) for name, h in _field_hints(cls).items())
@@ -555,6 +598,18 @@ def _checksum(hint: Any) -> int:
         fields = [f"{name}: {_text_of(each)}" for name, each in _field_hints(cls).items()]
         classes.append(" ".join([cls.__name__, *fields, *getattr(cls, "__members__", ())]))
     return crc32(";".join([_text_of(hint), *sorted(classes)]).encode()) or 1
+
+
+def _choices_of(hint: Any) -> tuple[Any, ...]:
+    return get_args(hint) if get_origin(hint) in (Union, UnionType) else ()
+
+
+def _hints_within(hint: Any) -> list[Any]:
+    classes = hinted_classes([hint])
+    found = [hint, *(each for cls in classes for each in _field_hints(cls).values())]
+    for each in found:
+        found += get_args(each)
+    return found
 
 
 def _text_of(hint: Any) -> str:
