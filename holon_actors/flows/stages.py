@@ -55,6 +55,8 @@ class Settings(NamedTuple):
 NO_SETTINGS = Settings()
 OWN_THREAD, STAGE_THREAD = 1, 2  # a thread that an async function has started, or that of a stage
 _STOP = ("timeout", "race", "parallel", "split", "map", "filter")  # may stop their running parts
+_PASSING = ("pipe", "retry", "timeout", "throttle", "rate_limit")
+_RECOVERING = ("fallback", "on_error", "result")
 
 
 class Summary(NamedTuple):
@@ -127,11 +129,18 @@ def _can_move(flow: Flow[Any, Any], place: str | None, limits: frozenset[Limit])
 
 
 def _first_limits(flow: Flow[Any, Any]) -> Iterator[object]:
-    """Yield the bodies and limits that a call has to pass before any function runs."""
-    while flow.body.kind in ("pipe", "retry", "timeout", "throttle", "rate_limit"):
+    """Yield the bodies and limits that a call has to pass before any function runs. A wait that can
+    fail does not count within a recovery, as that goes on with another function.
+    """
+    is_recovered = False
+    while (kind := flow.body.kind) in _PASSING + _RECOVERING:
+        if is_recovered and (kind == "timeout" or getattr(flow.body, "store", None)):
+            return
+        is_recovered |= kind in _RECOVERING
         yield flow.body
         yield (flow := flow.body.parts[0].flow).settings.limit
-    yield flow.body  # which may be a `batch`
+    if not is_recovered:
+        yield flow.body  # which may be a `batch`
 
 
 def start_waiting(limits: Collection[object]) -> Callable[[], bool]:

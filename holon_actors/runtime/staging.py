@@ -17,6 +17,7 @@ from itertools import groupby
 from typing import Any
 
 from holon_actors.flows import Flow, FlowMeta, wiring
+from holon_actors.flows._input_search import warn_once
 from holon_actors.flows.combinators.branching import ParallelBody, SplitBody
 from holon_actors.flows.combinators.items import MapBody
 from holon_actors.flows.combinators.pacing import ThrottleBody
@@ -27,6 +28,7 @@ from holon_actors.flows.combinators.timing import TimeoutBody
 from holon_actors.flows.flow import build
 from holon_actors.flows.generators import read_to_end
 from holon_actors.flows.resources import Resource
+from holon_actors.flows.shape import is_async_generator
 from holon_actors.flows.stages import NO_SETTINGS, Limit, summary_of
 from holon_actors.flows.steps import as_in_thread
 from holon_actors.runtime.offloading import Call, Offload, Offloader
@@ -38,6 +40,10 @@ AnyFlow = Flow[Any, Any]
 _BLOCKING_S = 0.1
 _THREADS_AT_ONCE = 32  # for the items of a `map` without a `concurrency`
 _PROCESSES_AT_ONCE_MIN = 4
+_NOT_LIMITED = (
+    "%s: max_concurrency does not limit an async generator in the middle of a pipe, as a later"
+    " stage runs it; set it on that stage, or on the pipe"
+)
 
 
 def processes_at_once() -> int:
@@ -201,6 +207,8 @@ class Compiler:
         call = self.body(flow, replace(site, here=target, home=home))
         if not self.has_threads and wanted in ("thread", "process") and not flow.is_async:
             call = partial(as_in_thread, call)
+        if site.is_read and flow.settings.limit is not None and is_async_generator(flow):
+            warn_once(_NOT_LIMITED, flow.label)
         has_settings = flow.settings.limit is not None or (place, site.here) == ("thread", "loop")
         if site.is_read and has_settings and not flow.is_async:
             call = _reading(call)  # or its reader would run it, without these settings

@@ -131,3 +131,16 @@ def test_such_an_iterator_goes_on_after_the_error_of_one_item(around):
         with pytest.raises(ZeroDivisionError):
             next(items)
         assert [*items] == [1]
+
+
+async def test_a_limit_on_an_async_generator_within_a_pipe_is_logged_as_unused(caplog):
+    @flow(max_concurrency=1)
+    async def limited_pages(page):
+        yield page
+
+    async def collect(pages):
+        return [page async for page in pages]
+
+    async with Engine() as engine:
+        assert await engine.execute(limited_pages | collect, 1) == [1]
+    assert "limited_pages: max_concurrency does not limit" in caplog.text

@@ -160,6 +160,8 @@ WAITS = {
     "first stage": lambda pay: flow(pay, max_concurrency=1) | passed_on,
     "rate_limit": lambda pay: flows.rate_limit(pay, "1/10s"),
     "throttle": lambda pay: flows.throttle(pay, 10).retry(),
+    "fallback": lambda pay: flows.fallback(flow(pay, max_concurrency=1), passed_on),
+    "result": lambda pay: flows.rate_limit(pay, "1/10s").result(),
     "later stage": lambda pay: passed_on | flow(pay, max_concurrency=1),
     "later rate": lambda pay: passed_on | flows.throttle(pay, 10),
 }
@@ -264,3 +266,20 @@ async def test_a_task_that_a_batch_has_started_joins_a_later_batch() -> None:
     made = flows.batch(send, 5, 1)
     async with Engine() as engine:
         assert (await engine.submit(made, 1), await later[0]) == (1, 2)
+
+
+@virtual
+async def test_a_call_whose_fallback_has_run_after_a_wait_spends_its_key() -> None:
+    ran = []
+
+    async def pay(order: int) -> None:
+        ran.append(order)
+        await asyncio.sleep(10)
+
+    made = flows.fallback(flows.timeout(flows.throttle(passed_on, 60), 1), pay)
+    async with serving(flow(made, name="pay")) as server:
+        await server.detach(Call(flow="pay", input=1))
+        for code in (Code.TIMED_OUT, Code.OUTCOME_UNKNOWN):
+            call = Call(flow="pay", input=2, idempotency_key="k", timeout=5)
+            assert (await server.detach(call)).code is code
+    assert ran == [2]
