@@ -51,23 +51,18 @@ class _OpenPoll:
     confirmed: dict[str, None] = field(default_factory=dict)
 
 
+@dataclass(eq=False, repr=False)
 class SuspicionPoll:
     """Polls the accusers of suspects, and replies to the polls of other nodes."""
 
-    def __init__(
-        self,
-        view: View,
-        settings: SwimSettings,
-        send: Callable[[str, messages.Message], None],
-        is_busy: Callable[[str], bool] = lambda _: False,
-    ) -> None:
-        self._is_busy = is_busy
-        self._view = view
-        self._settings = settings
-        self._send = send
-        self._polls: dict[int, _OpenPoll] = {}
-        self._number = 0
-        self._pledges: dict[str, float] = {}  # until when this node may not accuse a member
+    _view: View
+    _settings: SwimSettings
+    _send: Callable[[str, messages.Message], None]
+    _is_busy: Callable[[str], bool]
+    _polls: dict[int, _OpenPoll] = field(default_factory=dict)
+    _number: int = 0
+    # Until when this node may not accuse a member.
+    _pledges: dict[str, float] = field(default_factory=dict)
 
     def start_polls(self, now: float) -> None:
         """Start a poll for each suspect that is due for one."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field
 from heapq import merge, nlargest
 from itertools import islice
 from operator import attrgetter, itemgetter
@@ -93,25 +94,19 @@ class _Ended(NamedTuple):
     log: JobLog | None
 
 
+@dataclass(eq=False, repr=False)
 class JobReports:
     """Describes the jobs that run, and the durable ones that have finished.
 
     `jobs` also has those whose end is not stored yet. They count as running until it is.
     """
 
-    def __init__(
-        self,
-        jobs: Mapping[str, RunningJob],
-        store: JobStore,
-        clock: Callable[[], float],
-        wall: Callable[[], float],
-    ) -> None:
-        self._jobs = jobs
-        self._store = store
-        self._clock = clock
-        self._wall = wall
-        self._failed: deque[_Ended] = deque(maxlen=_RECENT_MAX)
-        self._others: deque[_Ended] = deque(maxlen=_RECENT_MAX)
+    _jobs: Mapping[str, RunningJob]
+    _store: JobStore
+    _clock: Callable[[], float]
+    _wall: Callable[[], float]
+    _failed: deque[_Ended] = field(default_factory=deque)
+    _others: deque[_Ended] = field(default_factory=deque)
 
     def note_end(self, job: RunningJob, end: JobEnded) -> None:
         """Remember a job that the store does not keep, for a while."""

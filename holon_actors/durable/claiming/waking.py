@@ -8,6 +8,7 @@ import asyncio
 import logging
 import math
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 
 from holon_actors.durable.claiming.claimer import Claimer
 from holon_actors.durable.client import read_records, records_to_stop
@@ -125,25 +126,19 @@ class Takeover:
         return job_id in self._claimer.owned and ownership_key.startswith(self._own_prefix)
 
 
+@dataclass(eq=False, repr=False)
 class Timers:
     """Handles the timer rows and inbox markers that a poll finds."""
 
-    def __init__(
-        self,
-        claimer: Claimer,
-        retention_s: float,
-        spans: JobSpans,
-        on_stopped: Callable[[Head, Outcome], None],
-    ) -> None:
-        self._on_stopped = on_stopped
-        self._claimer = claimer
-        self._retention_s = retention_s
-        self._spans = spans
-        self._start = keys.TIMERS  # behind the rows that are for other engines
-        self._end = keys.TIMERS  # of the last `due_range`
-        self._pages = 1  # full ones in a row; a new engine may be behind too
-        self.is_catching_up = False  # the queues, as this poll has read them, lack overdue jobs
-        self.handled_until = _FIRST_TIMER  # the jobs of the timers before this key are queued
+    _claimer: Claimer
+    _retention_s: float
+    _spans: JobSpans
+    _on_stopped: Callable[[Head, Outcome], None]
+    _start: bytes = keys.TIMERS  # behind the rows that are for other engines
+    _end: bytes = keys.TIMERS  # of the last `due_range`
+    _pages: int = 1  # full ones in a row; a new engine may be behind too
+    is_catching_up: bool = False  # the queues, as this poll has read them, lack overdue jobs
+    handled_until: bytes = _FIRST_TIMER  # the jobs of the timers before this key are queued
 
     def due_range(self, *, is_on_duty: bool) -> Range:
         """Return the range that the next poll reads. Recent timers are for the engine on duty."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
+from dataclasses import dataclass
 from itertools import chain, groupby
 
 from holon_actors.durable.client.keyed_jobs import KeyedSubmits
@@ -19,23 +20,17 @@ _PREPARED_TOGETHER = 4  # commits; each is prepared while the one before it is i
 _COMMIT_BYTES = 4 << 20
 
 
+@dataclass(eq=False, repr=False)
 class ManySubmits:
     """Jobs that differ only in their ids, inputs, keys and tags. `submit` stores a single one.
 
     Each commit has a time limit of its own, and starts when the last one has been applied.
     """
 
-    def __init__(
-        self,
-        connection: StoreConnection,
-        keyed: KeyedSubmits,
-        options: SubmitOptions,
-        submit: Callable[[NewJob, SubmitOptions], Awaitable[Head]],
-    ) -> None:
-        self._connection = connection
-        self._keyed = keyed
-        self._options = options
-        self._submit = submit
+    _connection: StoreConnection
+    _keyed: KeyedSubmits
+    _options: SubmitOptions
+    _submit: Callable[[NewJob, SubmitOptions], Awaitable[Head]]
 
     async def store(self, jobs: Sequence[NewJob], *, has_own_ids: bool) -> list[Head]:
         """Return the row of each job. Raises `KeyReused` before it stores any, unless another

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Container, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import NamedTuple
 
@@ -59,23 +59,17 @@ class _Selection(NamedTuple):
     sizes: Counter[bytes]  # for each of those, the selected jobs in its tree
 
 
+@dataclass(eq=False, repr=False)
 class Selections:
     """The operations on many jobs. Each returns the number of selected jobs that it has changed, or
     with `dry_run` would change. Each batch has a time limit of its own.
     """
 
-    def __init__(
-        self,
-        connection: StoreConnection,
-        lists: JobLists,
-        retention_s: float,
-        on_change: Callable[[], None],
-    ) -> None:
-        self._connection = connection
-        self._lists = lists
-        self._retention_s = retention_s
-        self._on_change = on_change
-        self._unreadable = Unreadable()
+    _connection: StoreConnection
+    _lists: JobLists
+    _retention_s: float
+    _on_change: Callable[[], None]
+    _unreadable: Unreadable = field(default_factory=Unreadable)
 
     async def cancel_all(self, selected: JobFilter, *, dry_run: bool = False) -> int:
         """Cancel first the jobs that have not started, so that none gets a place that is freed."""

@@ -7,6 +7,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from contextvars import Context
+from dataclasses import dataclass, field
 from typing import Any
 
 from holon_transports.errors import CodecError
@@ -62,21 +63,14 @@ class _Outdated(Exception):
     """The job has replaced or deleted a result since its records were read."""
 
 
+@dataclass(eq=False, repr=False)
 class _DryRun:
-    def __init__(
-        self,
-        program: Program,
-        engine: Engine,
-        head: Head,
-        results: LargeResults,
-        read: Callable[[list[bytes]], Awaitable[Sequence[Row | None]]],
-    ) -> None:
-        self._results = results
-        self._read = read
-        self._program = program
-        self._engine = engine
-        self._head = head
-        self._harmless: deque[JobCall] = deque()  # pure steps and new sleeps
+    _program: Program
+    _engine: Engine
+    _head: Head
+    _results: LargeResults
+    _read: Callable[[list[bytes]], Awaitable[Sequence[Row | None]]]
+    _harmless: deque[JobCall] = field(default_factory=deque)  # pure steps and new sleeps
 
     async def run(self) -> Pause | None:
         program = self._program

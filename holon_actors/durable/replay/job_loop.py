@@ -25,18 +25,7 @@ from holon_actors.durable.replay.matching import Timer
 from holon_actors.durable.replay.tasks import JobTask, TaskObserver
 from holon_actors.flows.function_calls import is_executor_inline
 from holon_actors.runtime.errors import FlowExited
-from holon_actors.util.asyncio_private import (
-    callback_of,
-    enter_task,
-    leave_task,
-    loop_of,
-    run_handle,
-    running_loop,
-    set_running_loop,
-    shielded_in,
-    silence_destruction,
-    suspended_frames,
-)
+from holon_actors.util import asyncio_private
 from holon_actors.util.interrupts import EXITS, is_from_user
 
 _ANYIO = "anyio._backends._asyncio"
@@ -121,7 +110,7 @@ def is_repetition(callback: object) -> bool:
 
 def polls_for_cancellation(task: Any) -> bool:
     """Return whether anyio lets a task yield until it is cancelled."""
-    frames = suspended_frames(task.get_coro().work)
+    frames = asyncio_private.suspended_frames(task.get_coro().work)
     return any(frame.f_code.co_name == "checkpoint_if_cancelled" for frame in frames)
 
 
@@ -184,7 +173,7 @@ class _Watched(Coroutine[Any, Any, Any]):
         if awaited is None:  # `sleep(0)`, with which anyio also starts each call in a thread
             self._loop.needs_0_4 = True
             self._loop.has_anyio = self._loop.has_anyio or replace_anyio_threads()
-        elif loop_of(awaited) is not self._loop:
+        elif asyncio_private.loop_of(awaited) is not self._loop:
             self._loop.reject("a future outside of the job", _waiting_in(self.work))
         return awaited
 
@@ -226,12 +215,12 @@ class JobLoop(asyncio.AbstractEventLoop):
         ready = self.ready
         if not ready:
             return False
-        outer = running_loop()
+        outer = asyncio_private.running_loop()
         # From Python 3.14 on, a thread has one current task for all its loops.
         caller = None if outer is None else asyncio.current_task(outer)
         if outer is not None and caller is not None:
-            leave_task(outer, caller)
-        set_running_loop(self)
+            asyncio_private.leave_task(outer, caller)
+        asyncio_private.set_running_loop(self)
         # Or the outer loop would close the job's generators, and so call their steps directly.
         hooks = sys.get_asyncgen_hooks()
         sys.set_asyncgen_hooks(None, hooks.finalizer)
@@ -239,17 +228,17 @@ class JobLoop(asyncio.AbstractEventLoop):
             left = _BATCH
             while ready and left:
                 handle = ready.popleft()
-                if self._repetitions and not is_repetition(callback_of(handle)):
+                if self._repetitions and not is_repetition(asyncio_private.callback_of(handle)):
                     ready += self._repetitions
                     self._repetitions.clear()
                 if not handle.cancelled():
-                    run_handle(handle)
+                    asyncio_private.run_handle(handle)
                 left -= 1
         finally:
             sys.set_asyncgen_hooks(*hooks)
-            set_running_loop(outer)
+            asyncio_private.set_running_loop(outer)
             if outer is not None and caller is not None:
-                enter_task(outer, caller)
+                asyncio_private.enter_task(outer, caller)
         self.batches += 1
         if ready and self.batches > _TURN_BATCHES + min(self._task_count // 5, 4 * _TURN_BATCHES):
             self.rejected = self.where_stuck("an endless series of callbacks or of sleep(0)")
@@ -268,7 +257,7 @@ class JobLoop(asyncio.AbstractEventLoop):
                 if not (self.run() and self.tasks):
                     break
         for task in self.tasks:
-            silence_destruction(task)
+            asyncio_private.silence_destruction(task)
         for each in (self.tasks, self.ready, self._repetitions, self.new_timers):
             each.clear()
 
@@ -297,7 +286,7 @@ class JobLoop(asyncio.AbstractEventLoop):
         return handle
 
     def call_soon_threadsafe(self, *args: Any, **options: Any) -> Any:  # type: ignore[override]
-        if running_loop() is not self:
+        if asyncio_private.running_loop() is not self:
             self.reject("a thread", _running_in(sys._getframe(1)))
         self.needs_0_4 = True
         return self.call_soon(*args, **options)
@@ -342,7 +331,7 @@ class JobLoop(asyncio.AbstractEventLoop):
 
     def create_future(self) -> asyncio.Future[Any]:
         future: asyncio.Future[Any] = asyncio.Future(loop=self)
-        inner = shielded_in(sys._getframe(1))
+        inner = asyncio_private.shielded_in(sys._getframe(1))
         if inner is not None and self._observer is not None:
             self._observer.shield_created(inner, future)
         return future
@@ -432,7 +421,7 @@ def _running_in(frame: FrameType | None) -> list[tuple[FrameType, int]]:
 
 
 def _waiting_in(work: Any) -> Iterator[tuple[FrameType, int]]:
-    return ((frame, frame.f_lineno) for frame in suspended_frames(work))
+    return ((frame, frame.f_lineno) for frame in asyncio_private.suspended_frames(work))
 
 
 def _raised_in(error: BaseException) -> Iterator[tuple[FrameType, int]]:
@@ -456,7 +445,7 @@ def _line_of(frames: Iterable[tuple[FrameType, int]]) -> str:
 
 def is_running_job_code() -> bool:
     """Return whether the caller is the code of a job that continues in this process."""
-    loop = running_loop()
+    loop = asyncio_private.running_loop()
     return isinstance(loop, JobLoop) and not loop.is_unwinding
 
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
 
 from holon_actors.integrations.consuming.session import Session
 from holon_actors.integrations.consuming.source import Settled
@@ -22,20 +23,14 @@ RETRY_S = 1.0
 _logger = logging.getLogger("holon_actors")
 
 
+@dataclass(eq=False, repr=False)
 class ExactWriter:
     """Writes with transactions. `explain` returns a line about an error of a write."""
 
-    def __init__(
-        self,
-        clients: Clients,
-        results: Results,
-        session: Session,
-        explain: Callable[[Exception], Awaitable[str]],
-    ) -> None:
-        self._clients = clients
-        self._results = results
-        self._session = session
-        self._explain = explain
+    _clients: Clients
+    _results: Results
+    _session: Session
+    _explain: Callable[[Exception], Awaitable[str]]
 
     async def write(self, done: Sequence[Settled]) -> None:
         """Keep what messages have left for the next commit."""

@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from contextvars import Context
+from dataclasses import dataclass, field
 
 from holon_actors.testing._loop.timing import Timing
 from holon_actors.testing._network.links import SimLink
@@ -20,6 +21,7 @@ from holon_actors.testing._network.transport import SimChannel, SimPacket, SimTr
 Report = Callable[[str, str, str, str], None]
 
 
+@dataclass(eq=False, repr=False)
 class Route:
     """The link from one node to another, with its timer.
 
@@ -28,23 +30,16 @@ class Route:
     loss.
     """
 
-    def __init__(
-        self,
-        link: SimLink[SimPacket],
-        timing: Timing,
-        blocked: Callable[[str, str], bool],
-        receiver: Callable[[SimPacket], SimTransport | None],
-        report: Report,
-    ) -> None:
-        self.link = link
-        self._timing = timing
-        self._blocked = blocked
-        self._receiver = receiver
-        self._report = report
-        self._timer: asyncio.TimerHandle | None = None
-        self._timer_ns = 0
-        self.reset_ns = -1  # when the connection last broke
-        self._refused: dict[SimChannel, None] = {}  # channels that wait for capacity, in order
+    link: SimLink[SimPacket]
+    _timing: Timing
+    _blocked: Callable[[str, str], bool]
+    _receiver: Callable[[SimPacket], SimTransport | None]
+    _report: Report
+    _timer: asyncio.TimerHandle | None = None
+    _timer_ns: int = 0
+    reset_ns: int = -1  # when the connection last broke
+    # Channels that wait for capacity, in order.
+    _refused: dict[SimChannel, None] = field(default_factory=dict)
 
     def send(self, channel: SimChannel, packet: SimPacket) -> bool:
         link = self.link

@@ -19,6 +19,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Any
 
@@ -42,21 +43,14 @@ _SENDERS_MAX = 100
 _SENDER_CHARS = 200
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Rejections:
     """Writes at most one log record and one event per sender in ten seconds."""
 
-    __slots__ = ("_clock", "_log", "_member_state", "_throttles")
-
-    def __init__(
-        self,
-        member_state: MemberState,
-        log: logging.LoggerAdapter[logging.Logger],
-        clock: Callable[[], float],
-    ) -> None:
-        self._member_state = member_state
-        self._log = log
-        self._clock = clock
-        self._throttles: dict[str, Throttle] = {}  # by sender
+    _member_state: MemberState
+    _log: logging.LoggerAdapter[logging.Logger]
+    _clock: Callable[[], float]
+    _throttles: dict[str, Throttle] = field(default_factory=dict)  # by sender
 
     def add(self, sender: str, reason: str) -> None:
         """Count a rejected message."""

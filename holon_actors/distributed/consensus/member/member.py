@@ -15,6 +15,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable
+from dataclasses import dataclass
 from enum import Enum
 from functools import partial
 from typing import Any, TypeVar
@@ -67,25 +68,17 @@ _APPLY_TICKS = 0.1
 # are rejected, so that their clients go on with the other members.
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class DiskWatch:
     """Watches the disk of one member, and logs when the disk starts to hang and when it responds
     again.
     """
 
-    __slots__ = ("_calls", "_hung", "_log", "_member_state", "_reads")
-
-    def __init__(
-        self,
-        member_state: MemberState,
-        calls: PendingCalls[MemberCall],
-        reads: PendingReads,
-        log: logging.LoggerAdapter[logging.Logger],
-    ) -> None:
-        self._member_state = member_state
-        self._calls = calls
-        self._reads = reads
-        self._log = log
-        self._hung = False
+    _member_state: MemberState
+    _calls: PendingCalls[MemberCall]
+    _reads: PendingReads
+    _log: logging.LoggerAdapter[logging.Logger]
+    _hung: bool = False
 
     def tick(self) -> None:
         """Check the disk, and reject calls that only a working disk could serve."""

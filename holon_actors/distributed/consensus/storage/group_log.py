@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
 from functools import partial
 
 import msgpack
@@ -18,6 +19,7 @@ from holon_actors.distributed.consensus.wire.packing import pack_entries
 from holon_actors.storage import Told
 
 
+@dataclass(eq=False, repr=False)
 class GroupLog:
     """The log of one group, as used by its member.
 
@@ -25,22 +27,12 @@ class GroupLog:
     first append. The state holds all entries, so do not keep a reference.
     """
 
-    def __init__(
-        self,
-        journal: Journal,
-        snapshots: Snapshots,
-        state: GroupState,
-        recovered: Recovered | None,
-        appended: Callable[[bool], None],
-        *,
-        named: bool,
-    ) -> None:
-        self.snapshots = snapshots
-        self.recovered = recovered
-        self.state = state
-        self._journal = journal
-        self._appended = appended  # called with True if a snapshot has replaced entries
-        self.named = named
+    _journal: Journal
+    snapshots: Snapshots
+    state: GroupState
+    recovered: Recovered | None
+    _appended: Callable[[bool], None]  # called with True if a snapshot has replaced entries
+    named: bool
 
     @property
     def name(self) -> str:
