@@ -17,6 +17,7 @@ ITERATING = ("__iter__", "__aiter__")
 _OF_RECORDS = ("__init__", "__repr__", "__str__", "__eq__", "__ne__", "__hash__", "__annotate")
 _IGNORED = ("write", "save", "close", "aclose")  # they keep no track of reads
 _NOT_COPIED = ("__del__", "__new__", "__setattr__", "__getattribute__")
+_RESTARTING = ("seek", "reset", "rewind", "start")
 _ASSIGNING = frozenset({"setattr", "__setattr__", "__dict__", "vars"})
 
 
@@ -68,6 +69,12 @@ def usage_in(cls: Any) -> Usage:
 def _assigns(code: CodeType) -> bool:
     is_stored = any(each.opname == "STORE_ATTR" for each in get_instructions(code))
     return is_stored or not _ASSIGNING.isdisjoint(code.co_names)
+
+
+@lru_cache(1024)
+def may_restart(code: CodeType) -> bool:
+    """Return whether the code of an `__iter__` may start its iterator again."""
+    return _assigns(code) or any(word in name for name in code.co_names for word in _RESTARTING)
 
 
 @lru_cache(1024)

@@ -12,7 +12,6 @@ from contextlib import suppress
 from enum import Enum
 from functools import lru_cache, partial
 from inspect import GEN_CREATED, getgeneratorstate, isgenerator
-from io import BytesIO
 from itertools import count, cycle, islice, repeat
 from operator import length_hint
 from types import (
@@ -146,8 +145,7 @@ def _is_passed_on(part: Any, users: set[str]) -> bool:
     """Return whether an attribute is an input, and the methods that use it only read it."""
     cls: Any = type(part)
     if kind_of(cls) == "file":
-        is_alike = all(name.startswith("_") or hasattr(BytesIO, name) for name in users)
-        return is_alike and not users.isdisjoint((*ITERATING, "read")) and _is_replaceable(part)
+        return not users.isdisjoint((*ITERATING, "read")) and _is_replaceable(part)
     is_special = all(name.startswith("__") for name in users)
     return is_special and not users.isdisjoint(ITERATING) and _is_replaceable(part)
 
@@ -217,7 +215,7 @@ def watched_for_loss(value: Any) -> Callable[[], bool]:
     for name, part in attributes_of(value).items():
         if users.get(name, set()).isdisjoint(ITERATING) or _is_constant(part) or callable(part):
             continue
-        if not (_is_passed_on(part, users[name]) and _position_of(part) is None):
+        if not (_is_replaceable(part) and _position_of(part) is None):
             return lambda: False  # it may keep the items there, or rewind a file
         unread += filter(is_at_start, [part])
     before = content() if unread else None

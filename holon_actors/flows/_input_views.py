@@ -13,6 +13,7 @@ from types import GeneratorType, coroutine
 from typing import TYPE_CHECKING, Any
 from weakref import WeakSet, ref
 
+from holon_actors.flows._input_classes import may_restart
 from holon_actors.flows.errors import FlowInputError
 
 if TYPE_CHECKING:
@@ -160,15 +161,18 @@ class Reader(_View):
         return copy, (self._target,)
 
     def _is_last(self) -> bool:
-        return self._source.latest == id(self) and not self._source.users
+        source = self._source
+        if (is_last := source.latest == id(self) and not source.users) and source.end is None:
+            source.owner = source.owner or self  # an earlier reader fails, and does not end early
+        return is_last
 
     def _iterated(self, name: str) -> Any:
         """Call a method like `__iter__` unless it only returns the iterator: it may restart."""
         source, method = self._source, getattr(type(self._target), name, None)
-        if not getattr(getattr(method, "__code__", None), "co_names", ()):
+        if (code := getattr(method, "__code__", None)) is None or not code.co_names:
             return self
         with source.lock:
-            if self._at:
+            if self._at and may_restart(code):
                 self._check(self._at == source.count)
                 source.owner = self
             if source.owner is self:

@@ -1,6 +1,7 @@
 """What an entity stores, and what it is handed later, is what its handlers saw."""
 
 import logging
+import math
 import threading
 from collections import deque
 from dataclasses import InitVar, dataclass, field, make_dataclass
@@ -11,7 +12,7 @@ from typing import Annotated, Any, NamedTuple
 from uuid import UUID, uuid4
 
 import pytest
-from pydantic import AfterValidator, BaseModel, Field, PrivateAttr
+from pydantic import AfterValidator, BaseModel, Field, PrivateAttr, model_validator
 
 from holon_actors import ConfigError, message
 from holon_actors.durable import CodecError, Entity, EntityRef, StateUnreadable
@@ -166,6 +167,40 @@ def test_an_upgrade_leaves_alone_what_it_moves_within_a_collection(hint, value, 
     later = holding(hint, lambda state: {"value": change(state["value"])})
     data = stored(holding(hint), value=value)
     assert later.load(NAME, data, 1, exact=True).state.value == expected
+
+
+class Receipt(BaseModel):
+    password: Marked = ""
+    prices: list[int]
+    total: int = 0
+
+    @model_validator(mode="after")
+    def add_up(self):
+        self.total = sum(self.prices)
+        return self
+
+
+@pytest.mark.parametrize("change", [lambda old: ["zz", *old], lambda old: [*old, "aa"]])
+def test_a_validator_that_sorts_keeps_all_items_of_an_upgraded_list(change):
+    hint = Annotated[list[str], AfterValidator(sorted)]
+    later = holding(hint, lambda state: {"value": change(state["value"])})
+    data = stored(holding(hint), value=["bb", "dd"])
+    assert read(later, data).value == sorted(change(["bb", "dd"]))
+
+
+def test_a_sum_follows_the_items_that_an_upgrade_has_moved_and_changed():
+    def upgrade(state):
+        return {"value": {"a": {**state["value"]["A"], "prices": [3000, 5]}}}
+
+    hint = dict[str, Receipt]
+    data = stored(holding(hint), value={"A": Receipt(password="pp", prices=[3000])})
+    receipt = read(holding(hint, upgrade), data).value["a"]
+    assert (receipt.password, receipt.total) == ("pp!", 3005)
+
+
+def test_a_value_that_does_not_equal_itself_passes_a_check():
+    data = stored(holding(list[float]), value=[math.nan])
+    assert math.isnan(holding(list[float | None]).load(NAME, data, 1, exact=True).state.value[0])
 
 
 def test_a_field_that_becomes_optional_is_not_validated_again():

@@ -231,6 +231,25 @@ def test_an_iterator_that_restarts_is_read_whole_each_time(around):
     assert flows.retry(lambda rows: [*rows, *rows])(around(Restarting())) == LINES * 2
 
 
+def test_an_iterator_that_delegates_goes_on_after_its_first_item():
+    class Delegating(Batch):
+        def __iter__(self):
+            return self.rows
+
+        def __next__(self):
+            return next(self.rows)
+
+    made = flows.parallel([lambda rows: [next(rows), *rows], list])
+    assert made(Delegating(lines())) == [LINES] * 2
+
+
+def test_a_reader_whose_iterator_a_later_one_has_closed_fails():
+    kept = []
+    (flows.tap(lambda rows: kept.append((rows, next(rows)))) | (lambda rows: rows.close()))(lines())
+    with pytest.raises(FlowInputError):
+        next(kept[0][0])
+
+
 def test_a_generator_in_an_input_can_be_closed_after_a_retry():
     given = Slotted(rows := lines())
 

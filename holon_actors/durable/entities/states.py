@@ -39,7 +39,13 @@ from holon_actors.durable.entities.attributes import Attributes, attributes_of
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.refs import allow_reply
 from holon_actors.durable.entities.shared_objects import DICTS, objects_in, public_attributes
-from holon_actors.durable.entities.stored_leaves import Restorer, StoredLeaves, has_field
+from holon_actors.durable.entities.stored_leaves import (
+    Forms,
+    Restorer,
+    StoredLeaves,
+    are_equal,
+    has_field,
+)
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name, pack, unpack
 from holon_actors.errors import ConfigError
@@ -211,13 +217,14 @@ class EntityType:
             if abs(checksum) not in self._valid_for[name]:
                 is_changed = checksum == _NO_HINT and name in given
                 plain = given[name] if is_changed else _value(stored, values.load_untyped)
-                restorer = self._restorer(name, plain, leaves if is_changed else None, old)
-                value = restorer.restored(value, plain, (name,))
-                if restorer.has_doubt and self._changes_again(name, value):
-                    self._report(entity, _TWICE.format(name), exact=exact)
+                if (forms := self._forms(name, plain, value)) is not None:
+                    restorer = self._restorer(name, plain, leaves if is_changed else None, old)
+                    value = restorer.restored(value, forms, (name,))
+                    if restorer.has_doubt:
+                        self._report(entity, _TWICE.format(name), exact=exact)
             if name in old and type(stored) is bytes and checksum == _NO_HINT:
-                forms = (_value(each, values.load_untyped) for each in (old[name][1], stored))
-                value = _with_untouched(value, *forms)
+                both = (_value(each, values.load_untyped) for each in (old[name][1], stored))
+                value = _with_untouched(value, *both)
             known[name] = value
         for name, (_, stored) in tuple(fields.items()) if has_extra else ():
             with suppress(CodecError):  # it stays unknown
@@ -254,11 +261,14 @@ class EntityType:
         hints = _hints_within(self._hints[name])
         return Restorer(leaves, alike, name, any(hasattr(each, "__total__") for each in hints))
 
-    def _changes_again(self, name: str, value: Any) -> bool:
-        """Return whether the validators of a field change their own result."""
-        with suppress(Exception):  # of a validator, which then cannot have run twice
-            return bool(_plain(self._validated(name, _plain(value))) != _plain(value))
-        return False
+    def _forms(self, name: str, plain: Any, found: Any) -> Forms | None:
+        """Return the forms of a field, or None if validation has not changed it."""
+        once, twice = _UNSET, object()
+        with suppress(Exception):  # of a validator, too
+            if are_equal(plain, once := _plain(found)):
+                return None
+            twice = _plain(self._validated(name, _plain(found)))
+        return Forms(plain, once, twice)
 
     def _upgraded(
         self, entity: Name, fields: Fields, first: int, leaves: StoredLeaves
@@ -486,9 +496,13 @@ def _with_untouched(found: Any, before: Any, after: Any) -> Any:
                 object.__setattr__(found, key, kept)
         return found
     if type(found) is type(before) is type(after) is list and len(found) == len(after):
+        items = {_stored(_plain(each), any_class=True) for each in found}
+        kept = (at for at, each in enumerate(after) if _stored(each, any_class=True) in items)
+        if any(not are_equal(_plain(found[at]), after[at]) for at in kept):  # a validator sorts
+            return found
         return [*map(_with_untouched, found, before, after), *found[len(before) :]]
     is_scalar = type(found) is type(before) and isinstance(found, _NUMBERS_AND_TEXTS)
-    return before if is_scalar and before == after else found
+    return before if is_scalar and are_equal(before, after) else found
 
 
 def _has_fewer_classes(value: Any, stored: bytes) -> bool:

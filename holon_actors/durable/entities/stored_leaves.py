@@ -8,9 +8,13 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Collection, Iterable
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
+from holon_transports.errors import CodecError
+
+from holon_actors.durable.codec import values
 from holon_actors.durable.entities.attributes import attributes_of
 
 Path = tuple[Any, ...]  # the name of a field, and the keys and positions within it
@@ -50,49 +54,82 @@ class StoredLeaves:
         """Return where a value was stored."""
         return self._by_id.get(id(value), (None, ()))[1]
 
+    def are_in(self, value: Any) -> bool:
+        """Return whether a value is a stored leaf, or has one."""
+        return id(value) in self._by_id or any(self.are_in(each) for _, each in _entries_of(value))
+
+
+class Forms(NamedTuple):
+    """A value without its classes: before validation, after it, and after a second one."""
+
+    given: Any
+    once: Any
+    twice: Any
+
+    def part(self, key: Any) -> Forms:
+        """Return the forms of a part. One that is missing equals no other."""
+        parts = []
+        for form in self:
+            try:
+                parts.append(form[key])
+            except (LookupError, TypeError):
+                parts.append(object())
+        return Forms(*parts)
+
+
+def are_equal(first: Any, second: Any) -> bool:
+    """Compare two values, which may be NaN or arrays."""
+    with suppress(Exception):
+        if first == second:
+            return True
+    with suppress(CodecError):
+        return values.dump(first, any_class=True) == values.dump(second, any_class=True)
+    return False
+
 
 @dataclass
 class Restorer:
-    """Puts stored leaves back into one validated field, where their hints have not changed."""
+    """Puts stored leaves back into one validated field, where their hints have not changed. What a
+    second validation leaves as it is stays, such as an order or a sum.
+    """
 
     leaves: StoredLeaves
     alike: Collection[str] = ()  # the stored fields that had the hint of this one
     own: str | None = None  # its name, if the fields of its classes count as unchanged
     has_typed_dict: bool = False
-    has_doubt: bool = False  # another stored leaf was changed
+    has_doubt: bool = False  # another stored leaf may have changed
 
-    def restored(self, found: Any, given: Any, path: Path, named: tuple[int, ...] = ()) -> Any:
-        """Return what validation has made of `given`, with the stored leaves. `named` are the steps
-        of `path` that decide the hint, unlike a position in a list.
+    def restored(self, found: Any, forms: Forms, path: Path, named: tuple[int, ...] = ()) -> Any:
+        """Return a validated value with the stored leaves. `named` are the steps of `path` that
+        decide the hint, unlike a position in a list.
         """
-        here = (*named, len(path))
-        if isinstance(given, dict):
-            for key, part in given.items():
-                if isinstance(found, dict) and key in found:
-                    steps = here if self.has_typed_dict else named
-                    found[key] = self.restored(found[key], part, (*path, key), steps)
-                elif has_field(found, key):
-                    kept = self.restored(getattr(found, key), part, (*path, key), here)
-                    object.__setattr__(found, key, kept)
+        given, cls, here = forms.given, type(found), (*named, len(path))
+        if are_equal(forms.once, forms.twice):
             return found
-        if type(found) in _SEQUENCES and isinstance(given, _SEQUENCES) and len(found) == len(given):
-            steps = here if type(found) is tuple else named
-            pairs = enumerate(zip(found, given, strict=True))
-            parts = [self.restored(*pair, (*path, at), steps) for at, pair in pairs]
-            return deque(parts, found.maxlen) if type(found) is deque else type(found)(parts)
-        if type(found) in _SETS and isinstance(given, (list, *_SETS)):
-            changed = [each for each in given if self.leaves.paths_of(each) and each not in found]
-            is_kept = changed and all(self._stays(each, (*path, None), named) for each in given)
-            if is_kept and {*map(type, found)} == {*map(type, given)}:
-                return type(found)(given)
-            self.has_doubt |= bool(changed)
-        elif type(found) is type(given) and self.leaves.paths_of(given) and found != given:
-            if self._stays(given, path, named):
-                return given
-            self.has_doubt = True
+        if isinstance(given, dict) and isinstance(found, dict):
+            steps = here if self.has_typed_dict else named
+            for key in given.keys() & found.keys():
+                found[key] = self.restored(found[key], forms.part(key), (*path, key), steps)
+        elif isinstance(given, dict) and all(has_field(found, key) for key in given):
+            for key in given:
+                kept = self.restored(getattr(found, key), forms.part(key), (*path, key), here)
+                object.__setattr__(found, key, kept)
+        elif cls in _SEQUENCES and isinstance(given, _SEQUENCES) and len(found) == len(given):
+            steps = here if cls is tuple else named
+            parts = [
+                self.restored(each, forms.part(at), (*path, at), steps)
+                for at, each in enumerate(found)
+            ]
+            return deque(parts, found.maxlen) if cls is deque else cls(parts)
+        elif _classes_of(found) == _classes_of(given) and self._stays(given, path, named):
+            return given
+        else:
+            self.has_doubt |= self.leaves.are_in(given)
         return found
 
     def _stays(self, leaf: Any, path: Path, named: tuple[int, ...]) -> bool:
+        if isinstance(leaf, _SETS):
+            return all(self._stays(each, (*path, None), named) for each in leaf)
         paths = self.leaves.paths_of(leaf)
         if _is_shared(leaf):
             paths = [path] if path in paths else []
@@ -102,6 +139,10 @@ class Restorer:
             and all(was[at] == path[at] for at in named)
             for was in paths
         )
+
+
+def _classes_of(value: Any) -> tuple[type, set[type]]:
+    return type(value), {type(each) for _, each in _entries_of(value)}
 
 
 def _is_shared(leaf: Any) -> bool:
