@@ -7,6 +7,8 @@ from a file or module are in `loading_errors`.
 
 from __future__ import annotations
 
+from typing import Self
+
 from holon_actors.errors import HolonError
 from holon_actors.util.user_errors import add_note as add_note  # noqa: PLC0414
 from holon_actors.util.wire_names import wire_named
@@ -98,3 +100,25 @@ def failure_path(error: BaseException) -> str | None:
 def set_failure_path(error: BaseException, path: str | None) -> None:
     """Record `path` on `error`. Bypasses `__setattr__`, which frozen errors reject."""
     error.__dict__[_PATH_KEY] = path
+
+
+def mark_as_late(error: BaseException | None) -> None:
+    """Note that a check has failed after its flow had run, so that the call may have had an effect.
+    See `runtime.outcomes`.
+    """
+    if isinstance(error, FlowInputError):
+        vars(error)["in_flow"] = True
+
+
+class Rounds:
+    """A block that runs a flow again and again. Once it `has_run`, a failed check is a late one."""
+
+    def __init__(self, *, has_run: bool = False) -> None:
+        self.has_run = has_run
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
+        if self.has_run:
+            mark_as_late(error)

@@ -9,11 +9,11 @@ after a failure. It is too late then to keep any items, so what may have been re
 from __future__ import annotations
 
 import gc
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from copy import copy
 from io import SEEK_END
-from itertools import islice
+from itertools import filterfalse, islice
 from threading import RLock
 from typing import Any
 from zlib import crc32
@@ -363,3 +363,13 @@ def in_turn(
 def may_be_used(value: Any) -> bool:
     """Return whether a value that a reader got as it is may have lost items, or may still."""
     return bool(Search().inputs_in([value], ""))
+
+
+def have_common_input(parts: Sequence[Any], label: str) -> bool:
+    """Return whether two of these values are one object, or share an iterator or a file."""
+    if len({*map(id, parts)}) < len(parts):
+        return True
+    if len(nested := [*filterfalse(is_flat, parts)]) < 2 or not tables.has_hidden(nested, label):
+        return False
+    found = [id(each) for part in nested for each in Search().inputs_in([part], label)]
+    return len({*found}) < len(found)

@@ -441,3 +441,11 @@ def test_the_second_reader_of_a_cursor_with_rows_is_logged(caplog):
         assert not caplog.messages
         flows.tap(id)(connection.execute("SELECT 1"))
     assert "a Cursor can be read only once" in caplog.text
+
+
+def test_branches_whose_pieces_have_one_iterator_in_them_each_get_all_items():
+    def read(piece):
+        return [*piece["rows"]]
+
+    made = flows.split(lambda rows: [{"rows": rows}, {"rows": rows}], [read, read])
+    assert made(row for row in "ab") == [["a", "b"]] * 2

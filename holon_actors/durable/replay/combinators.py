@@ -6,19 +6,28 @@ import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import starmap
 from typing import Any
 
 from holon_actors.durable.codec import value_digest, values
 from holon_actors.durable.replay.calls import Position, Watch, current_position, run_at
-from holon_actors.durable.replay.retries import retrying, watch_cancellations, with_unknown_outcomes
+from holon_actors.durable.replay.retries import (
+    retrying,
+    shareable,
+    watch_cancellations,
+    with_unknown_outcomes,
+)
 from holon_actors.durable.replay.tasks import JobTask, current_job_task
 from holon_actors.errors import OutcomeUnknown as AnyOutcomeUnknown
 from holon_actors.flows import Flow, FlowTimeout, Ok
 from holon_actors.flows._body import AsyncCall, Wiring
 from holon_actors.flows.combinators.group import first_of, first_success, gather_all
-from holon_actors.flows.combinators.items import items_of
+from holon_actors.flows.combinators.items import for_predicate, items_of
+from holon_actors.flows.combinators.streams import for_branches
 from holon_actors.flows.combinators.waiting import AnyEventBody, EventBody, SleepBody
+from holon_actors.flows.errors import Rounds
 from holon_actors.flows.inputs import single
+from holon_actors.flows.read_once import in_turn
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.stages import summary_of
 from holon_actors.flows.wiring import extend_path
@@ -97,12 +106,13 @@ def _fallback(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
 
     async def run(value: Any) -> Any:
         is_cancelled = watch_cancellations()
+        value, again = in_turn(shareable(value), flow.label, is_complete=False)
         try:
             return await with_unknown_outcomes(first, value)
         except Exception as error:
             if isinstance(error, AnyOutcomeUnknown) or is_cancelled():
                 raise
-            return await other(value)
+            return await other(again())
 
     return run
 
@@ -195,14 +205,16 @@ def _branches(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
     body: Any = flow.body
     is_split = body.kind == "split"
     concurrency = None if _is_concurrent(flow) else 1
-    branches = [*zip((part.selector for part in body.parts), calls, strict=True)][is_split:]
+    scoped = zip(body.parts, calls, strict=True)
+    branches = [partial(_in_scope, part.selector, call) for part, call in scoped][is_split:]
 
     async def run(value: Any) -> Any:
-        inputs = body._inputs(await calls[0](value)) if is_split else [value] * len(branches)
-        pieces = zip(branches, inputs, strict=True)
-        results = await _run_all(
-            (partial(_in_scope, *each, item) for each, item in pieces), concurrency
-        )
+        if is_split:
+            work = body._work(branches, await calls[0](value), is_async=True)
+        else:
+            shared = for_branches(branches, value := shareable(value), flow.label, is_async=True)
+            work = [(call, value) for call in shared]
+        results = await _run_all(starmap(partial, work), concurrency)
         return results if is_split else body._collect(results)
 
     return run
@@ -223,10 +235,11 @@ def _items(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
 
     async def run(value: Any) -> Any:
         items = _in_stable_order(items_of(value, label))
-        results = await _run_all((partial(each, *pair) for pair in enumerate(items)), concurrency)
         if flow.body.kind == "map":
-            return results
-        return [item for item, keep in zip(items, results, strict=True) if keep]
+            return await _run_all((partial(each, *pair) for pair in enumerate(items)), concurrency)
+        tested = [*for_predicate([*map(shareable, items)], label, 0)]
+        kept = await _run_all((partial(each, at, item) for at, item, _ in tested), concurrency)
+        return [again() if again else item for at, item, again in tested if kept[at]]
 
     return run
 
@@ -244,9 +257,10 @@ def _in_stable_order(items: Iterable[Any]) -> list[Any]:
 def _race(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
     is_repeatable = [_has_no_effects(part.flow) for part in flow.body.parts]
 
-    async def in_turn(value: Any) -> Any:
+    async def one_by_one(value: Any) -> Any:
         errors: list[Exception] = []
-        for at, call in enumerate(calls):
+        shared = for_branches(calls, value := shareable(value), flow.label, is_async=True)
+        for at, call in enumerate(shared):
             try:
                 return await _in_scope(at, partial(with_unknown_outcomes, call), value)
             except AnyOutcomeUnknown:
@@ -259,6 +273,7 @@ def _race(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
         position = current_position.get()
         watches = [Watch() for _ in calls]
         tasks: list[JobTask] = []
+        shared = for_branches(calls, value := shareable(value), flow.label, is_async=True)
 
         async def branch(at: int) -> Any:
             tasks.append(current_job_task())
@@ -266,7 +281,7 @@ def _race(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
             inside = position._replace(
                 scope=f"{position.scope}/{at}", watches=(*position.watches, own)
             )
-            result = await run_at(inside, calls[at], value)
+            result = await run_at(inside, shared[at], value)
             for other, watch in enumerate(() if own.has_lost else watches):
                 watch.has_lost = watch is not own
                 # The event of a branch that has failed would make it fail again.
@@ -285,7 +300,7 @@ def _race(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
         _exempt_losers(position, watches)
         return outcome.value
 
-    return run if flow.is_async else in_turn
+    return run if flow.is_async else one_by_one
 
 
 def _has_no_effects(flow: AnyFlow) -> bool:
@@ -339,7 +354,8 @@ def _iterating(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
             inside = inside._replace(salt=f"{first.key.text}/{saved}")
             if times is None and not await run_at(inside, calls[0], value := single(value, label)):
                 break
-            state = done, value = done + 1, await run_at(inside, calls[-1], value)
+            with Rounds(has_run=done > 0):
+                state = done, value = done + 1, await run_at(inside, calls[-1], value)
             if tasks:  # a replay needs this iteration to start them again
                 continue
             checkpoint = program.request("loop", name, value=state, has_effects=True, record=record)

@@ -25,10 +25,12 @@ from holon_actors.errors import OutcomeUnknown
 from holon_actors.flows import Flow
 from holon_actors.flows._body import AsyncCall
 from holon_actors.flows.combinators.failure import RetryBody
+from holon_actors.flows.read_once import readers_of
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.retrying import AttemptNumbers, RetryWait
 from holon_actors.serving import errors as serving_errors
 from holon_actors.util.asyncio_private import suspended_frames
+from holon_actors.util.lazy_items import with_lists
 
 ATTEMPTS_KEPT = 4
 
@@ -153,6 +155,14 @@ async def with_unknown_outcomes(call: AsyncCall, value: Any) -> Any:
         raise
 
 
+def shareable(value: Any) -> Any:
+    """Return an input for several readers. The iterators of pydantic become lists, as they do for a
+    step: one that stands in for them could not be stored.
+    """
+    readers = readers_of(value, "")
+    return with_lists(value)[0] if readers is not None and readers.has_iterator else value
+
+
 def retrying(flow: Flow[Any, Any], calls: Sequence[AsyncCall], name: str) -> AsyncCall:
     """Return the callable of a `retry`."""
     call = partial(with_unknown_outcomes, *calls)
@@ -160,15 +170,16 @@ def retrying(flow: Flow[Any, Any], calls: Sequence[AsyncCall], name: str) -> Asy
     assert isinstance(body, RetryBody)
 
     async def run(value: Any) -> Any:
-        retry = _Retry(flow, body, name, value)
+        retry = _Retry(flow, body, name, value := shareable(value))
+        readers = readers_of(value, flow.label)
         numbers: AttemptNumbers | None = None
         try:
             while True:
                 try:
-                    return await run_at(retry.position, call, value)
+                    return await run_at(retry.position, call, readers.next() if readers else value)
                 except Exception as error:
                     plan = retry.plan_after(error)
-                    if plan is None:
+                    if plan is None or (readers and not readers.can_repeat(error)):
                         raise
                 numbers = numbers or AttemptNumbers()  # for a durable function within it
                 numbers.start_next(await retry.back_off(plan))

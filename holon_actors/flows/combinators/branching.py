@@ -19,6 +19,7 @@ from holon_actors.flows.combinators.streams import covers_first_item, for_branch
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowOutputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
+from holon_actors.flows.read_once import have_common_input
 from holon_actors.flows.results import Ok
 
 Names = tuple[str, ...]
@@ -243,10 +244,10 @@ class SplitBody(Body):
             )
         return pieces
 
-    def _work(self, calls: Sequence[Any], pieces: Any) -> list[tuple[Any, Any]]:
-        if len({*map(id, self._inputs(pieces))}) < len(calls):  # branches have the same input
+    def _work(self, calls: Sequence[Any], pieces: Any, *, is_async: bool) -> list[tuple[Any, Any]]:
+        if have_common_input(self._inputs(pieces), self.splitter.label):
             calls = [partial(_with_piece, call, at) for at, call in enumerate(calls)]
-            calls = for_branches(calls, pieces, self.splitter.label, is_async=self.is_async)
+            calls = for_branches(calls, pieces, self.splitter.label, is_async=is_async)
             return [(call, pieces) for call in calls]
         return list(zip(calls, pieces, strict=True))
 
@@ -254,7 +255,7 @@ class SplitBody(Body):
         divide, *calls = wiring.calls
 
         def run(value: Any) -> Any:
-            work = self._work(calls, divide(value))
+            work = self._work(calls, divide(value), is_async=False)
             if wiring.together is not None:
                 return wiring.together(enumerate(starmap(partial, work), 1))
             return [call(piece) for call, piece in work]
@@ -266,7 +267,8 @@ class SplitBody(Body):
         blocking = frozenset(part - 1 for part in wiring.blocking if part)
 
         async def run(value: Any) -> Any:
-            return await gather_parts(blocking, self._work(calls, await divide(value)))
+            work = self._work(calls, await divide(value), is_async=True)
+            return await gather_parts(blocking, work)
 
         return run
 

@@ -156,7 +156,7 @@ class FilterBody(Body):
         test = _each_sync(wiring, self.predicate)
 
         def run(value: Any) -> Any:
-            items = _twice(value, label, abandons)
+            items = for_predicate(value, label, abandons)
             return [again() if again else item for at, item, again in items if test(at, item)]
 
         return run
@@ -166,14 +166,14 @@ class FilterBody(Body):
         call = _each_async(wiring, self.predicate)
 
         async def run(value: Any) -> Any:
-            items, test = list(_twice(value, label, abandons)), _in_order(wiring, call)
+            items, test = list(for_predicate(value, label, abandons)), _in_order(wiring, call)
             kept = await gather_all([test(at, item) for at, item, _ in items])
             return [again() if again else item for at, item, again in items if kept[at]]
 
         return run
 
 
-def _twice(value: Any, label: str, abandons: int) -> Iterable[tuple[int, Any, Any]]:
+def for_predicate(value: Any, label: str, abandons: int) -> Iterable[tuple[int, Any, Any]]:
     """Yield each position and item, with what makes the item again if it can be read only once."""
     search = Search()
     for at, item in enumerate(items_of(value, label)):
