@@ -19,6 +19,7 @@ from typing import Any, TypeVar
 from weakref import WeakKeyDictionary
 
 from holon_actors.flows.clock import unix_time
+from holon_actors.flows.errors import mark_as_late
 from holon_actors.flows.function_calls import PLAIN_CALLS, FunctionCalls, running_function
 from holon_actors.flows.resource_set import ResourceSet, outside_engines
 from holon_actors.flows.resources import Resource
@@ -308,6 +309,8 @@ class Workload:
             self._remove(execution)
             execution._drop()
             return
+        if execution.attempts > 1:
+            mark_as_late(error)
         error = error_of_run(error, execution.called)
         self.counters.failed += 1
         self.calls.failed(execution, error)

@@ -283,3 +283,29 @@ async def test_a_call_whose_fallback_has_run_after_a_wait_spends_its_key() -> No
             call = Call(flow="pay", input=2, idempotency_key="k", timeout=5)
             assert (await server.detach(call)).code is code
     assert ran == [2]
+
+
+LATER_ROUNDS = {
+    "repeat": lambda step: flows.repeat(step, 3),
+    "loop": lambda step: flows.loop(step, bool),
+    "retry": lambda step: (step | (lambda _: 1 / 0)).retry(),
+}
+
+
+@pytest.mark.parametrize("name", LATER_ROUNDS)
+@pytest.mark.parametrize("is_async", [False, True])
+@virtual
+async def test_a_check_that_fails_after_an_earlier_round_spends_the_key(name, is_async) -> None:
+    charged = []
+
+    def charge(balance: int) -> int:
+        charged.append(balance)
+        return balance
+
+    step = flows.validate(lambda balance: balance > 0 and not charged, "too low") | charge
+    made = LATER_ROUNDS[name](step | passed_on if is_async else step)
+    async with serving(flow(made, name="pay")) as server:
+        for balance, code in ((-1, Code.INVALID_INPUT), (5, Code.REJECTED), (5, Code.REJECTED)):
+            call = Call(flow="pay", input=balance, idempotency_key="k")
+            assert (await server.answer(call)).code is code
+    assert charged == [5]

@@ -14,6 +14,7 @@ from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, C, F, F
 from holon_actors.flows.combinators.basic import identity
 from holon_actors.flows.combinators.streams import without_items
 from holon_actors.flows.decorator import to_flow
+from holon_actors.flows.errors import Rounds
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
 from holon_actors.flows.inputs import single
 from holon_actors.flows.read_once import in_turn
@@ -131,8 +132,9 @@ class RepeatBody(Body):
         (call,) = wiring.calls
 
         def run(value: Any) -> Any:
-            for _ in range(self.times):
-                value = call(value)
+            with Rounds() as rounds:
+                for _ in range(self.times):
+                    value, rounds.has_run = call(value), True
             return value
 
         return run
@@ -141,8 +143,9 @@ class RepeatBody(Body):
         (call,) = wiring.calls
 
         async def run(value: Any) -> Any:
-            for _ in range(self.times):
-                value = await call(value)
+            with Rounds() as rounds:
+                for _ in range(self.times):
+                    value, rounds.has_run = await call(value), True
             return value
 
         return run
@@ -195,8 +198,10 @@ class LoopBody(Body):
 
         def run(value: Any) -> Any:
             value, again = in_turn(single(value, label), label, abandons)
-            while holds(value):
-                value, again = in_turn(call(again()), label, abandons)
+            with Rounds() as rounds:
+                while holds(value):
+                    value, again = in_turn(call(again()), label, abandons)
+                    rounds.has_run = True
             return again()
 
         return run
@@ -207,8 +212,10 @@ class LoopBody(Body):
 
         async def run(value: Any) -> Any:
             value, again = in_turn(single(value, label), label, abandons)
-            while await holds(value):
-                value, again = in_turn(await call(again()), label, abandons)
+            with Rounds() as rounds:
+                while await holds(value):
+                    value, again = in_turn(await call(again()), label, abandons)
+                    rounds.has_run = True
             return again()
 
         return run

@@ -28,7 +28,7 @@ from holon_actors.flows.combinators._types import (
 from holon_actors.flows.combinators.streams import covers_first_item
 from holon_actors.flows.decorator import Several, to_flow
 from holon_actors.flows.durations import Duration, seconds_of
-from holon_actors.flows.errors import FlowInputError
+from holon_actors.flows.errors import FlowInputError, mark_as_late
 from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, SyncFlow, SyncFunction, build
 from holon_actors.flows.job_output import current_sink
 from holon_actors.flows.read_once import in_turn, readers_of
@@ -109,6 +109,8 @@ class RetryBody(Body):
 
     def may_retry(self, failed: int, error: Exception) -> bool:
         """Decide on another run after `failed` failures."""
+        if failed > 1:
+            mark_as_late(error)
         if failed <= self.policy.max_retries:
             return self.covers(error)
         give_up(error, self._layer)
