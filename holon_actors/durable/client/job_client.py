@@ -217,7 +217,7 @@ class JobClient:
         self._retention_s = retention_s
         self._own_jobs: JobStore | None = None  # of the event loop on which the engine runs
         self._pid = os.getpid()
-        self._of_loop: LoopStates[tuple[int, JobStore]] = LoopStates()  # with the process id
+        self._of_loop: LoopStates[JobStore] = LoopStates()
         self._background: set[asyncio.Task[Any]] = set()
 
     @property
@@ -242,9 +242,9 @@ class JobClient:
         if own is not None and is_own and pid == self._pid:
             return own
         found = self._of_loop.get()
-        if found is None or found[0] != pid or found[1].connection.store is not store:
-            found = self._of_loop.put((pid, self._new_jobs()))
-        return found[1]
+        if found is None or found.connection.store is not store:
+            found = self._of_loop.put(self._new_jobs())
+        return found
 
     async def _stage(self, method: str, connection: Any, calls: Sequence[StagedCall]) -> None:
         await self._transactions.stage(method, connection, calls, lambda: self._jobs)

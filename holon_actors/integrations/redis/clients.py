@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import os
 import time
 import weakref
 from collections.abc import AsyncIterator, Callable
@@ -205,7 +206,16 @@ class _ClosedWithLoop:
 
     def _note_loop(self) -> None:
         if self._loops.get() is None:
+            if self._loops.is_inherited():
+                self._leave_parent()
             self._loops.put(self)
+
+    def _leave_parent(self) -> None:
+        """Set aside the connections of the parent of a forked process, without closing them."""
+        if type(self) is not _Client:
+            raise ConfigError("with Sentinel or Cluster, connect to Redis after the fork")
+        vars(self).setdefault(f"_inherited_by_{os.getpid()}", vars(self.connection_pool).copy())
+        self.connection_pool.reset()  # type: ignore[no-untyped-call]
 
 
 class _Client(_ClosedWithLoop, Redis):  # type: ignore[misc]  # redis-py's own bases

@@ -161,16 +161,19 @@ class RedisStore(ClosedByBlock):
 
     async def _held(self, lock: str, owner: str, work: Awaitable[Any]) -> Any:
         """Await a result, and hold the lock meanwhile."""
-        task = asyncio.ensure_future(work)
+        renewals = asyncio.ensure_future(self._renew_lock(lock, owner))
         try:
-            while not (await asyncio.wait([task], timeout=HOLD_S / 3))[0]:
-                try:
-                    await self._renew([lock], [owner, int(1000 * HOLD_S)])
-                except Exception as error:  # noqa: BLE001  # another replica computes it too, at worst
-                    _logger.warning("%s could not be renewed: %s", lock, error)
-            return task.result()
+            return await work
         finally:
-            task.cancel()
+            await end_tasks(renewals)
+
+    async def _renew_lock(self, lock: str, owner: str) -> None:
+        while True:
+            await asyncio.sleep(HOLD_S / 3)
+            try:
+                await self._renew([lock], [owner, int(1000 * HOLD_S)])
+            except Exception as error:  # noqa: BLE001  # another replica computes it too, at worst
+                _logger.warning("%s could not be renewed: %s", lock, error)
 
     # --- rate limits ---
 

@@ -27,6 +27,7 @@ from holon_actors.integrations.redis import (
 )
 from holon_actors.integrations.redis.scripts import RENEW
 from holon_actors.serving import Record
+from tests.support.forks import in_fork
 from tests.support.loops import results_on_new_loops
 from tests.support.waiting import until
 
@@ -350,3 +351,31 @@ async def test_a_raised_rate_limit_does_not_wait_for_the_turns_of_the_rate_befor
     assert await after.take_turn("limit", hour, 0.0) == 0
     assert 0 < await after.take_turn("limit", hour, 0.0) <= hour
     assert hour < await before.take_turn("limit", day, 0.0) <= day
+
+
+async def test_a_cancelled_call_ends_after_the_cleanup_of_its_cached_flow(stores) -> None:
+    events = []
+
+    @flow
+    async def reserve(x: int) -> None:
+        try:
+            events.append("started")
+            await asyncio.Event().wait()
+        finally:
+            for _ in range(20):
+                await stores[1].take_turn("cleanup", 0.001, 60.0)
+            events.append("cleaned up")
+
+    call = asyncio.ensure_future(reserve.memoize(ttl=60.0, store=stores[0])(1))
+    await until(lambda: events)
+    call.cancel()
+    await asyncio.wait([call])
+    assert events == ["started", "cleaned up"]
+
+
+async def test_a_forked_process_has_connections_of_its_own(stores) -> None:
+    cached = double.memoize(ttl=60.0, store=stores[0])
+    assert await cached(1) == 2
+    assert in_fork(lambda: asyncio.run(cached(2))) == "4"
+    assert await cached(2) == 4
+    assert ran == {1: 1}
