@@ -103,8 +103,7 @@ async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
     system.events._close()
     system._log.close()
     return ShutdownReport(
-        stopped=tuple(path for path in before if path not in late),
-        abandoned=tuple(sorted(late)),
+        stopped=tuple(path for path in before if path not in late), abandoned=tuple(sorted(late))
     )
 
 

@@ -85,11 +85,7 @@ class HolonGroup(click.Group):
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(COMMANDS)
 
-    def get_command(
-        self,
-        ctx: click.Context,
-        cmd_name: str,
-    ) -> click.Command | None:
+    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         if cmd_name not in COMMANDS:
             return None
         module = import_module(f"holon_actors.cli.commands.{cmd_name}")
@@ -103,11 +99,7 @@ class HolonGroup(click.Group):
             raise click.UsageError(f"unknown command {name!r}{_suggestion(name)}", ctx)
         return super().resolve_command(ctx, args)
 
-    def format_commands(
-        self,
-        ctx: click.Context,
-        formatter: click.HelpFormatter,
-    ) -> None:
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         # The base class would import every command to get its help line.
         width = max(map(len, COMMANDS))  # the same in all sections
         # Scripts read the commands from one "Commands:" section, so the titles have no colon.

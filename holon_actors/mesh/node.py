@@ -33,14 +33,7 @@ from holon_actors.mesh.views import answer_of, described_flow
 from holon_actors.runtime import Engine
 from holon_actors.runtime.execution import without_slot
 from holon_actors.runtime.nesting import current_execution
-from holon_actors.serving import (
-    Answer,
-    Call,
-    Catalog,
-    Code,
-    FlowServer,
-    IdempotencyStore,
-)
+from holon_actors.serving import Answer, Call, Catalog, Code, FlowServer, IdempotencyStore
 from holon_actors.serving.catalog import Flows, ServedFlow
 from holon_actors.serving.last_notice import give_last_notice
 from holon_actors.serving.lifecycle import FlowHost, check_first_start, default_engine, flow_server

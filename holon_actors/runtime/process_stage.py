@@ -61,11 +61,7 @@ class ProcessCall:
     """
 
     def __init__(
-        self,
-        stage: Stage,
-        value: Any,
-        execution: Execution[Any] | None,
-        now: float,
+        self, stage: Stage, value: Any, execution: Execution[Any] | None, now: float
     ) -> None:
         self.flow = stage
         self.value = value

@@ -14,11 +14,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from holon_actors.flows.durations import Duration, seconds_of
-from holon_actors.typed_values.setting_checks import (
-    check_number,
-    invalid_setting,
-    require,
-)
+from holon_actors.typed_values.setting_checks import check_number, invalid_setting, require
 from holon_actors.typed_values.units import parse_duration, parse_size
 from holon_actors.util.wire_names import wire_named
 

@@ -128,11 +128,7 @@ class Trace:
         for span in spans:
             parent = below if span.parent is None else span.parent + base
             moved = replace(
-                span,
-                id=span.id + base,
-                parent=parent,
-                start=span.start + offset_s,
-                attempt=attempt,
+                span, id=span.id + base, parent=parent, start=span.start + offset_s, attempt=attempt
             )
             self._spans.append(moved)
 

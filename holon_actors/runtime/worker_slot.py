@@ -376,11 +376,7 @@ class WorkerSlot:
     # --- replies ---
 
     async def _outcome(
-        self,
-        execution: Call,
-        worker: WorkerProcess,
-        request: WorkerRequest,
-        reply: WorkerReply,
+        self, execution: Call, worker: WorkerProcess, request: WorkerRequest, reply: WorkerReply
     ) -> AttemptOutcome:
         flow = execution.flow.meta.name
         if request.memory_bytes is not None:

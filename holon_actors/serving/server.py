@@ -31,13 +31,7 @@ from holon_actors.flows.running import (
 )
 from holon_actors.flows.schema import ExternalInput, prepare_input
 from holon_actors.flows.stages import is_durable
-from holon_actors.runtime import (
-    Engine,
-    EngineClosed,
-    EngineOverloaded,
-    Execution,
-    WrongIsolation,
-)
+from holon_actors.runtime import Engine, EngineClosed, EngineOverloaded, Execution, WrongIsolation
 from holon_actors.runtime.flow_spans import follow_call, tracer_of
 from holon_actors.runtime.isolation import Placement
 from holon_actors.runtime.nesting import retried_elsewhere

@@ -21,12 +21,7 @@ from pathlib import Path
 from typing import Any
 
 from holon_actors.errors import ConfigError, HolonError
-from holon_actors.storage._store_threads import (
-    FORMAT_SINCE,
-    TIMEOUT_S,
-    ThreadedStore,
-    check_format,
-)
+from holon_actors.storage._store_threads import FORMAT_SINCE, TIMEOUT_S, ThreadedStore, check_format
 from holon_actors.storage.copy_support import STAMP_MODULUS, Format, Totals
 from holon_actors.storage.store import FORMAT, Range, Row, Snapshot, StoreFailure, Write
 

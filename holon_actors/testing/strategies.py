@@ -24,15 +24,7 @@ try:
 except ImportError as error:
     raise MissingExtra("testing", "holon_actors.testing.strategies") from error
 
-__all__ = [
-    "addresses",
-    "fault_plans",
-    "mailboxes",
-    "messages",
-    "names",
-    "seeds",
-    "supervision",
-]
+__all__ = ["addresses", "fault_plans", "mailboxes", "messages", "names", "seeds", "supervision"]
 
 _NAME = r"[A-Za-z0-9_.$@+:=-]{1,12}"
 

@@ -18,10 +18,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel._flags import BUSY, CONTROL, WAITING
-from holon_actors.actors.kernel._ordering import (
-    OrderedRestart,
-    leave_order,
-)
+from holon_actors.actors.kernel._ordering import OrderedRestart, leave_order
 from holon_actors.actors.kernel._overdue import (
     abandon,
     enforce_limit,
@@ -31,12 +28,7 @@ from holon_actors.actors.kernel._overdue import (
     youngest_first,
 )
 from holon_actors.actors.kernel._rare import Phase
-from holon_actors.actors.kernel._shutdown_limit import (
-    clear_limit,
-    detach,
-    lift_limit,
-    reset_limit,
-)
+from holon_actors.actors.kernel._shutdown_limit import clear_limit, detach, lift_limit, reset_limit
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel._steps import build, run_hook, run_step
 from holon_actors.actors.kernel._termination import finish, leave_instance, release_callers

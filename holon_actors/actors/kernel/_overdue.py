@@ -10,10 +10,7 @@ from typing import TYPE_CHECKING
 
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel._flags import BUSY
-from holon_actors.actors.kernel._ordering import (
-    continue_awaited,
-    waits_in_vain,
-)
+from holon_actors.actors.kernel._ordering import continue_awaited, waits_in_vain
 from holon_actors.actors.kernel._reject import reject
 from holon_actors.actors.kernel._shutdown_limit import (
     GRACE_S,

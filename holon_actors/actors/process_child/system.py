@@ -116,11 +116,7 @@ class ChildSystem(CallingSystem):
     """The system of the actor at `address`, whose parent is at `parent`."""
 
     def __init__(
-        self,
-        connection: ParentConnection,
-        address: Address,
-        parent: Address,
-        uid_base: int,
+        self, connection: ParentConnection, address: Address, parent: Address, uid_base: int
     ) -> None:
         super().__init__(address.system)
         self.endpoint = address.endpoint

@@ -262,10 +262,7 @@ class Outbound:
         later(self._unsent, run.ref, run.sender, unsent, context=self._system._context)
 
     def _unsent(
-        self,
-        ref: RemoteRef,
-        sender: ActorRef[Any] | None,
-        messages: list[tuple[Any, CodecError]],
+        self, ref: RemoteRef, sender: ActorRef[Any] | None, messages: list[tuple[Any, CodecError]]
     ) -> None:
         for message, error in messages:
             self._node.log.unsent(ref, message, error)
@@ -333,11 +330,7 @@ class Outbound:
         self.tell_alone(ref, message, sender, (envelopes.SEND, target, source, -pipeline))
 
     def tell_alone(
-        self,
-        ref: RemoteRef,
-        message: Any,
-        sender: ActorRef[Any] | None,
-        header: tuple[Any, ...],
+        self, ref: RemoteRef, message: Any, sender: ActorRef[Any] | None, header: tuple[Any, ...]
     ) -> None:
         """Send a message that gets no reply and joins no run. Raises `CodecError`."""
         part = self._pack(header, message)

@@ -45,10 +45,7 @@ class Dump:
         return {
             "holon_dump": _FORMAT,
             "taken_at": datetime.now(UTC).isoformat(timespec="seconds"),
-            "taken_by": {
-                "version": __version__,
-                "python": platform.python_version(),
-            },
+            "taken_by": {"version": __version__, "python": platform.python_version()},
             "nodes": self.nodes,
             "missing": self.missing,
         }

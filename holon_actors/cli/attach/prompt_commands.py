@@ -129,11 +129,7 @@ def _facts_command(name: str, help_text: str) -> click.Command:
     @click.command(name=name, help=help_text)
     @words_argument("[ENDPOINT]")
     @access_options
-    def command(
-        words: tuple[str, ...],
-        access: Access,
-        as_json: bool,
-    ) -> None:
+    def command(words: tuple[str, ...], access: Access, as_json: bool) -> None:
         given = split_words(words)
         no_more(given)
 
@@ -150,11 +146,7 @@ def _facts_command(name: str, help_text: str) -> click.Command:
 @click.command(name="events")
 @words_argument("[ENDPOINT]")
 @access_options
-def _events(
-    words: tuple[str, ...],
-    access: Access,
-    as_json: bool,
-) -> None:
+def _events(words: tuple[str, ...], access: Access, as_json: bool) -> None:
     """Show recent events, such as failures, restarts and dead letters."""
     given = split_words(words)
     no_more(given)

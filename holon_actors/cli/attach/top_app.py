@@ -26,9 +26,7 @@ _COLUMNS = tuple(row_cells(ActorRow("", "", "", 0, 0, 0, None, None, None, 0)))
 class DetailScreen(Screen[None]):
     """Shows a single actor with its stack."""
 
-    BINDINGS: ClassVar[list[BindingType]] = [
-        Binding("escape,q,enter", "app.pop_screen", "Back"),
-    ]
+    BINDINGS: ClassVar[list[BindingType]] = [Binding("escape,q,enter", "app.pop_screen", "Back")]
 
     def __init__(self, ask: Ask, path: str, interval_s: float) -> None:
         super().__init__()

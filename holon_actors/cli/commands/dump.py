@@ -27,12 +27,7 @@ from holon_actors.cli.output.writing import check_writable, json_line, write_fil
 @words_argument("[ENDPOINT] FILE")
 @click.option("--alone", is_flag=True, help="Dump only this node, not the other cluster members.")
 @access_options
-def command(
-    words: tuple[str, ...],
-    alone: bool,
-    access: Access,
-    as_json: bool,
-) -> None:
+def command(words: tuple[str, ...], alone: bool, access: Access, as_json: bool) -> None:
     """Write a diagnostic file for a bug report.
 
     The file is JSON, with versions, settings, actors, the stacks of all tasks and threads, recent

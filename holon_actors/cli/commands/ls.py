@@ -47,12 +47,7 @@ JSON of `ls --systems`: a list of systems with `name`, `pid`, `endpoint`, `socke
     "--systems", is_flag=True, help="List the systems running on this machine instead of actors."
 )
 @access_options
-def command(
-    words: tuple[str, ...],
-    systems: bool,
-    access: Access,
-    as_json: bool,
-) -> None:
+def command(words: tuple[str, ...], systems: bool, access: Access, as_json: bool) -> None:
     """List actors, or the systems on this machine.
 
     Lists the actors directly below PATH (default: /user). ENDPOINT is tcp://host:port, ipc://path

@@ -58,12 +58,7 @@ JSON of `ps PATH`: a list with that actor and those below it. That actor also ha
 @click.option("--stack", "stacks", is_flag=True, help="Show the stack of each busy actor.")
 @access_options
 def command(
-    words: tuple[str, ...],
-    sort: str,
-    limit: int,
-    stacks: bool,
-    access: Access,
-    as_json: bool,
+    words: tuple[str, ...], sort: str, limit: int, stacks: bool, access: Access, as_json: bool
 ) -> None:
     """Show each actor's state, mailbox and current message.
 

@@ -11,12 +11,7 @@ from holon_actors.actors.remote.endpoints import absolute_url
 from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.commands.raft_member import MemberAddress, run_at_leader, run_on_member
-from holon_actors.cli.commands.raft_views import (
-    log_rows,
-    member_rows,
-    status_text,
-    without_type,
-)
+from holon_actors.cli.commands.raft_views import log_rows, member_rows, status_text, without_type
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options.command_group import CommandGroup
 from holon_actors.cli.options.params import debug_option, json_option

@@ -127,11 +127,7 @@ def run_on_member(words: Words, access: Access, body: Callable[[MemberAddress], 
 
 
 def run_at_leader(
-    words: Words,
-    access: Access,
-    request: Callable[..., Any],
-    *,
-    needs: Words = (),
+    words: Words, access: Access, request: Callable[..., Any], *, needs: Words = ()
 ) -> tuple[str, Any]:
     """Send a request to a member, or to the leader if only the leader can handle it. `request`
     makes the request from the words that `needs` lists, which follow `ENDPOINT [GROUP]`. Returns

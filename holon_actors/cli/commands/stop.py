@@ -22,13 +22,7 @@ TRANSIT_S = 2.0
 )
 @yes_option
 @access_options
-def command(
-    words: tuple[str, ...],
-    kill: bool,
-    yes: bool,
-    access: Access,
-    as_json: bool,
-) -> None:
+def command(words: tuple[str, ...], kill: bool, yes: bool, access: Access, as_json: bool) -> None:
     """Stop an actor and wait until it has stopped.
 
     The actor finishes its current message first. Unread messages become dead letters. If you omit

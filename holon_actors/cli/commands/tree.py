@@ -20,11 +20,7 @@ from holon_actors.cli.output.writing import json_line
 @limit_option
 @access_options
 def command(
-    words: tuple[str, ...],
-    levels: int | None,
-    limit: int,
-    access: Access,
-    as_json: bool,
+    words: tuple[str, ...], levels: int | None, limit: int, access: Access, as_json: bool
 ) -> None:
     """Show the supervision tree.
 

@@ -37,10 +37,7 @@ from holon_actors.cli.options.processes import (
 )
 from holon_actors.cli.options.workers import uvloop_option, worker_options
 from holon_actors.cli.servers.served_file import rejections_of_node
-from holon_actors.cli.servers.served_flows import (
-    flows_of_worker,
-    warn_without_store,
-)
+from holon_actors.cli.servers.served_flows import flows_of_worker, warn_without_store
 from holon_actors.cli.servers.serving import Announcement, ServingOptions, serve, serving_options
 from holon_actors.cli.servers.socket_file import socket_endpoint
 from holon_actors.cli.servers.worker_restart import CommandWorker, Handover, Launch
@@ -237,10 +234,7 @@ def _supervise(
 
 
 def _run_engine(
-    file: DurableFile,
-    store: StoreSettings,
-    process: ServedProcess | None,
-    options: dict[str, Any],
+    file: DurableFile, store: StoreSettings, process: ServedProcess | None, options: dict[str, Any]
 ) -> None:
     from holon_actors.cli.servers.store_worker import StoreWorker, SupervisedWorker  # noqa: PLC0415
 

@@ -217,7 +217,4 @@ def _reject_convention(capabilities: dict[str, Any]) -> None:
     host, port = place if isinstance(place, tuple) else (str(place).partition(":")[::2])
     here = {"", "localhost", "127.0.0.1", socket.gethostname()}
     if host not in here or int(port or _ADMIN_PORT) != capabilities.get("Admin Port", _ADMIN_PORT):
-        raise UnsupportedByHolon(
-            f"a convention with the system at {place}",
-            INSTEAD_OF_CONVENTIONS,
-        )
+        raise UnsupportedByHolon(f"a convention with the system at {place}", INSTEAD_OF_CONVENTIONS)

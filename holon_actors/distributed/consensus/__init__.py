@@ -46,11 +46,7 @@ from holon_actors.distributed.consensus.host import RaftHost
 from holon_actors.distributed.consensus.settings import CoreSettings, RaftSettings
 from holon_actors.distributed.consensus.state_machine import StateMachine
 from holon_actors.distributed.consensus.status import MemberStatus, RaftStatus
-from holon_actors.distributed.consensus.storage import (
-    LogCorrupted,
-    SnapshotCorrupted,
-    StoreBroken,
-)
+from holon_actors.distributed.consensus.storage import LogCorrupted, SnapshotCorrupted, StoreBroken
 
 __all__ = [
     "Applied",

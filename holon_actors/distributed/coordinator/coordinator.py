@@ -172,10 +172,7 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
         read_coordinator(self._runner, readings)
 
     def _make_runner(
-        self,
-        epoch: int,
-        tell: Callable[[ActorRef[Any], Any], None],
-        unreachable: Mapping[str, str],
+        self, epoch: int, tell: Callable[[ActorRef[Any], Any], None], unreachable: Mapping[str, str]
     ) -> JobRunner:
         rng = self.system.rng
         self._runner = JobRunner(

@@ -78,10 +78,7 @@ class CoordinatorActor(Actor):
     """Knows the workers and the clients, and has a `JobRunner` while it leads."""
 
     def __init__(
-        self,
-        make_runner: MakeRunner,
-        workers: Sequence[str],
-        members: Sequence[str] = (),
+        self, make_runner: MakeRunner, workers: Sequence[str], members: Sequence[str] = ()
     ) -> None:
         self._make_runner = make_runner
         self._urls = workers

@@ -43,13 +43,7 @@ from holon_actors.distributed.coordinator.worker_registry import WorkerRegistry
 from holon_actors.distributed.errors import JobNotKept
 from holon_actors.distributed.packed import size_of
 from holon_actors.distributed.reports import LogLine
-from holon_actors.distributed.scheduling import (
-    JobTasks,
-    Lease,
-    Lost,
-    Scheduler,
-    SchedulingSettings,
-)
+from holon_actors.distributed.scheduling import JobTasks, Lease, Lost, Scheduler, SchedulingSettings
 from holon_actors.jobs import JobError, JobNotFound, JobTimeout
 from holon_actors.serving import OutcomeUnknown, ServerDraining
 from holon_actors.util.retry_log import LOGGER, RetryLog, retry_text

@@ -301,15 +301,7 @@ async def details(jobs: JobStore, job_id: str, *, with_values: bool) -> dict[str
     }
     if cancel and head.status not in FINISHED:
         found["stopping"] = head.stopping or "cancelled"
-    copied = (
-        "version",
-        "priority",
-        "caller",
-        "wake_at",
-        "deadline",
-        "expires_at",
-        "paused_child",
-    )
+    copied = ("version", "priority", "caller", "wake_at", "deadline", "expires_at", "paused_child")
     return found | {name: getattr(head, name) for name in copied}
 
 

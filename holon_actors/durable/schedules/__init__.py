@@ -11,10 +11,4 @@ if TYPE_CHECKING:
 else:
     __getattr__, __dir__ = on_first_use(__name__)
 
-__all__ = [
-    "Schedule",
-    "ScheduleClient",
-    "Scheduler",
-    "StoredScheduler",
-    "declare",
-]
+__all__ = ["Schedule", "ScheduleClient", "Scheduler", "StoredScheduler", "declare"]

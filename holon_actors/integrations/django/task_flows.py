@@ -253,8 +253,7 @@ def error_of(task: Any, error: BaseException, traceback: str = "") -> Any:
     traceback = re.sub(r"(?m)^flow path: .*\n", "", traceback)
     traceback = re.sub(rf"(?m)^{kind.__name__}(?=: |$)", path.removeprefix("builtins."), traceback)
     return module_of(task, "base").TaskError(
-        exception_class_path=path,
-        traceback=traceback or "".join(format_exception(error)),
+        exception_class_path=path, traceback=traceback or "".join(format_exception(error))
     )
 
 

@@ -17,11 +17,7 @@ from holon_actors.errors import MissingExtra
 from holon_actors.flows.durations import Duration
 from holon_actors.integrations.grpc.proto_file import SERVICE
 from holon_actors.runtime import Engine
-from holon_actors.serving import (
-    Catalog,
-    IdempotencyStore,
-    json_encoding,
-)
+from holon_actors.serving import Catalog, IdempotencyStore, json_encoding
 from holon_actors.serving.authentication import Authenticator
 from holon_actors.serving.bearer_tokens import BearerTokens
 from holon_actors.serving.catalog import Flows

@@ -10,12 +10,7 @@ from urllib.parse import unquote
 
 from holon_actors.actors.kernel._tasks import steps_in
 from holon_actors.integrations.http.body_reading import BodyLimits, pass_within
-from holon_actors.integrations.http.messages import (
-    CallerLeft,
-    Request,
-    Response,
-    Take,
-)
+from holon_actors.integrations.http.messages import CallerLeft, Request, Response, Take
 from holon_actors.util.headers import joined
 
 Answer = Callable[[Request], Awaitable[Response]]

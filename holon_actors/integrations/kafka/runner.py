@@ -8,11 +8,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from holon_actors.errors import ConfigError, MissingExtra
 from holon_actors.flows.durations import Duration
 from holon_actors.integrations.consuming.consumer import Consumer
-from holon_actors.integrations.consuming.settings import (
-    ConsumerSettings,
-    FormatName,
-    warn_of_loops,
-)
+from holon_actors.integrations.consuming.settings import ConsumerSettings, FormatName, warn_of_loops
 from holon_actors.integrations.kafka.clients import checked_settings, record_max
 from holon_actors.integrations.kafka.source import KafkaSource
 from holon_actors.integrations.kafka.topics import Topics, check_member_settings

@@ -6,13 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from holon_actors.testing._choices.tape import (
-    STREAMS,
-    Draw,
-    NamedStreams,
-    SeededStream,
-    Tape,
-)
+from holon_actors.testing._choices.tape import STREAMS, Draw, NamedStreams, SeededStream, Tape
 
 
 class PrefixStream:

@@ -50,8 +50,7 @@ class SimFile:
         end = min(offset + size, len(self._inode.content))
         if offset < end and self._device.chance("rot", self._device.profile.rot):
             self._inode.flip(
-                offset + self._device.draw("rot at", end - offset),
-                self._device.draw("rot bit", 8),
+                offset + self._device.draw("rot at", end - offset), self._device.draw("rot bit", 8)
             )
         return bytes(self._inode.content[offset:end])
 

@@ -24,13 +24,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, TypeVarTuple
 
 from holon_actors.testing._loop.ending import finish, is_dead
-from holon_actors.testing._loop.handles import (
-    SimFuture,
-    SimTask,
-    TurnGiver,
-    label,
-    waiting_label,
-)
+from holon_actors.testing._loop.handles import SimFuture, SimTask, TurnGiver, label, waiting_label
 from holon_actors.testing._loop.life import CRASHED, NODE, PAUSED, UP, Life
 from holon_actors.testing._loop.scheduling import CallbackScheduler, Fifo
 from holon_actors.testing._loop.steps import StepTrace

@@ -11,12 +11,7 @@ import re
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Self
 
-from holon_actors.actors.admin import (
-    ActorChanges,
-    LoopBlocked,
-    SystemEventPage,
-    SystemLogPage,
-)
+from holon_actors.actors.admin import ActorChanges, LoopBlocked, SystemEventPage, SystemLogPage
 
 PAUSE_S = 1.0
 PAUSE_MAX_S = 60.0

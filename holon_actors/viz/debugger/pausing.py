@@ -37,10 +37,7 @@ class PausingRunner:
     """
 
     def __init__(
-        self,
-        control: Control[Release],
-        breakpoints: list[Breakpoint],
-        changed: Callable[[], None],
+        self, control: Control[Release], breakpoints: list[Breakpoint], changed: Callable[[], None]
     ) -> None:
         self.lock = threading.RLock()
         self._control = control
@@ -138,9 +135,7 @@ class PausingRunner:
         return self._paused(hit, lambda reason: self._control.fail(run, error, reason, Release()))
 
     def _paused(
-        self,
-        hit: tuple[Breakpoint, str] | None,
-        report: Callable[[str], Pause[Release] | None],
+        self, hit: tuple[Breakpoint, str] | None, report: Callable[[str], Pause[Release] | None]
     ) -> Pause[Release] | None:
         since_s = current_clock().monotonic()
         with self.lock:

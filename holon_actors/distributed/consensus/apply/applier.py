@@ -32,11 +32,7 @@ from holon_actors.distributed.consensus.apply.outcomes import (
     failure_of,
     outcome_of,
 )
-from holon_actors.distributed.consensus.apply.sessions import (
-    RESULTS_MAX,
-    ClientSession,
-    Sessions,
-)
+from holon_actors.distributed.consensus.apply.sessions import RESULTS_MAX, ClientSession, Sessions
 from holon_actors.distributed.consensus.apply.snapshot_codec import (
     SNAPSHOT_FORMAT,
     PartReader,

@@ -49,11 +49,7 @@ from holon_actors.distributed.consensus.errors import (
     QueryFailed,
 )
 from holon_actors.distributed.consensus.settings import RaftSettings
-from holon_actors.distributed.consensus.wire.requests import (
-    CloseSession,
-    OpenSession,
-    objection_to,
-)
+from holon_actors.distributed.consensus.wire.requests import CloseSession, OpenSession, objection_to
 from holon_actors.errors import ConfigError
 
 if TYPE_CHECKING:

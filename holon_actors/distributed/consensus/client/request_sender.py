@@ -189,9 +189,7 @@ class RequestSender:
                 scope.reschedule(now)
 
     async def ask(
-        self,
-        request: Callable[[], Any],
-        attempt_s: float | None = None,
+        self, request: Callable[[], Any], attempt_s: float | None = None
     ) -> tuple[Answers | NoReply, bool]:
         """Send a request to one member, once. Returns the reply, and True if the client should
         pause before the next attempt.

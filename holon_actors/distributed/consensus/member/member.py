@@ -43,11 +43,7 @@ from holon_actors.distributed.consensus.member.member_state import MemberState
 from holon_actors.distributed.consensus.member.pending_calls import PendingCalls
 from holon_actors.distributed.consensus.member.pending_reads import PendingReads
 from holon_actors.distributed.consensus.member.request_handler import RequestHandler
-from holon_actors.distributed.consensus.member.snapshotting import (
-    NotTaken,
-    Restored,
-    Taken,
-)
+from holon_actors.distributed.consensus.member.snapshotting import NotTaken, Restored, Taken
 from holon_actors.distributed.consensus.wire import requests
 from holon_actors.distributed.consensus.wire.peer_messages import Packed, SnapshotPart
 from holon_actors.errors import HolonError

@@ -28,11 +28,7 @@ from holon_actors.distributed.consensus.storage.record_payloads import (
 )
 from holon_actors.distributed.consensus.storage.record_reader import offset_of
 from holon_actors.distributed.consensus.storage.recovery import Extent, Found, recover
-from holon_actors.distributed.consensus.storage.replay import (
-    PackedEntries,
-    Piece,
-    entries_of,
-)
+from holon_actors.distributed.consensus.storage.replay import PackedEntries, Piece, entries_of
 from holon_actors.distributed.consensus.storage.segments import read_records, segment_name
 from holon_actors.distributed.consensus.storage.settings import StoreSettings
 from holon_actors.distributed.consensus.storage.snapshots import (
