@@ -10,6 +10,7 @@ import math
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from contextvars import Context, copy_context
+from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
 from holon_actors.durable.connection.idling import Idle, park
@@ -203,22 +204,17 @@ class BackgroundTasks:
             await asyncio.wait(list(self._tasks), timeout=timeout_s)
 
 
+@dataclass(eq=False, repr=False)
 class SharedReads:
     """Lets up to `reads_max` small reads of jobs or entities share one request to the store. Each
     starts after its call, and is retried until it succeeds.
     """
 
-    def __init__(
-        self,
-        connection: StoreConnection,
-        spawn: Callable[[Coroutine[Any, Any, None]], Any],
-        reads_max: int = 200,
-    ) -> None:
-        self._reads_max = reads_max
-        self._connection = connection
-        self._spawn = spawn
-        self._queue: list[tuple[Sequence[Range], asyncio.Future[Snapshot]]] = []
-        self._is_reading = False
+    _connection: StoreConnection
+    _spawn: Callable[[Coroutine[Any, Any, None]], Any]
+    _reads_max: int = 200
+    _queue: list[tuple[Sequence[Range], asyncio.Future[Snapshot]]] = field(default_factory=list)
+    _is_reading: bool = False
 
     def read(self, *ranges: Range) -> asyncio.Future[Snapshot]:
         """See `Store.read`."""
@@ -246,20 +242,18 @@ class SharedReads:
             self._is_reading = False
 
 
+@dataclass(eq=False, repr=False)
 class PeriodicTask:
     """Work that is repeated. `work` returns the seconds until its next call, or an `Idle`. A
     notification with one of the `topics` triggers it, after the seconds that `wait_s` returns.
     """
 
-    def __init__(
-        self, name: str, work: Callable[[], Awaitable[float | Idle]], topics: int = 0
-    ) -> None:
-        self.topics = topics
-        self.name = name
-        self.work = work
-        self.on_due: Callable[[], None] | None = None  # of whatever runs the work
-        self.is_due = False
-        self.wait_s: Callable[[], float] = lambda: 0.0
+    name: str
+    work: Callable[[], Awaitable[float | Idle]]
+    topics: int = 0
+    on_due: Callable[[], None] | None = None  # of whatever runs the work
+    is_due: bool = False
+    wait_s: Callable[[], float] = lambda: 0.0
 
     def trigger(self) -> None:
         """Have the work done once more, as soon as possible."""

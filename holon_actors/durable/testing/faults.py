@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
 from holon_actors.durable.replay import Submission
@@ -64,24 +65,19 @@ class Points:
         return None
 
 
+@dataclass(eq=False, repr=False)
 class Faults:
     """Without `points` there are none. `crash` makes the engine lose all that it has in memory, and
     returns whether that included a step with `idempotent=False`. `cancel` cancels the top-level job
     above a job.
     """
 
-    def __init__(
-        self,
-        points: Points | None,
-        timeline: Timeline,
-        crash: Callable[[], bool],
-        cancel: Callable[[Head], Awaitable[None]],
-    ) -> None:
-        self._points = points
-        self._timeline = timeline
-        self._crash = crash
-        self._cancel = cancel
-        self._failing: dict[str, int] = {}  # by the idempotency key of a step: its further errors
+    _points: Points | None
+    _timeline: Timeline
+    _crash: Callable[[], bool]
+    _cancel: Callable[[Head], Awaitable[None]]
+    # By the idempotency key of a step: its further errors.
+    _failing: dict[str, int] = field(default_factory=dict)
 
     @property
     def are_possible(self) -> bool:

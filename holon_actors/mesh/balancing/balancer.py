@@ -38,15 +38,13 @@ _DEVIATIONS = 1.9
 _CHANCE = 4.0  # standard errors: one healthy endpoint in thirty thousand is that far off
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Pick:
     """An endpoint that was chosen for one call. Pass the outcome to `Balancer.report`."""
 
-    __slots__ = ("is_probe", "member", "sent_at")
-
-    def __init__(self, member: PoolMember, sent_at: float, is_probe: bool) -> None:
-        self.member = member
-        self.sent_at = sent_at
-        self.is_probe = is_probe
+    member: PoolMember
+    sent_at: float
+    is_probe: bool
 
     @property
     def endpoint(self) -> Endpoint:

@@ -9,7 +9,7 @@ order, and discards the rest.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TypeAlias
 
 
@@ -44,17 +44,15 @@ class Truncate:
 Change: TypeAlias = Write | Truncate
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Inode:
     """A file, independent of its names."""
 
-    __slots__ = ("content", "durable", "pending", "poisoned", "serial")
-
-    def __init__(self, serial: int) -> None:
-        self.serial = serial
-        self.content = bytearray()
-        self.durable = bytearray()
-        self.pending: list[Change] = []
-        self.poisoned = False  # True after a failed sync
+    serial: int
+    content: bytearray = field(default_factory=bytearray)
+    durable: bytearray = field(default_factory=bytearray)
+    pending: list[Change] = field(default_factory=list)
+    poisoned: bool = False  # True after a failed sync
 
     def change(self, change: Change) -> None:
         change.apply(self.content)

@@ -19,15 +19,13 @@ if TYPE_CHECKING:
     from holon_actors.testing.network import SimNetwork
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class SimConnection:
     """The data that both ends of a connection share."""
 
-    __slots__ = ("accepting", "dialled", "endpoint")
-
-    def __init__(self, endpoint: str, dialled: SimChannel) -> None:
-        self.endpoint = endpoint
-        self.dialled = dialled
-        self.accepting: SimChannel | None = None
+    endpoint: str
+    dialled: SimChannel
+    accepting: SimChannel | None = None
 
 
 class SimChannel:

@@ -38,6 +38,7 @@ class NotSynced:
     error: BaseException
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class LogWriter:
     """Writes records and keeps them in sync with the disk. `tell` sends the result of each sync to
     the member, in a later turn of the event loop.
@@ -45,16 +46,11 @@ class LogWriter:
     Invariant: at most one sync is running, and one is running unless all records are durable.
     """
 
-    __slots__ = ("_blobs", "_log", "_tell", "syncing", "written")
-
-    def __init__(
-        self, log: RecordLog, blobs: Blobs, tell: Callable[[Synced | NotSynced], None]
-    ) -> None:
-        self._log = log
-        self._blobs = blobs
-        self._tell: Callable[[Synced | NotSynced], None] | None = tell
-        self.syncing = False
-        self.written = 0  # number of the last record
+    _log: RecordLog
+    _blobs: Blobs
+    _tell: Callable[[Synced | NotSynced], None] | None
+    syncing: bool = False
+    written: int = 0  # number of the last record
 
     def write(self, record: Record) -> None:
         """Write a record and have it synced. Raises `StoreBroken`."""

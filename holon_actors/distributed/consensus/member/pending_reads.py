@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 from math import inf
 
 from holon_actors.actors.kernel.reply import DeferredReply
@@ -177,17 +178,13 @@ class PendingReads:
             read.reply.send(self._make_reply([refusal] * len(read.commands)))
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class _Kept:
-    __slots__ = ("commands", "ends_at", "number", "reply", "topic")
-
-    def __init__(
-        self, reply: DeferredReply, commands: list[Command], ends_at: float, number: int
-    ) -> None:
-        self.reply = reply
-        self.commands = commands
-        self.ends_at = ends_at
-        self.number = number
-        self.topic: str | None = None
+    reply: DeferredReply
+    commands: list[Command]
+    ends_at: float
+    number: int
+    topic: str | None = None
 
 
 def _is_open(outcome: CommandOutcome) -> bool:

@@ -12,7 +12,7 @@ import asyncio
 import os
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
@@ -67,6 +67,7 @@ class Restored:
     meta: SnapshotMeta
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Snapshotting:
     """The snapshots of one member. `pipe` runs an awaitable in the background and sends its result
     to the member; `tell` sends a message to the member directly.
@@ -74,22 +75,13 @@ class Snapshotting:
     While `restoring` is set the state machine has neither the old state nor the new one.
     """
 
-    __slots__ = ("_applier", "_files", "_pipe", "_restores", "_tell", "busy", "restoring")
-
-    def __init__(
-        self,
-        applier: Applier,
-        files: Snapshots,
-        pipe: Callable[[Awaitable[object]], None],
-        tell: Callable[[object], None],
-    ) -> None:
-        self._applier = applier
-        self._files = files
-        self._pipe = pipe
-        self._tell: Callable[[object], None] | None = tell
-        self.busy = False  # a snapshot is being taken
-        self.restoring: SnapshotMeta | None = None
-        self._restores = asyncio.Lock()
+    _applier: Applier
+    _files: Snapshots
+    _pipe: Callable[[Awaitable[object]], None]
+    _tell: Callable[[object], None] | None
+    busy: bool = False  # a snapshot is being taken
+    restoring: SnapshotMeta | None = None
+    _restores: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     def take(self) -> None:
         """Start taking a snapshot of the current state. The member later gets `Taken` or
