@@ -10,13 +10,8 @@ from io import BytesIO
 from itertools import chain
 from typing import Any
 
+from holon_actors.distributed import table_slices
 from holon_actors.distributed.errors import NotPartitionable
-from holon_actors.distributed.table_slices import (
-    joined_tables,
-    library_of,
-    sliced_table,
-    table_bytes,
-)
 from holon_actors.flows import Flow
 from holon_actors.flows.inputs import Args, parameters_of
 
@@ -26,7 +21,7 @@ JOIN_BYTES = 2**20  # slices this large are worth a call of their own, without a
 
 def check_partitionable(data: Any, name: str) -> int:
     """Return the number of elements. Raises `NotPartitionable`."""
-    if library_of(data) == "polars" and hasattr(data, "collect"):
+    if table_slices.library_of(data) == "polars" and hasattr(data, "collect"):
         raise NotPartitionable(
             f"partition={name!r}: a polars LazyFrame is a query, not data: call collect() first"
         )
@@ -45,8 +40,8 @@ def sliced(data: Any, start: int, stop: int) -> Any:
     """Return the elements or rows from `start` to `stop`, by position. A range gives a list."""
     if type(data) is list:
         return data[start:stop]
-    if library_of(data) is not None:
-        return sliced_table(data, start, stop)
+    if table_slices.library_of(data) is not None:
+        return table_slices.sliced_table(data, start, stop)
     piece = data[start:stop]
     return list(piece) if isinstance(piece, range) else piece
 
@@ -70,8 +65,8 @@ def joining(parts: Sequence[Any]) -> Generator[None, None, Any]:
     first = parts[0]
     if len(parts) == 1:
         return first
-    if any(map(library_of, parts)):
-        return joined_tables(parts)
+    if any(map(table_slices.library_of, parts)):
+        return table_slices.joined_tables(parts)
     if isinstance(first, str):
         return "".join(parts)
     if isinstance(first, bytes | bytearray | memoryview):
@@ -139,8 +134,8 @@ def join_neighbours(parts: Sequence[Any]) -> list[Any]:
 
 def _copied_bytes(part: Any) -> int:
     """Return how many bytes it takes to join a slice with others."""
-    if library_of(part) is not None:
-        return table_bytes(part)
+    if table_slices.library_of(part) is not None:
+        return table_slices.table_bytes(part)
     return len(part) if isinstance(part, str | bytes) else int(getattr(part, "nbytes", 0))
 
 

@@ -6,12 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Iterable, Mapping
 from typing import Any
 
-from holon_actors.mesh.errors import (
-    CallTimeout,
-    NoHealthyEndpoint,
-    ServiceNotFound,
-    ServiceOverloaded,
-)
+from holon_actors.mesh import errors
 from holon_actors.mesh.service_table import Service, ServiceTable
 from holon_actors.runtime.outcomes import is_in_flow
 from holon_actors.serving import (
@@ -26,10 +21,10 @@ from holon_actors.serving.call import code_of_error
 
 # The errors of the router itself.
 _CODES: tuple[tuple[type[Exception], Code], ...] = (
-    (ServiceNotFound, Code.NOT_FOUND),
-    (ServiceOverloaded, Code.OVERLOADED),
-    (NoHealthyEndpoint, Code.DRAINING),  # the call has not started anywhere
-    (CallTimeout, Code.TIMED_OUT),
+    (errors.ServiceNotFound, Code.NOT_FOUND),
+    (errors.ServiceOverloaded, Code.OVERLOADED),
+    (errors.NoHealthyEndpoint, Code.DRAINING),  # the call has not started anywhere
+    (errors.CallTimeout, Code.TIMED_OUT),
     (OutcomeUnknown, Code.OUTCOME_UNKNOWN),
     (StreamNeeded, Code.INVALID_INPUT),
 )

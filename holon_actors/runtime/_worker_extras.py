@@ -9,15 +9,8 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
+from holon_actors.flows import running
 from holon_actors.flows.job_output import current_sink
-from holon_actors.flows.running import (
-    Origin,
-    StepInfo,
-    current_caller,
-    current_origin,
-    current_step,
-    earlier_attempts,
-)
 from holon_actors.interprocess.context_parts import set_variables
 from holon_actors.runtime._worker_codec import WorkerRequest
 from holon_actors.runtime.nesting import inherited_deadline
@@ -40,12 +33,12 @@ def surrounded(
     with ExitStack() as stack:
         if request.variables is not None:
             set_variables(request.variables)
-        current_caller.set(request.caller)
-        earlier_attempts.set(request.earlier_attempts)
+        running.current_caller.set(request.caller)
+        running.earlier_attempts.set(request.earlier_attempts)
         if request.origin is not None:
-            current_origin.set(Origin(*request.origin))
+            running.current_origin.set(running.Origin(*request.origin))
         if request.step is not None:
-            current_step.set(StepInfo(*request.step))
+            running.current_step.set(running.StepInfo(*request.step))
         if request.job is not None:
             sender = OutputSender(request.job, send)
             current_sink.set(sender)

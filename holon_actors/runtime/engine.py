@@ -53,12 +53,7 @@ from holon_actors.runtime.streaming import stream, submit_stream
 from holon_actors.runtime.submission import make_execution
 from holon_actors.runtime.workload import CommonResources, Workload
 from holon_actors.telemetry.metric_values import Readings
-from holon_actors.typed_values.setting_checks import (
-    check_integer,
-    check_one_of,
-    check_seconds,
-    require,
-)
+from holon_actors.typed_values import setting_checks
 from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.deprecation import deprecated
@@ -266,13 +261,13 @@ class Engine:
         rng: random.Random | None = None,
         resources: Resources = (),
     ) -> None:
-        check_integer("Engine(max_concurrency)", max_concurrency, 1)
-        check_integer("Engine(queue_size)", queue_size, 1)
+        setting_checks.check_integer("Engine(max_concurrency)", max_concurrency, 1)
+        setting_checks.check_integer("Engine(queue_size)", queue_size, 1)
         ageing = to_seconds("Engine(ageing)", ageing)
         kill_grace = to_seconds("Engine(kill_grace)", kill_grace)
-        check_seconds("Engine(ageing)", ageing)
-        check_seconds("Engine(kill_grace)", kill_grace)
-        check_one_of("Engine(isolation)", isolation, ISOLATIONS)
+        setting_checks.check_seconds("Engine(ageing)", ageing)
+        setting_checks.check_seconds("Engine(kill_grace)", kill_grace)
+        setting_checks.check_one_of("Engine(isolation)", isolation, ISOLATIONS)
         _check_optional("resource_limits", resource_limits, ResourceLimits)
         _check_optional("error_recovery", error_recovery, ErrorRecovery)
         _check_optional("rate_limit", rate_limit, RateLimit)
@@ -647,4 +642,4 @@ class Engine:
 
 def _check_optional(name: str, value: object, kind: type) -> None:
     is_valid = value is None or isinstance(value, kind)
-    require(f"Engine({name})", value, is_valid, f"{kind.__name__}(...) or None")
+    setting_checks.require(f"Engine({name})", value, is_valid, f"{kind.__name__}(...) or None")

@@ -20,15 +20,9 @@ from math import inf
 from typing import Any, Generic, TypeVar
 from weakref import WeakSet
 
-from holon_actors.flows import Context, Flow, FlowInputError, coerce_input
+from holon_actors.flows import Context, Flow, FlowInputError, coerce_input, running
 from holon_actors.flows.json_input import InputTypes
 from holon_actors.flows.named_texts import read_named_texts
-from holon_actors.flows.running import (
-    current_caller,
-    current_origin,
-    current_step,
-    earlier_attempts,
-)
 from holon_actors.flows.schema import ExternalInput, prepare_input
 from holon_actors.flows.stages import is_durable
 from holon_actors.runtime import Engine, EngineClosed, EngineOverloaded, Execution, WrongIsolation
@@ -350,7 +344,7 @@ class FlowServer:
     async def _job_answer(self, jobs: Jobs, call: Call, served: ServedFlow) -> Answer:
         call.span = call.trace or self._span_of(call, tracer_of(self.engine))
         current_trace.set(call.span)
-        current_caller.set(call.caller)
+        running.current_caller.set(call.caller)
         timeout_s = self._timeout_s if call.timeout is None else max(0.0, call.timeout)
         wait_s = timeout_s if call.job_wait is None else call.job_wait
         try:
@@ -419,12 +413,12 @@ class FlowServer:
         """Set the variables of a call in the current context, which is its own, and submit it."""
         current_trace.set(call.span)
         # Also without an identity: that of the code which has started the server must not count.
-        current_caller.set(call.caller)
-        current_origin.set(call.origin)
-        if current_step.get() is not None:
-            current_step.set(None)
-        if earlier_attempts.get():
-            earlier_attempts.set(0)
+        running.current_caller.set(call.caller)
+        running.current_origin.set(call.origin)
+        if running.current_step.get() is not None:
+            running.current_step.set(None)
+        if running.earlier_attempts.get():
+            running.earlier_attempts.set(0)
         if call.retried_above:
             retried_elsewhere.set(True)
         if self.jobs is not None:

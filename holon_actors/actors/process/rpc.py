@@ -29,13 +29,7 @@ from holon_actors.actors.kernel.reasons import CODEC, KILLED, LINK_FULL
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Signal, Terminated
 from holon_actors.actors.kernel.watchers import Watcher
-from holon_actors.actors.process import _protocol
-from holon_actors.actors.process.pickling import (
-    packed_error,
-    packed_event,
-    unpacked_error,
-    unpacked_event,
-)
+from holon_actors.actors.process import _protocol, pickling
 from holon_actors.trace_context import TraceContext, current_trace
 
 if TYPE_CHECKING:
@@ -263,7 +257,7 @@ class RpcConnection:
         is_event = isinstance(message, ActorEvent) and is_of_holon(type(message))
         kind = _protocol.TELL_EVENT if is_event else _protocol.TELL
         try:
-            value = packed_event(message) if is_event else message
+            value = pickling.packed_event(message) if is_event else message
             self.send_item((kind, text_of(ref), text_or_none(sender)), value)
         except CodecError:
             self.system.dead_letter(message, sender, ref, CODEC)
@@ -294,7 +288,7 @@ class RpcConnection:
 
     def fail(self, number: int, error: BaseException) -> None:
         """Send the error with which a request of the other process has ended."""
-        self.send_item((_protocol.FAILURE, number), packed_error(error))
+        self.send_item((_protocol.FAILURE, number), pickling.packed_error(error))
 
     def end(self, error: BaseException) -> None:
         """End all requests with `error`, and all watches, as the pipe has ended."""
@@ -346,7 +340,7 @@ class RpcConnection:
     def _tell_event(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         ref, sender = self.ref_of(item[1]), self.ref_or_none(item[2])
         try:
-            event = unpacked_event(self.value(item, buffers))
+            event = pickling.unpacked_event(self.value(item, buffers))
         except Exception as error:  # noqa: BLE001  # user code may run while a field is unpickled
             self.system.dead_letter(error, sender, ref, CODEC)
         else:
@@ -446,7 +440,7 @@ class RpcConnection:
     def _failure(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         pending = self._pending(item[1])
         if pending is not None:
-            pending.set_exception(unpacked_error(self.value(item, buffers)))
+            pending.set_exception(pickling.unpacked_error(self.value(item, buffers)))
 
     def _pending(self, number: int) -> PendingReply | None:
         pending = self.requests.pop(number, None)

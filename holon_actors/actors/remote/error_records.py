@@ -21,12 +21,7 @@ from typing import Any, NoReturn
 from holon_transports import CodecError
 from holon_transports.codec.stored import Classes, Extensions, decode, encode, extension
 
-from holon_actors.actors.remote.error_classes import (
-    STAND_IN,
-    allow_attribute_types,
-    find_class,
-    identity_of,
-)
+from holon_actors.actors.remote import error_classes
 from holon_actors.errors import builtin_base
 from holon_actors.interprocess import error_parts
 from holon_actors.util.secret_errors import without_secrets
@@ -78,9 +73,9 @@ class Writer:
         self._count += 1
         self._open.append(error)
         before: ErrorRecord = vars(error).get(RECORD, {})
-        is_stand_in = STAND_IN in vars(type(error)) and before
+        is_stand_in = error_classes.STAND_IN in vars(type(error)) and before
         record: ErrorRecord = {
-            "classes": before["classes"] if is_stand_in else identity_of(type(error)),
+            "classes": before["classes"] if is_stand_in else error_classes.identity_of(type(error)),
             "text": self._text(error_parts.error_text(error)),
         }
         for add in self._details(error):
@@ -128,7 +123,7 @@ class Writer:
 
     def _inner(self, error: BaseException) -> ErrorRecord:
         if error is self._open[-1]:  # as in the `error_list` of Django's `ValidationError`
-            return {"classes": identity_of(type(error)), "text": "", _SELF: True}
+            return {"classes": error_classes.identity_of(type(error)), "text": "", _SELF: True}
         if not self._may_add(error, len(self._open)):
             raise CodecError("too many exceptions within one another")
         return self.record(error, len(self._open))
@@ -138,7 +133,7 @@ class Writer:
         return not is_open and depth < _DEPTH_MAX and self._count < _ERRORS_MAX
 
     def _arguments(self, error: BaseException, before: ErrorRecord) -> ErrorRecord:
-        allow_attribute_types(type(error))
+        error_classes.allow_attribute_types(type(error))
         if isinstance(error, BaseExceptionGroup):
             return {"title": self._text(error.message)}
         args = _BASE.args.__get__(error)
@@ -314,7 +309,7 @@ class Reader:
 
     def _of_best_class(self, record: ErrorRecord, members: list[Exception]) -> Exception:
         """Return the exception as one of its own class, or of the nearest base that is loaded."""
-        for at, base in enumerate(map(find_class, record["classes"])):
+        for at, base in enumerate(map(error_classes.find_class, record["classes"])):
             if base is not None and Exception in base.__mro__:
                 error = self._of_class(base, record, members, is_own=at == 0)
                 if error is not None:
@@ -335,7 +330,7 @@ class Reader:
         return error
 
     def _made(self, cls: Any, record: ErrorRecord, members: list[Exception]) -> Exception:
-        allow_attribute_types(cls)
+        error_classes.allow_attribute_types(cls)
         error = self._with_arguments(cls, record, members)
         slots = _slots_of(cls)
         unread = {}
@@ -428,7 +423,7 @@ def _no_attribute(error: Exception, name: str) -> NoReturn:
 def _stand_in(base: type, module: str, qualified: str) -> type:
     """Return a subclass with the name of a stored class, whose `str` is the stored message."""
     namespace = {
-        STAND_IN: True,
+        error_classes.STAND_IN: True,
         "__module__": module,
         "__qualname__": qualified,
         "__getattr__": _no_attribute,

@@ -22,17 +22,10 @@ from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.events import LinkBusy, LinkDown, LinkResponsive, LinkUp
 from holon_actors.actors.kernel.reasons import NODE_LOST, UNREACHABLE
 from holon_actors.actors.kernel.ref import ActorRef, DeadRef
+from holon_actors.actors.remote import endpoints
 from holon_actors.actors.remote.address_checks import AddressChecks
 from holon_actors.actors.remote.conversation import Conversation
 from holon_actors.actors.remote.endpoint_probes import EndpointProbes
-from holon_actors.actors.remote.endpoints import (
-    CLIENT,
-    endpoint_text,
-    endpoint_url,
-    named_peer,
-    reachable,
-    scheme_of,
-)
 from holon_actors.actors.remote.flow_control import MESSAGE_LIMITS
 from holon_actors.actors.remote.inbound import Inbound
 from holon_actors.actors.remote.link import Link, LinkTable
@@ -174,13 +167,13 @@ class Transports:
         """Listen at an endpoint. Returns the bound endpoint in the form that addresses carry.
         Raises `TransportError`.
         """
-        return endpoint_text(self._run(self._transport(url).bind, url))
+        return endpoints.endpoint_text(self._run(self._transport(url).bind, url))
 
     def dial(self, endpoint: str, peer: str) -> Channel:
         """Return a channel to an endpoint in the form that addresses carry. `peer` is the name of
         the system there, or "". Raises `TransportError`.
         """
-        url = endpoint_url(endpoint)
+        url = endpoints.endpoint_url(endpoint)
         channel: Channel = self._run(self._transport(url).dial, url, peer=peer or None)
         return channel
 
@@ -214,7 +207,7 @@ class AddressResolver:
         self.bound: str | None = None  # where it listens; it may advertise another endpoint
         self._system = node.system
         # The endpoint in the addresses of a system that does not listen. Only its peers can use it.
-        self._client = f"{CLIENT}:{node.system.rng.getrandbits(64):016x}"
+        self._client = f"{endpoints.CLIENT}:{node.system.rng.getrandbits(64):016x}"
 
     @property
     def endpoint(self) -> str:
@@ -290,10 +283,10 @@ class Node:
         """Listen at an endpoint. Returns the endpoint for addresses: `advertise` if given, else the
         bound one. Raises `TransportError` or `InvalidAddress`.
         """
-        advertised = None if advertise is None else endpoint_text(advertise)
+        advertised = None if advertise is None else endpoints.endpoint_text(advertise)
         bound = self._transports.bind(url)
         self.addresses.bound = bound
-        return advertised or reachable(bound)
+        return advertised or endpoints.reachable(bound)
 
     def ref(self, address: Address) -> ActorRef[Any]:
         """Return the reference for an address of this node or another."""
@@ -301,7 +294,7 @@ class Node:
 
     async def connect(self, url: str, limit_s: float) -> Peer:
         """See `ActorSystem.connect`."""
-        address = Address(named_peer(url), "/", None, endpoint_text(url))
+        address = Address(endpoints.named_peer(url), "/", None, endpoints.endpoint_text(url))
         conversation = self.reach(address)
         try:
             async with asyncio.timeout(limit_s):
@@ -373,7 +366,7 @@ class Node:
             if link.current is not None:
                 self._dial(link, address.system, address)
                 return link.current
-        if scheme_of(endpoint) == CLIENT:
+        if endpoints.scheme_of(endpoint) == endpoints.CLIENT:
             raise NodeUnreachable(address, "it does not listen, and has no session with this node")
         if link is None:
             link = self._links.link_to(endpoint)
@@ -419,7 +412,7 @@ class Node:
         assert conversation is not None
         if conversation.session.phase is not Phase.OPENING or conversation.dialling:
             return
-        if scheme_of(link.endpoint) == CLIENT:
+        if endpoints.scheme_of(link.endpoint) == endpoints.CLIENT:
             return
         conversation.dialling = True
         if link.dialled is None:

@@ -7,12 +7,7 @@ from typing import Any, get_args
 
 import click
 
-from holon_actors.cli.options.cluster import (
-    addresses_of,
-    naming_key_options,
-    peer_arguments,
-    peer_options,
-)
+from holon_actors.cli.options import cluster
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.configuration import option
 from holon_actors.cli.options.dashboard import dashboard_of, dashboard_options
@@ -67,7 +62,7 @@ _YOUNG_OBJECTS = 50_000
 )
 @wait_for_workers_option(option)
 @uvloop_option
-@peer_options
+@cluster.peer_options
 @dashboard_options()
 @serving_options
 def command(
@@ -91,18 +86,18 @@ def command(
     options["dashboard"] = dashboard_of(options)
     consensus = None
     if members is not None:
-        found = addresses_of("--members", members)
+        found = cluster.addresses_of("--members", members)
         consensus = Consensus(members=found, data_dir=data_dir, join=replace)
 
     def make() -> Coordinator:
         return Coordinator(
-            addresses_of("--workers", workers),
+            cluster.addresses_of("--workers", workers),
             bind=bind,
             strategy=strategy,
             consensus=consensus,
             wait_for_workers=options["wait_for_workers"],
             name=name or "coordinator",
-            **peer_arguments(options),
+            **cluster.peer_arguments(options),
         )
 
     def describe(coordinator: Coordinator) -> Announcement:
@@ -110,5 +105,5 @@ def command(
         return Announcement(f"accepting jobs at {address}", {"address": address})
 
     gc.set_threshold(_YOUNG_OBJECTS)
-    with naming_key_options():
+    with cluster.naming_key_options():
         serve(make, ServingOptions.of(options), describe, uvloop=not options["no_uvloop"])

@@ -19,16 +19,9 @@ from holon_actors.cli.errors import Interrupted
 from holon_actors.cli.exits import exit_code_of
 from holon_actors.cli.input.arguments import data_of
 from holon_actors.cli.interrupts import run_interruptible
+from holon_actors.cli.options import durable
 from holon_actors.cli.options.cluster import on_option
 from holon_actors.cli.options.command_group import DetailedCommand
-from holon_actors.cli.options.durable import (
-    KEY_OPTIONS,
-    NEEDS_STORE,
-    NOT_WITH_STORE,
-    reject,
-    store_option,
-    store_or_coordinator,
-)
 from holon_actors.cli.options.job_filters import (
     FILTER_FLAGS,
     FILTERS,
@@ -177,7 +170,7 @@ same.
 @click.command(name="jobs", cls=DetailedCommand, epilog=_EPILOG)
 @click.argument("words", nargs=-1, metavar="[VERB ARGUMENTS]")
 @partial(on_option, required=False)
-@store_option
+@durable.store_option
 @click.option(
     "--limit",
     type=click.IntRange(min=1),
@@ -263,10 +256,10 @@ def command(
     for name in FILTERS:
         takes_last = name in _VERBS[verb].repeatable
         options[name] = only_value(name, options[name], takes_last=takes_last)
-    store = store_or_coordinator(store_address, where)
+    store = durable.store_or_coordinator(store_address, where)
     _check_words(verb, rest, options, has_store=store is not None)
     if store is not None:
-        reject(KEY_OPTIONS, NOT_WITH_STORE)
+        durable.reject(durable.KEY_OPTIONS, durable.NOT_WITH_STORE)
         _with_store(store, verb, rest, access.timeout_s, options)
         return
     with readable_logs():
@@ -280,10 +273,10 @@ def _check_words(verb: str, rest: list[str], options: dict[str, Any], *, has_sto
     if has_store and "store" not in _VERBS[verb].of:
         raise click.UsageError(f"`holon jobs {verb}` is for a coordinator: use `holon jobs show`")
     if not has_store and "coordinator" not in _VERBS[verb].of:
-        raise click.UsageError(f"`holon jobs {verb}` {NEEDS_STORE}")
+        raise click.UsageError(f"`holon jobs {verb}` {durable.NEEDS_STORE}")
     if not has_store:
         filters = [name for name in FILTERS if verb or name not in ("status", "flow")]
-        reject([*filters, "dry_run"], NEEDS_STORE)
+        durable.reject([*filters, "dry_run"], durable.NEEDS_STORE)
     if "dry_run" in _VERBS[verb].options:
         _check_selection(verb, rest, options, has_store=has_store)
     if verb == "suspend" and not rest[0]:

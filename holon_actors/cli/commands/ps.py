@@ -7,15 +7,8 @@ from typing import Any
 import click
 
 from holon_actors.actors.admin import ActorDetail, ActorPage, Inspect, ListActors, LoopBlocked
-from holon_actors.cli.attach import views
+from holon_actors.cli.attach import options, views
 from holon_actors.cli.attach.connection import Access, Attached, check_complete
-from holon_actors.cli.attach.options import (
-    access_options,
-    is_chosen,
-    limit_option,
-    sort_option,
-    words_argument,
-)
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
 from holon_actors.cli.options.command_group import DetailedCommand
@@ -52,11 +45,11 @@ JSON of `ps PATH`: a list with that actor and those below it. That actor also ha
 
 
 @click.command(name="ps", cls=DetailedCommand, epilog=_EPILOG)
-@words_argument("[ENDPOINT] [PATH]")
-@sort_option(SORTS, default="path")
-@limit_option
+@options.words_argument("[ENDPOINT] [PATH]")
+@options.sort_option(SORTS, default="path")
+@options.limit_option
 @click.option("--stack", "stacks", is_flag=True, help="Show the stack of each busy actor.")
-@access_options
+@options.access_options
 def command(
     words: tuple[str, ...], sort: str, limit: int, stacks: bool, access: Access, as_json: bool
 ) -> None:
@@ -68,7 +61,7 @@ def command(
     """
     given = split_words(words)
     no_more(given)
-    is_limit_chosen = is_chosen("limit")
+    is_limit_chosen = options.is_chosen("limit")
 
     async def look(system: Attached) -> None:
         page: ActorPage = await system.ask(ListActors(given.path or "/", sort, 0, limit))

@@ -19,13 +19,7 @@ from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import json_line, terminal_width
 from holon_actors.distributed.consensus.disaster_recovery import force_new_group
-from holon_actors.distributed.consensus.wire.requests import (
-    ChangeMembers,
-    Describe,
-    HandOver,
-    ReadLog,
-    TakeSnapshot,
-)
+from holon_actors.distributed.consensus.wire import requests
 
 Words = tuple[str, ...]
 
@@ -85,7 +79,7 @@ def _status(words: Words, access: Access, as_json: bool) -> None:
     """
 
     async def look(member: MemberAddress) -> None:
-        status = await member.ask(Describe())
+        status = await member.ask(requests.Describe())
         if as_json:
             click.echo(json_line(without_type(status)))
             return
@@ -106,7 +100,7 @@ def _members(words: Words, access: Access, as_json: bool) -> None:
     """List the members of a group."""
 
     async def look(member: MemberAddress) -> None:
-        status = await member.ask(Describe())
+        status = await member.ask(requests.Describe())
         if as_json:
             leader = status["leader"]
             members = [
@@ -134,7 +128,7 @@ def _log(words: Words, last: int, access: Access, as_json: bool) -> None:
     """Show the latest entries of a member's log."""
 
     async def look(member: MemberAddress) -> None:
-        lines = await member.ask(ReadLog(last))
+        lines = await member.ask(requests.ReadLog(last))
         if as_json:
             click.echo(json_line([without_type(line) for line in lines]))
         else:
@@ -155,7 +149,7 @@ def _add(words: Words, learner: bool, force: bool, access: Access, as_json: bool
     log.
     """
 
-    def request(name: str, address: str) -> ChangeMembers:
+    def request(name: str, address: str) -> requests.ChangeMembers:
         new = {name: absolute_url(address)}
         return _change(force, learn=new) if learner else _change(force, add=new)
 
@@ -205,7 +199,7 @@ def _transfer(words: Words, target: str | None, access: Access, as_json: bool) -
     """Transfer leadership to another member."""
     if target == "":
         raise click.UsageError("--to requires the name of a member")
-    group, _ = run_at_leader(words, access, lambda: HandOver(target or ""))
+    group, _ = run_at_leader(words, access, lambda: requests.HandOver(target or ""))
     _report_done(group, as_json)
 
 
@@ -217,7 +211,7 @@ def _snapshot(words: Words, access: Access, as_json: bool) -> None:
 
     The member saves its state and discards the log entries that the snapshot covers.
     """
-    _, index = run_at_leader(words, access, TakeSnapshot)
+    _, index = run_at_leader(words, access, requests.TakeSnapshot)
     click.echo(json_line({"index": index}) if as_json else f"snapshot at index {index}")
 
 
@@ -257,8 +251,8 @@ def _change(
     learn: dict[str, str] | None = None,
     promote: list[str] | None = None,
     remove: list[str] | None = None,
-) -> ChangeMembers:
-    return ChangeMembers(add or {}, learn or {}, promote or [], [], remove or [], force)
+) -> requests.ChangeMembers:
+    return requests.ChangeMembers(add or {}, learn or {}, promote or [], [], remove or [], force)
 
 
 def _report_done(group: str, as_json: bool) -> None:

@@ -13,12 +13,7 @@ from click.core import ParameterSource
 
 from holon_actors.actors import ActorSystem
 from holon_actors.cli.input.loading import autouse_resources
-from holon_actors.cli.options.cluster import (
-    addresses_of,
-    naming_key_options,
-    peer_arguments,
-    peer_options,
-)
+from holon_actors.cli.options import cluster
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.configuration import option
 from holon_actors.cli.options.dashboard import dashboard_of, dashboard_options
@@ -108,7 +103,7 @@ adds `store`, `schedules` and `entities`, and with --processes their `pids`.
 )
 @worker_options(option)
 @uvloop_option
-@peer_options
+@cluster.peer_options
 @dashboard_options()
 @serving_options
 def command(
@@ -157,13 +152,13 @@ def command(
             handover,
             autouse_resources(target, packages),
             flows=flows,
-            join=addresses_of("--join", join),
+            join=cluster.addresses_of("--join", join),
             max_concurrency=options["concurrency"],
             labels=options["labels"],
             isolation=options["isolation"],
             max_tasks=options["max_tasks"],
             name=name,
-            **peer_arguments(options),
+            **cluster.peer_arguments(options),
         )
         made.append(worker)
         return worker
@@ -171,7 +166,7 @@ def command(
     def describe(worker: CommandWorker) -> Announcement | None:
         return _announcement(worker, flows) if received is None else None
 
-    with naming_key_options():
+    with cluster.naming_key_options():
         serving = replace(serving, health=handover.health)
         health = serve(make, serving, describe, uvloop=not options["no_uvloop"])
     if made[0].should_restart:
@@ -243,7 +238,7 @@ def _run_engine(
     settings |= {"labels": options["labels"], "exclusive": options["exclusive"]}
 
     def make() -> StoreWorker:
-        peer = peer_arguments(options)
+        peer = cluster.peer_arguments(options)
         bind = options["bind"] or (socket_endpoint() if file.entities else None)
         system = ActorSystem(options["name"], bind=bind, attach=True, **peer)
         if process is None:

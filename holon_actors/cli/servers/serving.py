@@ -29,14 +29,8 @@ import click
 
 from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.interrupts import kill_and_exit, run_interruptible
+from holon_actors.cli.options import params
 from holon_actors.cli.options.configuration import config_option, option
-from holon_actors.cli.options.params import (
-    DURATION,
-    HOST_PORT,
-    add_options,
-    debug_option,
-    json_option,
-)
 from holon_actors.cli.output.log_formats import log_line
 from holon_actors.cli.output.writing import json_line
 from holon_actors.cli.servers.hangup import surviving_hangups
@@ -269,7 +263,7 @@ def serving_options(function: F) -> F:
     options: tuple[Callable[[F], F], ...] = (
         option(
             "--health",
-            type=HOST_PORT,
+            type=params.HOST_PORT,
             metavar="[HOST:]PORT",
             help="Serve /healthz, /readyz and /metrics on this port, without authentication. HOST "
             "defaults to loopback; use 0.0.0.0:PORT for probes from other machines.",
@@ -277,7 +271,7 @@ def serving_options(function: F) -> F:
         *LOG_OPTIONS,
         option(
             "--drain-timeout",
-            type=DURATION,
+            type=params.DURATION,
             default="30s",
             show_default=True,
             metavar="DURATION",
@@ -285,11 +279,11 @@ def serving_options(function: F) -> F:
         ),
         *TRACE_OPTIONS,
         config_option,
-        json_option,
-        debug_option,
+        params.json_option,
+        params.debug_option,
     )
     function = _in_server_process(function)
-    return add_options(options, function)
+    return params.add_options(options, function)
 
 
 def _in_server_process(command: F) -> F:

@@ -10,14 +10,10 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import ActorRef, ActorSystem, DeadLetter
+from holon_actors.compat.thespian import messages
 from holon_actors.compat.thespian._worker import Parcel, unpacked
 from holon_actors.compat.thespian.address import address_of
 from holon_actors.compat.thespian.errors import NoCompatibleSystemForActor
-from holon_actors.compat.thespian.messages import (
-    ActorSystemMessage,
-    DeadEnvelope,
-    ThespianGeneration,
-)
 
 if TYPE_CHECKING:
     from holon_actors.compat.thespian._adapter import Adapter
@@ -29,7 +25,7 @@ class SharedState:
     def __init__(self, system: ActorSystem) -> None:
         self.capabilities: dict[str, Any] = {
             "Python Version": tuple(sys.version_info),
-            "Thespian Generation": ThespianGeneration,
+            "Thespian Generation": messages.ThespianGeneration,
             "Thespian Version": "holon",
             "Thespian ActorSystem Name": system.name,
             "Thespian ActorSystem Version": 2,
@@ -94,8 +90,8 @@ class SharedState:
             recipient = sender
             sender, _ = unpacked(message.envelope)
             (message,) = unpacked(message.content)
-        if not isinstance(message, ActorSystemMessage):
-            handler.tell(DeadEnvelope(address_of(recipient), message), sender)
+        if not isinstance(message, messages.ActorSystemMessage):
+            handler.tell(messages.DeadEnvelope(address_of(recipient), message), sender)
 
     def forget(self, ref: ActorRef[Any]) -> None:
         """Free the name and the offices of an actor that is ending."""

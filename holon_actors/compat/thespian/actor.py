@@ -8,12 +8,8 @@ from datetime import timedelta
 from typing import Any, NoReturn, Protocol, TypeVar
 
 from holon_actors.actors import ActorRef
+from holon_actors.compat.thespian import errors
 from holon_actors.compat.thespian.address import ActorAddress
-from holon_actors.compat.thespian.errors import (
-    INSTEAD_OF_CONVENTIONS,
-    InvalidActorAddress,
-    UnsupportedByHolon,
-)
 
 C = TypeVar("C", bound=type)
 
@@ -40,7 +36,7 @@ class Context(Protocol):
 
 def reject_sources(*_: object) -> NoReturn:
     """Raise `UnsupportedByHolon` for whatever loads code at run time."""
-    raise UnsupportedByHolon(
+    raise errors.UnsupportedByHolon(
         "loading actors from zip files", "install the code, and name its class in createActor"
     )
 
@@ -91,7 +87,7 @@ class Actor:
     def send(self, targetAddr: ActorRef[Any], msg: Any) -> None:
         """Send a message to an actor. Raises `InvalidActorAddress`."""
         if not isinstance(targetAddr, ActorRef):
-            raise InvalidActorAddress(targetAddr)
+            raise errors.InvalidActorAddress(targetAddr)
         self._holon.deliver(targetAddr, msg)
 
     def wakeupAfter(self, timePeriod: timedelta | float, payload: Any = None) -> None:
@@ -136,7 +132,7 @@ class Actor:
 
     def preRegisterRemoteSystem(self, remoteAddress: Any, remoteCapabilities: Any) -> None:
         """Raise `UnsupportedByHolon`."""
-        raise UnsupportedByHolon("a convention of systems", INSTEAD_OF_CONVENTIONS)
+        raise errors.UnsupportedByHolon("a convention of systems", errors.INSTEAD_OF_CONVENTIONS)
 
     def deRegisterRemoteSystem(self, remoteAddress: Any) -> None:
         """Do nothing, as no remote system can have been registered."""

@@ -7,13 +7,9 @@ from collections.abc import Callable
 from datetime import timedelta
 from typing import Any, TypeVar
 
+from holon_actors.compat.thespian import messages
 from holon_actors.compat.thespian.actor import Actor
 from holon_actors.compat.thespian.address import ActorAddress
-from holon_actors.compat.thespian.messages import (
-    ActorExitRequest,
-    ActorSystemMessage,
-    WakeupMessage,
-)
 
 __all__ = ["transient", "transient_idle"]
 
@@ -31,8 +27,8 @@ def transient(exit_delay: timedelta | float = _DELAY) -> Callable[[C], C]:
         handle = cls.receiveMessage
 
         def receiveMessage(self: Any, msg: Any, sender: ActorAddress) -> Any:
-            if isinstance(msg, WakeupMessage) and msg.payload == _LIFE:
-                self.send(self.myAddress, ActorExitRequest())
+            if isinstance(msg, messages.WakeupMessage) and msg.payload == _LIFE:
+                self.send(self.myAddress, messages.ActorExitRequest())
                 return None
             if not vars(self).get("_transient"):
                 self._transient = True
@@ -55,15 +51,15 @@ def transient_idle(exit_delay: timedelta | float = _DELAY) -> Callable[[C], C]:
         handle = cls.receiveMessage
 
         def receiveMessage(self: Any, msg: Any, sender: ActorAddress) -> Any:
-            if isinstance(msg, WakeupMessage) and msg.payload == _IDLE:
+            if isinstance(msg, messages.WakeupMessage) and msg.payload == _IDLE:
                 left_s = self._idle_since + limit_s - time.monotonic()
                 if left_s <= 0:
-                    self.send(self.myAddress, ActorExitRequest())
+                    self.send(self.myAddress, messages.ActorExitRequest())
                 else:
                     self.wakeupAfter(left_s, _IDLE)
                 return None
             started = "_idle_since" in vars(self)
-            if not started or not isinstance(msg, ActorSystemMessage):
+            if not started or not isinstance(msg, messages.ActorSystemMessage):
                 self._idle_since = time.monotonic()
             if not started:
                 self.wakeupAfter(exit_delay, _IDLE)

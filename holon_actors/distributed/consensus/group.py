@@ -20,13 +20,7 @@ from holon_actors.distributed.consensus.client.targets import Targets
 from holon_actors.distributed.consensus.errors import ChangeRefused, MemberStopped, RaftError
 from holon_actors.distributed.consensus.events import Watch
 from holon_actors.distributed.consensus.host import RaftHost
-from holon_actors.distributed.consensus.member.bootstrap import (
-    check_address,
-    check_directory,
-    check_members,
-    first_configuration,
-    take_state,
-)
+from holon_actors.distributed.consensus.member import bootstrap
 from holon_actors.distributed.consensus.member.member import RaftMember
 from holon_actors.distributed.consensus.member.member_state import MemberState
 from holon_actors.distributed.consensus.metrics import read_member
@@ -85,7 +79,7 @@ class RaftGroup:
         security: Curve | None = None,
         insecure: bool = False,
     ) -> None:
-        members = check_members(node_id, members)
+        members = bootstrap.check_members(node_id, members)
         check_machine(machine)
         self._name = member_name(group)
         self._own_host: RaftHost | None = None
@@ -296,19 +290,19 @@ class RaftGroup:
             await self._own_host.start()
         with host.telling_folder():
             if self._own_host is not None:
-                check_directory(host.store, self.group, self.node_id)
-            member_state = await take_state(
+                bootstrap.check_directory(host.store, self.group, self.node_id)
+            member_state = await bootstrap.take_state(
                 host.store,
                 self.group,
                 self.node_id,
                 self._members[self.node_id],
-                first_configuration(self._members, self._join),
+                bootstrap.first_configuration(self._members, self._join),
                 self._machine,
                 self._settings,
                 system.rng,
                 system.clock(),
             )
-        check_address(member_state, self._members[self.node_id])
+        bootstrap.check_address(member_state, self._members[self.node_id])
         member_state.listed = self._members
         self._member_state = member_state
         self._ref = Component(

@@ -15,6 +15,7 @@ from holon_transports import CodecError
 
 from holon_actors.actors import ActorRef
 from holon_actors.distributed import messages
+from holon_actors.distributed.coordinator import job_watch
 from holon_actors.distributed.coordinator.job_reports import (
     JobReports,
     changed_code,
@@ -30,12 +31,6 @@ from holon_actors.distributed.coordinator.job_table import (
     StoredResults,
     TasksBegun,
     TasksDone,
-)
-from holon_actors.distributed.coordinator.job_watch import (
-    Deadlocks,
-    JobWatch,
-    Retention,
-    deadlock_text,
 )
 from holon_actors.distributed.coordinator.kept_reads import KeptReads
 from holon_actors.distributed.coordinator.running_job import JobTimes, RunningJob
@@ -84,9 +79,9 @@ class JobRunner:
         self.is_draining = False  # new jobs are rejected
         self.jobs: dict[str, RunningJob] = {}
         self._ending: dict[str, RunningJob] = {}  # whose end is not stored yet
-        self._watch = JobWatch()
-        self._deadlocks = Deadlocks()
-        self._retention = Retention(settings, store.table.jobs)
+        self._watch = job_watch.JobWatch()
+        self._deadlocks = job_watch.Deadlocks()
+        self._retention = job_watch.Retention(settings, store.table.jobs)
         self.kept = KeptReads(store, self._workers, self._run_again)
         self.reports = JobReports(ChainMap(self.jobs, self._ending), store, clock, wall)
         self._attempts_max = settings.poison_threshold
@@ -557,7 +552,7 @@ class JobRunner:
             self._fail(job, described(self._workers.no_workers(job.needs)), None, "")
 
     def _end_deadlock(self, job: RunningJob) -> None:
-        text = deadlock_text(job.opened.flow)
+        text = job_watch.deadlock_text(job.opened.flow)
         if job.opened.durable:  # the task that has submitted it may not be waiting at all
             self._warn(job, text)
         else:

@@ -18,14 +18,8 @@ from holon_actors.actors.system import is_simulated
 from holon_actors.distributed.kept import KeptResults
 from holon_actors.distributed.messages import WorkerLeaving
 from holon_actors.distributed.peer_link import checked_urls, is_protected
+from holon_actors.distributed.worker import worker_actor
 from holon_actors.distributed.worker.gil_watch import GilWatch
-from holon_actors.distributed.worker.worker_actor import (
-    ACTOR_NAME,
-    Admission,
-    FlowsChanged,
-    Leave,
-    WorkerActor,
-)
 from holon_actors.errors import ConfigError
 from holon_actors.flows import ISOLATIONS, Isolation
 from holon_actors.flows.requirements import labels_of
@@ -171,7 +165,7 @@ class Worker(FlowHost):
         self._catalog = Catalog(flows)
         self._slots = slots
         self._join = checked_urls(join, protected=is_protected(system, security, insecure))
-        self._admission = Admission(self._join)
+        self._admission = worker_actor.Admission(self._join)
         self._engine = engine or Engine(
             max_concurrency=slots,
             queue_size=_QUEUED_PER_SLOT * slots,
@@ -227,10 +221,10 @@ class Worker(FlowHost):
         facts = self.name, self._slots, self._join, self.labels, self._kept, self._admission
         self._actor = Component(
             self.system,
-            WorkerActor,
+            worker_actor.WorkerActor,
             server,
             *facts,
-            name=ACTOR_NAME,
+            name=worker_actor.ACTOR_NAME,
             replace=True,
             on_replace=self._on_replace,
         )
@@ -239,7 +233,7 @@ class Worker(FlowHost):
 
     def _on_replace(self) -> None:
         if self._is_leaving:
-            self._tell(Leave())
+            self._tell(worker_actor.Leave())
 
     def _new_server(self, runnable: list[ServedFlow]) -> FlowServer:
         catalog, engine, system = self._catalog, self._engine, self.system
@@ -277,14 +271,14 @@ class Worker(FlowHost):
             await super()._prepare_registered(served)
 
     def _on_flows_changed(self, added: Sequence[ServedFlow], removed: Sequence[ServedFlow]) -> None:
-        self._tell(FlowsChanged())
+        self._tell(worker_actor.FlowsChanged())
 
     def _tell(self, message: Any) -> None:
         if self._actor is not None:
             self._actor.tell(message)
 
     async def _tell_end(self) -> None:
-        self._tell(Leave())
+        self._tell(worker_actor.Leave())
 
     async def stop(self) -> None:
         """Drain, and stop the worker."""

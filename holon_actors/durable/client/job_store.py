@@ -7,6 +7,7 @@ from contextvars import Context
 from dataclasses import replace
 from typing import Any, Protocol, TypeVar
 
+from holon_actors.durable.client import outcomes, reports
 from holon_actors.durable.client.deletion import Deletion
 from holon_actors.durable.client.job_lists import JobLists, Unreadable
 from holon_actors.durable.client.job_streams import JobStreams
@@ -20,21 +21,7 @@ from holon_actors.durable.client.job_trees import (
 from holon_actors.durable.client.keyed_jobs import KeyedSubmits, why_held
 from holon_actors.durable.client.many_submits import ManySubmits
 from holon_actors.durable.client.new_jobs import NewJob, SubmitOptions
-from holon_actors.durable.client.outcomes import (
-    FinalState,
-    Outcomes,
-    not_found,
-    with_paused_children,
-)
 from holon_actors.durable.client.records import read_records
-from holon_actors.durable.client.reports import (
-    DurableJobDetails,
-    InvalidEvent,
-    info_of,
-    steps_of,
-    unread_events_of,
-    unread_events_range,
-)
 from holon_actors.durable.client.selections import Selections
 from holon_actors.durable.client.staged_calls import StagedCalls
 from holon_actors.durable.codec import error_traceback, values
@@ -118,7 +105,7 @@ class JobStore:
 
     def __init__(self, store: Store, retention_s: float, context: Context | None = None) -> None:
         self.connection = connect(store, context, self._catch_up)
-        self.outcomes = Outcomes(self.connection, context, self._runs_here)
+        self.outcomes = outcomes.Outcomes(self.connection, context, self._runs_here)
         self.streams = JobStreams(self.connection, context, self.without_slot)
         self._keyed = KeyedSubmits(self.connection)
         self.staged: StagedCalls = StagedCalls(self.connection, self._keyed, self.create_as)
@@ -153,7 +140,7 @@ class JobStore:
 
     # --- what the jobs of a `TestEngine` do differently ---
 
-    async def final_state(self, job_id: str, *, skips_time: bool) -> FinalState:
+    async def final_state(self, job_id: str, *, skips_time: bool) -> outcomes.FinalState:
         """Return when a job has finished or paused. Only the clock of a test `skips_time`."""
         try:
             return await self.without_slot(self.outcomes.wait(job_id))
@@ -268,7 +255,7 @@ class JobStore:
         if not snapshot.rows[0] and await connection.catch_up():
             snapshot = await connection.read([keys.only(keys.head(job_id))])
         if not snapshot.rows[0]:
-            raise not_found(job_id)
+            raise outcomes.not_found(job_id)
         head = Head.of(snapshot.rows[0][0].value)
         if head.status in FINISHED:
             return False
@@ -319,19 +306,19 @@ class JobStore:
 
     # --- reading ---
 
-    async def describe(self, job_id: str) -> DurableJobDetails:
+    async def describe(self, job_id: str) -> reports.DurableJobDetails:
         """Return a job with its steps. Raises `JobNotFound`."""
         connection = self.connection
         head = (await self.find(job_id)).head
         records = await read_records(connection, job_id)
         ranges = [keys.under(keys.invalid_events(job_id, head.nonce), _INVALID_EVENTS_SHOWN)]
-        ranges += [unread_events_range(head), keys.under(keys.LEASES)]
+        ranges += [reports.unread_events_range(head), keys.under(keys.LEASES)]
         ranges += [keys.only(keys.forked_from(job_id))]
         ranges += [keys.only(keys.outcome(job_id))] if head.status == "failed" else []
         snapshot = await connection.read(ranges)
         invalid, unread, leases, origin, *outcome = snapshot.rows
-        (head,) = await with_paused_children(connection, [head])
-        info = info_of(head)
+        (head,) = await outcomes.with_paused_children(connection, [head])
+        info = reports.info_of(head)
         reason = head.pause_reason
         if reason is None and (head.ready_at is not None or head.status == "queued"):
             held = await why_held(connection, head)
@@ -340,14 +327,14 @@ class JobStore:
             info = replace(info, error=reason or "")
         failures = [Outcome.of(row.value) for rows in outcome for row in rows]
         events = (Event.of(row.value) for row in invalid)
-        return DurableJobDetails(
+        return reports.DurableJobDetails(
             info=info,
-            steps=steps_of(records),
+            steps=reports.steps_of(records),
             reason=reason,
             step=head.step,
             traceback="".join(error_traceback(each.data) for each in failures if each.is_error),
             invalid_events=[
-                InvalidEvent(
+                reports.InvalidEvent(
                     e.name, values.load_plain(e.value, audience="operator"), e.error, e.sent_at
                 )
                 for e in events
@@ -358,7 +345,7 @@ class JobStore:
             forked_from=unpack(origin[0].value)[0] if origin else None,
             caller=head.caller,
             paused_child=head.paused_child,
-            unread_events=unread_events_of(unread),
+            unread_events=reports.unread_events_of(unread),
             progress=await self.streams.progress(job_id, lambda data: values.load_as(data, Any)),
         )
 

@@ -17,16 +17,10 @@ from holon_actors.errors import MissingExtra
 from holon_actors.flows.durations import Duration
 from holon_actors.integrations.grpc.proto_file import SERVICE
 from holon_actors.runtime import Engine
-from holon_actors.serving import Catalog, IdempotencyStore, json_encoding
+from holon_actors.serving import Catalog, IdempotencyStore, json_encoding, lifecycle
 from holon_actors.serving.authentication import Authenticator
 from holon_actors.serving.bearer_tokens import BearerTokens
 from holon_actors.serving.catalog import Flows
-from holon_actors.serving.lifecycle import (
-    FlowServing,
-    check_first_start,
-    default_engine,
-    flow_server,
-)
 from holon_actors.serving.server import STREAMS_MAX
 from holon_actors.serving.shield import whole
 from holon_actors.typed_values.setting_checks import check_integer, check_seconds
@@ -88,7 +82,7 @@ class KeepAlive:
         return found
 
 
-class GrpcServer(FlowServing):
+class GrpcServer(lifecycle.FlowServing):
     """Serves flows as methods of one gRPC service, from `start` to `stop`, or within `async with`.
 
     - `port`: 0 picks a free one, see `server.port`. `host` is loopback by default.
@@ -162,7 +156,7 @@ class GrpcServer(FlowServing):
         check_seconds("drain_delay", drain_delay)
         self._drain_delay_s = drain_delay
         self._methods = Methods(service, self._catalog, lock)  # last, as it may write the lock
-        self._engine = engine or default_engine()
+        self._engine = engine or lifecycle.default_engine()
         self._listener: grpc.aio.Server | None = None
         self._reporting: asyncio.Task[None] | None = None
         self._changing = asyncio.Lock()  # held by `start` and `stop`
@@ -172,7 +166,7 @@ class GrpcServer(FlowServing):
         and `ConfigError` if the server has started before.
         """
         async with self._changing:
-            check_first_start("GrpcServer", has_started=self._listener is not None)
+            lifecycle.check_first_start("GrpcServer", has_started=self._listener is not None)
             if not self._shares_port:
                 _check_free(self.host, self.port)
             checks = [] if self._authenticator is None else [self._authenticator.flow]
@@ -187,7 +181,7 @@ class GrpcServer(FlowServing):
         from holon_actors.integrations.grpc.methods import Serving  # noqa: PLC0415  # an extra
 
         loop = asyncio.get_running_loop()
-        flows = flow_server(
+        flows = lifecycle.flow_server(
             self._catalog,
             self._engine,
             loop,

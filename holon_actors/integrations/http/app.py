@@ -18,6 +18,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows.inputs import NO_INPUT, NamedInput
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.content import UNTYPED
+from holon_actors.integrations.http import jobs
 from holon_actors.integrations.http.binding import NO_BODY, Binding
 from holon_actors.integrations.http.conditions import READS, unmet_condition
 from holon_actors.integrations.http.content import (
@@ -41,13 +42,6 @@ from holon_actors.integrations.http.forms import (
     read_query,
 )
 from holon_actors.integrations.http.job_events import JobEvents
-from holon_actors.integrations.http.jobs import (
-    JOBS,
-    accepted,
-    job_problem,
-    preferred_wait,
-    respond_about_job,
-)
 from holon_actors.integrations.http.messages import (
     BodyTooLarge,
     BodyTooSlow,
@@ -161,9 +155,9 @@ class FlowApp:
 
     async def answer(self, request: Request) -> Response:
         """Return the response to a request. Raises `CallerLeft` if no client is left to read it."""
-        if self._job_events is not None and request.path.startswith(JOBS):
+        if self._job_events is not None and request.path.startswith(jobs.JOBS):
             assert self._server.jobs is not None
-            response = await respond_about_job(self._server.jobs, self._job_events, request)
+            response = await jobs.respond_about_job(self._server.jobs, self._job_events, request)
             return self.counted(
                 request, response, _CODES_OF_JOBS.get(response.status, Code.INVALID_INPUT)
             )
@@ -288,18 +282,18 @@ class FlowApp:
         self, endpoint: Endpoint, request: Request, call: Call, writing: Format
     ) -> Response:
         limit_s = self._timeout_max_s if call.timeout is None else call.timeout
-        call.job_wait = min(preferred_wait(request), limit_s)
+        call.job_wait = min(jobs.preferred_wait(request), limit_s)
         answer = await self._server.answer(call)
         if answer.code is not Code.OK:
             return _problem(endpoint, request, call, answer)
         state: JobState = answer.value
         if not call.job_wait or state.answer is None or state.status not in FINISHED:
-            return await accepted(state, request, writing)
+            return await jobs.accepted(state, request, writing)
         if state.answer.code is Code.OK:
             value = state.answer.value
             return await self._result(endpoint, request, writing, endpoint.results, value)
         if state.status == "cancelled":
-            return job_problem(state)
+            return jobs.job_problem(state)
         call.idempotency_key = state.id  # so the problem has the same `instance` as the job's
         return _problem(endpoint, request, call, state.answer)
 

@@ -13,11 +13,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.actors.kernel._tasks import StartsFirst
 from holon_actors.testing import errors
 from holon_actors.testing._loop.life import CRASHED
-from holon_actors.util.asyncio_private import (
-    async_generators_of,
-    has_unretrieved_error,
-    silence_destruction,
-)
+from holon_actors.util import asyncio_private
 from holon_actors.util.user_errors import add_note
 
 if TYPE_CHECKING:
@@ -68,12 +64,12 @@ def _wind_down(loop: SimLoop) -> None:
     for _ in range(_LAST_CANCELS):  # cancelled tasks may start new ones
         _cancel(loop, loop.living_tasks())
     loop.stop_tracing()  # async generators end in an order that the program does not determine
-    generators = async_generators_of(loop)
+    generators = asyncio_private.async_generators_of(loop)
     generators -= {each for each in generators if each.ag_running}  # those of crashed nodes
     loop.run_until_complete(loop.shutdown_asyncgens())
     failures = loop.take_failures()
     for task in loop.tasks:
-        if task.done() and has_unretrieved_error(task):
+        if task.done() and asyncio_private.has_unretrieved_error(task):
             message = f"the error of {task.get_name()} was never retrieved"
             failures.append({"message": message, "exception": task.exception(), "task": task})
     if failures:
@@ -95,7 +91,7 @@ def _close_unfinished(tasks: list[asyncio.Task[Any]]) -> None:
     """
     for task in tasks:
         if not task.done():
-            silence_destruction(task)
+            asyncio_private.silence_destruction(task)
             try:
                 _close(task.get_coro())
             except BaseException:  # noqa: BLE001, S112  # the code has no node any more

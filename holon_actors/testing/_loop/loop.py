@@ -23,19 +23,13 @@ from collections.abc import Callable, Coroutine, Generator
 from itertools import islice
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, TypeVarTuple
 
+from holon_actors.testing import errors
 from holon_actors.testing._loop.ending import finish, is_dead
 from holon_actors.testing._loop.handles import SimFuture, SimTask, TurnGiver, label, waiting_label
 from holon_actors.testing._loop.life import CRASHED, NODE, PAUSED, UP, Life
 from holon_actors.testing._loop.scheduling import CallbackScheduler, Fifo
 from holon_actors.testing._loop.steps import StepTrace
 from holon_actors.testing._loop.virtual_time import VirtualTimeLoop
-from holon_actors.testing.errors import (
-    RealWorldRefused,
-    SimulationDeadlock,
-    StepLimitReached,
-    TimeLimitReached,
-    UnhandledErrors,
-)
 from holon_actors.util.asyncio_private import (
     LOG_SHIELDED_ERROR,
     callback_of,
@@ -180,7 +174,7 @@ class SimLoop(VirtualTimeLoop):
         run_handle(handle)
         if self._must_fail:
             self._must_fail = False
-            raise self._abort or UnhandledErrors(self.take_failures())
+            raise self._abort or errors.UnhandledErrors(self.take_failures())
         for check in self.checks:
             check()
 
@@ -190,10 +184,10 @@ class SimLoop(VirtualTimeLoop):
             idlers.before_jump()
         due_ns = self._next_due_ns()
         if due_ns is None:
-            raise SimulationDeadlock(self._now_ns / _NS, self._waiting())
+            raise errors.SimulationDeadlock(self._now_ns / _NS, self._waiting())
         if due_ns > self._time_max_ns:
             limit_s, self._time_max_ns = self._time_max_ns / _NS, math.inf
-            raise TimeLimitReached(limit_s, self._waiting())
+            raise errors.TimeLimitReached(limit_s, self._waiting())
         self._now_ns = due_ns
         self._moved_at = self._steps
         if self.on_time is not None:
@@ -205,10 +199,10 @@ class SimLoop(VirtualTimeLoop):
     def _waiting(self) -> list[str]:
         return [waiting_label(task) for task in self.living_tasks()]
 
-    def _step_limit(self) -> StepLimitReached:
+    def _step_limit(self) -> errors.StepLimitReached:
         standing, self._steps, self._moved_at = self._steps - self._moved_at, 0, 0
         shown = [label(handle) for handle in islice(self._ready, _READY_SHOWN)]
-        return StepLimitReached(self._steps_max, self._now_ns / _NS, standing, shown)
+        return errors.StepLimitReached(self._steps_max, self._now_ns / _NS, standing, shown)
 
     def abort(self, error: BaseException) -> None:
         """End the run with an error when the current callback returns. If called again, the first
@@ -313,7 +307,7 @@ class SimLoop(VirtualTimeLoop):
 
     def reject_thread(self, operation: str) -> NoReturn:
         """Fail the run, and raise `RealWorldRefused` in the thread that has called."""
-        rejection = RealWorldRefused(operation, _FROM_THREAD)
+        rejection = errors.RealWorldRefused(operation, _FROM_THREAD)
         self._failures.append({"message": "call from a thread", "exception": rejection})
         raise rejection
 

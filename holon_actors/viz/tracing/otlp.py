@@ -9,12 +9,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.errors import ConfigError, MissingExtra
-from holon_actors.viz.tracing.environment import (
-    Collector,
-    collector_at,
-    configured_collector,
-    timeout_s,
-)
+from holon_actors.viz.tracing import environment
 
 if TYPE_CHECKING:
     from opentelemetry.sdk.trace import ReadableSpan
@@ -63,14 +58,14 @@ class OtlpExporter:
 
     def __init__(
         self,
-        collector: str | Collector,
+        collector: str | environment.Collector,
         service: str | None = None,
         default_service: str | None = None,
     ) -> None:
         if isinstance(collector, str):
-            collector = collector_at(collector)
+            collector = environment.collector_at(collector)
         sender = _grpc_sender_class() if collector.is_grpc else sender_class()
-        self._exporter = sender(collector.url, timeout=timeout_s())
+        self._exporter = sender(collector.url, timeout=environment.timeout_s())
         self._resource_attributes = _resource_attributes(service, default_service)
         self._has_warned = False
         self._resources: dict[str, Any] = {}  # by the name of the system
@@ -162,7 +157,7 @@ def configured_exporter(
 
     A platform may set those variables for all its programs, so a problem is only a warning.
     """
-    collector = configured_collector()
+    collector = environment.configured_collector()
     try:
         return None if collector is None else OtlpExporter(collector, service, default_service)
     except Exception as error:  # noqa: BLE001  # the SDK raises all kinds for its variables

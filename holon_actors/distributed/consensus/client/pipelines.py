@@ -35,13 +35,7 @@ from holon_actors.distributed.consensus.errors import (
     SessionExpired,
 )
 from holon_actors.distributed.consensus.settings import RaftSettings
-from holon_actors.distributed.consensus.wire.requests import (
-    Answers,
-    Reads,
-    Submit,
-    WaitingRead,
-    common_refusal,
-)
+from holon_actors.distributed.consensus.wire import requests
 from holon_actors.util.asyncio_private import quiet_shield
 
 if TYPE_CHECKING:
@@ -304,9 +298,9 @@ class Pipeline:
         """Return the request to send for a batch now, or None if all its calls have ended."""
         raise NotImplementedError
 
-    def _conclude(self, batch: Batch, request: Any, reply: Answers) -> bool:
+    def _conclude(self, batch: Batch, request: Any, reply: requests.Answers) -> bool:
         """Process the reply. Returns False if the batch has to back off before a retry."""
-        refusal = common_refusal(reply)
+        refusal = requests.common_refusal(reply)
         if refusal is not None:
             return self._on_refusal(batch, request, refusal)
         if len(reply.outcomes) != len(batch.calls):
@@ -360,7 +354,7 @@ class CommandPipeline(Pipeline):
                 batch.missed(missed.reason, maybe=False)
         return self.session != 0
 
-    def _request(self, batch: Batch) -> Submit | None:
+    def _request(self, batch: Batch) -> requests.Submit | None:
         if batch.maybe and batch.session != self.session:
             # In another session the group would apply it again.
             self._forgotten(batch)
@@ -368,7 +362,7 @@ class CommandPipeline(Pipeline):
         batch.session = self.session
         oldest = next(iter(self._running))
         left_out, group_id = list(batch.left_out), self._sender.group_id
-        return Submit(self.session, oldest.first, left_out, batch.data(), group_id)
+        return requests.Submit(self.session, oldest.first, left_out, batch.data(), group_id)
 
     async def _opened(self) -> NoReply | None:
         """Open a session if necessary, or wait for the session that is being opened."""
@@ -422,8 +416,8 @@ class ReadPipeline(Pipeline):
         super().__init__(system, sender, settings, numbers)
         self._lease = lease
 
-    def _request(self, batch: Batch) -> Reads:
-        return Reads(self._lease, batch.data())
+    def _request(self, batch: Batch) -> requests.Reads:
+        return requests.Reads(self._lease, batch.data())
 
     def _on_refusal(self, batch: Batch, request: Any, refusal: Refusal) -> bool:
         if refusal.reason != NOT_YET:
@@ -470,7 +464,7 @@ class WaitPipeline(Pipeline):
     def _attempt_s(self, batch: Batch) -> float:
         return _WAIT_S + self._settings.attempt_s
 
-    def _request(self, batch: Batch) -> WaitingRead:
+    def _request(self, batch: Batch) -> requests.WaitingRead:
         left = batch.ends_at - self._system.loop.time()
         number = self._system.rng.getrandbits(62)
-        return WaitingRead(min(_WAIT_S, max(0.0, left)), batch.data(), number)
+        return requests.WaitingRead(min(_WAIT_S, max(0.0, left)), batch.data(), number)

@@ -30,12 +30,7 @@ from holon_actors.distributed.consensus.apply.outcomes import NOT_YET
 from holon_actors.distributed.consensus.client.targets import Targets
 from holon_actors.distributed.consensus.core.reasons import ADVICE, NO_LEADER
 from holon_actors.distributed.consensus.errors import MemberStopped
-from holon_actors.distributed.consensus.wire.requests import (
-    Answers,
-    WaitingRead,
-    Withdraw,
-    common_refusal,
-)
+from holon_actors.distributed.consensus.wire import requests
 from holon_actors.storage.errors import FULL
 
 if TYPE_CHECKING:
@@ -190,7 +185,7 @@ class RequestSender:
 
     async def ask(
         self, request: Callable[[], Any], attempt_s: float | None = None
-    ) -> tuple[Answers | NoReply, bool]:
+    ) -> tuple[requests.Answers | NoReply, bool]:
         """Send a request to one member, once. Returns the reply, and True if the client should
         pause before the next attempt.
 
@@ -207,7 +202,7 @@ class RequestSender:
             return result, self.targets.missed(name)
         self.stopped.forget(name)
         self.targets.learn(result.leader, result.members)
-        refusal = common_refusal(result)
+        refusal = requests.common_refusal(result)
         if refusal is None or refusal.reason in _SAME_EVERYWHERE:
             self.targets.replied()
             self.stopped.clear()
@@ -228,7 +223,7 @@ class RequestSender:
 
     async def _attempt(
         self, name: str, request: Callable[[], Any], attempt_s: float | None
-    ) -> Answers | NoReply:
+    ) -> requests.Answers | NoReply:
         ref = self._ref(name)  # first: while this waits, another reply may remove the member
         if attempt_s is None and name in self._local:  # it learns of a new leader by itself
             return await self._asked(name, ref, request, self._attempt_s)
@@ -265,7 +260,7 @@ class RequestSender:
 
     async def _asked(
         self, name: str, ref: ActorRef[Any], request: Callable[[], Any], limit_s: float = math.inf
-    ) -> Answers | NoReply:
+    ) -> requests.Answers | NoReply:
         try:
             if name not in self._local:
                 await self._reach(name)
@@ -277,8 +272,8 @@ class RequestSender:
         try:
             reply = await ref.ask(asked, timeout=limit_s)
         except asyncio.CancelledError:
-            if isinstance(asked, WaitingRead):
-                tell_always(ref, Withdraw(asked.number), None)
+            if isinstance(asked, requests.WaitingRead):
+                tell_always(ref, requests.Withdraw(asked.number), None)
             raise
         except AskTimeout:
             return NoReply(f"{name} did not respond", maybe=True)
@@ -288,7 +283,7 @@ class RequestSender:
             return self._has_stopped(name, error)
         except (ActorStopped, NodeUnreachable) as error:
             return NoReply(str(error), maybe=True)
-        if not isinstance(reply, Answers):
+        if not isinstance(reply, requests.Answers):
             return NoReply(f"{name} sent an invalid response: {reply!r:.80}", maybe=True)
         if self._is_foreign(reply.group_id):
             return NoReply(

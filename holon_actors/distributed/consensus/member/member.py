@@ -23,6 +23,7 @@ from zlib import crc32
 
 from holon_actors.actors import Actor, ActorRef, LinkBusy, LinkDown, PipeFailed
 from holon_actors.actors.errors import AlreadyReplied, NotInHandler
+from holon_actors.distributed.consensus import events
 from holon_actors.distributed.consensus.apply.outcomes import CommandOutcome, Refusal
 from holon_actors.distributed.consensus.core import effects as fx
 from holon_actors.distributed.consensus.core import inputs
@@ -30,12 +31,6 @@ from holon_actors.distributed.consensus.core.configuration import Configuration
 from holon_actors.distributed.consensus.core.entries import SnapshotMeta
 from holon_actors.distributed.consensus.core.messages import AppendReply, SnapshotChunk
 from holon_actors.distributed.consensus.core.reasons import DISK_HANGS
-from holon_actors.distributed.consensus.events import (
-    Applied,
-    LeaderChanged,
-    MembersChanged,
-    SnapshotFailed,
-)
 from holon_actors.distributed.consensus.member.calls import MemberCall
 from holon_actors.distributed.consensus.member.lasting_parts import LastingParts
 from holon_actors.distributed.consensus.member.log_writer import NotSynced, Synced
@@ -382,13 +377,13 @@ class RaftMember(Actor):
         member_state.role = leadership.role
         if (leadership.leader or "") != member_state.leader:
             member_state.leader = leadership.leader or ""
-            member_state.feed.push(LeaderChanged(leadership.leader, leadership.term))
+            member_state.feed.push(events.LeaderChanged(leadership.leader, leadership.term))
             self._reads.release()
 
     def _configuration_changed(self, now: Configuration) -> None:
         self._member_state.configuration = now
         self._peer_transport.configure(now)
-        self._member_state.feed.push(MembersChanged(now.voters, now.learners, now.joint))
+        self._member_state.feed.push(events.MembersChanged(now.voters, now.learners, now.joint))
 
     def _take_rare_effects(self, effects: fx.Effects) -> None:
         for wanted in effects.chunks:
@@ -423,7 +418,7 @@ class RaftMember(Actor):
             )
         if applier.index != before:
             if self._member_state.feed.heard:
-                self._member_state.feed.push(Applied(applier.index))
+                self._member_state.feed.push(events.Applied(applier.index))
             self._step(inputs.EntriesApplied(applier.index))
             self._reads.applied()
         self._applying = bool(self._apply_queue)
@@ -464,7 +459,7 @@ class RaftMember(Actor):
     def _on_not_taken(self, failed: NotTaken, sender: ActorRef[Any] | None) -> None:
         self._snapshots.busy = False
         self.log.warning("no snapshot could be taken: %s", failed.reason)
-        self._member_state.feed.push(SnapshotFailed(failed.reason))
+        self._member_state.feed.push(events.SnapshotFailed(failed.reason))
         self._reply_to_snapshot_calls([Refusal("snapshot-failed", failed.reason, unknown=False)])
 
     def _on_fetched(self, chunk: SnapshotChunk, sender: ActorRef[Any] | None) -> None:

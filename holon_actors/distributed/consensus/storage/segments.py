@@ -9,6 +9,7 @@ import re
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from holon_actors.distributed.consensus.storage import record_payloads
 from holon_actors.distributed.consensus.storage.errors import (
     FolderMismatch,
     LogCorrupted,
@@ -22,11 +23,6 @@ from holon_actors.distributed.consensus.storage.record_format import (
     read_payload,
     read_preamble,
 )
-from holon_actors.distributed.consensus.storage.record_payloads import (
-    NONSENSE,
-    Opening,
-    decode_opening,
-)
 from holon_actors.distributed.consensus.storage.record_reader import RecordReader
 from holon_actors.storage import Disk, File
 
@@ -38,7 +34,7 @@ class Peek(NamedTuple):
     """The first record of a segment and its number."""
 
     number: int
-    opening: Opening
+    opening: record_payloads.Opening
 
 
 def segment_name(segment: int) -> str:
@@ -92,8 +88,8 @@ def peek(disk: Disk, segment: int, owner: str) -> Peek | None:
     records = RecordReader(data, segment)
     for _, payload in records:
         try:
-            opening = decode_opening(payload)
-        except NONSENSE:
+            opening = record_payloads.decode_opening(payload)
+        except record_payloads.NONSENSE:
             return None
         if opening.owner != owner:
             raise FolderMismatch(segment_name(segment), "member", opening.owner, owner)
