@@ -220,6 +220,10 @@ class SyncReader(Reader):
             return self._take(is_new=is_new)
 
 
+class LazyReader(SyncReader):
+    """The reader of an iterator of pydantic. Like that, it is stored as a list: see `is_lazy`."""
+
+
 class AsyncReader(Reader):
     """The reader of an async iterator."""
 

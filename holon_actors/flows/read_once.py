@@ -38,6 +38,7 @@ from holon_actors.flows._input_search import Search, tables, warn_once
 from holon_actors.flows._input_views import (
     AsyncReader,
     FileReader,
+    LazyReader,
     Reader,
     Source,
     SyncReader,
@@ -45,6 +46,7 @@ from holon_actors.flows._input_views import (
 )
 from holon_actors.flows.errors import FlowInputError, add_note
 from holon_actors.flows.stages import STAGE_THREAD
+from holon_actors.util.lazy_items import is_lazy
 
 _CONTAINERS = ("items", "fields")
 _WATCHED_MAX = 100  # the parts of an item whose change is noticed
@@ -203,6 +205,7 @@ class Readers:
         source.users.add(source if self._together else self)
         parent = items if source.items is not items else None
         reader = SyncReader if hasattr(type(items), "__next__") else AsyncReader
+        reader = LazyReader if is_lazy(type(items)) else reader
 
         def make(is_last: bool) -> Any:
             is_unread = source.count == at and source.end is None and source.owner is None

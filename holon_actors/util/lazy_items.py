@@ -19,14 +19,14 @@ from typing import Any
 from holon_actors.util.core_schemas import schemas_in
 
 _ITEMS_MAX = 1_000_000  # of a generator, which may be endless
-_LAZY = ("ValidatorIterator", "SerializationIterator")
+_LAZY = ("ValidatorIterator", "SerializationIterator", "LazyReader")
 _REWINDABLE: tuple[type, ...] = (type(iter([])), type(iter(())))
 _SIMPLE = frozenset({type(None), bool, int, float, str, bytes})
 
 
 def is_lazy(cls: type) -> bool:
-    """Return whether a class is one of pydantic's iterators."""
-    return cls.__name__ in _LAZY and cls.__module__.startswith("pydantic_core")
+    """Return whether a class is one of pydantic's iterators, or stands for one."""
+    return cls.__name__ in _LAZY and cls.__module__.startswith(("pydantic_core", "holon_actors"))
 
 
 @lru_cache(1024)
@@ -117,6 +117,8 @@ def _read_and_rewind(lazy: Iterator[Any]) -> list[Any] | None:
     from a list or a tuple.
     """
     source: Any = lazy
+    if type(lazy).__name__ == "LazyReader":  # see `flows._input_views`
+        return None if source._source.count else _read_and_rewind(source._target)
     while is_lazy(type(source)):  # no attribute leads to the iterator that it reads from
         source = next((each for each in gc.get_referents(source) if isinstance(each, Iterator)), ())
     if type(source) not in _REWINDABLE:

@@ -74,6 +74,6 @@ async def test_a_step_with_retries_gets_an_iterable_of_pydantic_as_a_list(world)
     async def job() -> list:
         return [await total(Order(items=ITEMS)), *await both(Order(items=ITEMS))]
 
-    both = flows.parallel([total, total])
+    both = flows.parallel([total, flows.tap(total) | total])
     async with DurableEngine(world.sim.store(), flows=[job]) as engine:
         assert await engine.execute(job) == [6, 6, 6]

@@ -304,7 +304,9 @@ async def test_a_check_that_fails_after_an_earlier_round_spends_the_key(name, is
 
     step = flows.validate(lambda balance: balance > 0 and not charged, "too low") | charge
     made = LATER_ROUNDS[name](step | passed_on if is_async else step)
-    async with serving(flow(made, name="pay", isolation="inline")) as server:
+    async with serving(
+        flow(made, name="pay", isolation="auto" if is_async else "inline")
+    ) as server:
         for balance, code in ((-1, Code.INVALID_INPUT), (5, Code.REJECTED), (5, Code.REJECTED)):
             call = Call(flow="pay", input=balance, idempotency_key="k")
             assert (await server.answer(call)).code is code

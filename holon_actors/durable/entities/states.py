@@ -259,7 +259,8 @@ class EntityType:
             return Restorer(leaves)
         alike = [each for each in old if abs(old[each][0]) in self._valid_for[name]]
         hints = _hints_within(self._hints[name])
-        return Restorer(leaves, alike, name, any(hasattr(each, "__total__") for each in hints))
+        has_typed_dict = any(hasattr(each, "__total__") for each in hints)
+        return Restorer(leaves, alike, name, has_typed_dict, any(map(_may_reorder, hints)))
 
     def _forms(self, name: str, plain: Any, found: Any) -> Forms | None:
         """Return the forms of a field, or None if validation has not changed it."""
@@ -612,6 +613,12 @@ def _checksum(hint: Any) -> int:
         fields = [f"{name}: {_text_of(each)}" for name, each in _field_hints(cls).items()]
         classes.append(" ".join([cls.__name__, *fields, *getattr(cls, "__members__", ())]))
     return crc32(";".join([_text_of(hint), *sorted(classes)]).encode()) or 1
+
+
+def _may_reorder(hint: Any) -> bool:
+    """Return whether a hint is that of a sequence with a validator of its own."""
+    first, *notes = get_args(hint) if get_origin(hint) is Annotated else (None,)
+    return get_origin(first) in (list, tuple, deque) and any(hasattr(n, "func") for n in notes)
 
 
 def _choices_of(hint: Any) -> tuple[Any, ...]:

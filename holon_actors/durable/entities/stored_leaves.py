@@ -97,6 +97,7 @@ class Restorer:
     alike: Collection[str] = ()  # the stored fields that had the hint of this one
     own: str | None = None  # its name, if the fields of its classes count as unchanged
     has_typed_dict: bool = False
+    may_reorder: bool = False  # a validator, so that positions may be wrong
     has_doubt: bool = False  # another stored leaf may have changed
 
     def restored(self, found: Any, forms: Forms, path: Path, named: tuple[int, ...] = ()) -> Any:
@@ -115,6 +116,7 @@ class Restorer:
                 kept = self.restored(getattr(found, key), forms.part(key), (*path, key), here)
                 object.__setattr__(found, key, kept)
         elif cls in _SEQUENCES and isinstance(given, _SEQUENCES) and len(found) == len(given):
+            self.has_doubt |= self.may_reorder
             steps = here if cls is tuple else named
             parts = [
                 self.restored(each, forms.part(at), (*path, at), steps)

@@ -13,7 +13,6 @@ from holon_actors.durable.codec import value_digest, values
 from holon_actors.durable.replay.calls import Position, Watch, current_position, run_at
 from holon_actors.durable.replay.retries import (
     retrying,
-    shareable,
     watch_cancellations,
     with_unknown_outcomes,
 )
@@ -106,7 +105,7 @@ def _fallback(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
 
     async def run(value: Any) -> Any:
         is_cancelled = watch_cancellations()
-        value, again = in_turn(shareable(value), flow.label, is_complete=False)
+        value, again = in_turn(value, flow.label, is_complete=False)
         try:
             return await with_unknown_outcomes(first, value)
         except Exception as error:
@@ -212,7 +211,7 @@ def _branches(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
         if is_split:
             work = body._work(branches, await calls[0](value), is_async=True)
         else:
-            shared = for_branches(branches, value := shareable(value), flow.label, is_async=True)
+            shared = for_branches(branches, value, flow.label, is_async=True)
             work = [(call, value) for call in shared]
         results = await _run_all(starmap(partial, work), concurrency)
         return results if is_split else body._collect(results)
@@ -237,7 +236,7 @@ def _items(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
         items = _in_stable_order(items_of(value, label))
         if flow.body.kind == "map":
             return await _run_all((partial(each, *pair) for pair in enumerate(items)), concurrency)
-        tested = [*for_predicate([*map(shareable, items)], label, 0)]
+        tested = [*for_predicate(items, label, 0)]
         kept = await _run_all((partial(each, at, item) for at, item, _ in tested), concurrency)
         return [again() if again else item for at, item, again in tested if kept[at]]
 
@@ -259,7 +258,7 @@ def _race(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
 
     async def one_by_one(value: Any) -> Any:
         errors: list[Exception] = []
-        shared = for_branches(calls, value := shareable(value), flow.label, is_async=True)
+        shared = for_branches(calls, value, flow.label, is_async=True)
         for at, call in enumerate(shared):
             try:
                 return await _in_scope(at, partial(with_unknown_outcomes, call), value)
@@ -273,7 +272,7 @@ def _race(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
         position = current_position.get()
         watches = [Watch() for _ in calls]
         tasks: list[JobTask] = []
-        shared = for_branches(calls, value := shareable(value), flow.label, is_async=True)
+        shared = for_branches(calls, value, flow.label, is_async=True)
 
         async def branch(at: int) -> Any:
             tasks.append(current_job_task())

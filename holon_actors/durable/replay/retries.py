@@ -30,7 +30,6 @@ from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.retrying import AttemptNumbers, RetryWait
 from holon_actors.serving import errors as serving_errors
 from holon_actors.util.asyncio_private import suspended_frames
-from holon_actors.util.lazy_items import with_lists
 
 ATTEMPTS_KEPT = 4
 
@@ -155,14 +154,6 @@ async def with_unknown_outcomes(call: AsyncCall, value: Any) -> Any:
         raise
 
 
-def shareable(value: Any) -> Any:
-    """Return an input for several readers. The iterators of pydantic become lists, as they do for a
-    step: one that stands in for them could not be stored.
-    """
-    readers = readers_of(value, "")
-    return with_lists(value)[0] if readers is not None and readers.has_iterator else value
-
-
 def retrying(flow: Flow[Any, Any], calls: Sequence[AsyncCall], name: str) -> AsyncCall:
     """Return the callable of a `retry`."""
     call = partial(with_unknown_outcomes, *calls)
@@ -170,7 +161,7 @@ def retrying(flow: Flow[Any, Any], calls: Sequence[AsyncCall], name: str) -> Asy
     assert isinstance(body, RetryBody)
 
     async def run(value: Any) -> Any:
-        retry = _Retry(flow, body, name, value := shareable(value))
+        retry = _Retry(flow, body, name, value)
         readers = readers_of(value, flow.label)
         numbers: AttemptNumbers | None = None
         try:

@@ -210,6 +210,12 @@ class _ClosedWithLoop:
                 self._leave_parent()
             self._loops.put(self)
 
+    async def close_own(self: Any) -> None:
+        """Close the connections, unless they are those of the parent of a forked process."""
+        if not self._loops.is_inherited():
+            self._loops.discard()
+            await _drop_connections(self)
+
     def _leave_parent(self) -> None:
         """Set aside the connections of the parent of a forked process, without closing them."""
         if type(self) is not _Client:

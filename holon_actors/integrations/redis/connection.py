@@ -39,7 +39,7 @@ def connect(url: str, what: str) -> Redis:
 
 async def disconnect(client: Redis) -> None:
     """Close a client of `connect`. It connects again if it is used again."""
-    await client.aclose()
+    await client.close_own()  # type: ignore[attr-defined]
 
 
 def subscription(client: Any, channel: str, failures: int) -> AbstractAsyncContextManager[PubSub]:
