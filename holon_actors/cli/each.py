@@ -54,11 +54,17 @@ async def run_each(
             error = failed.error
             if keep_going and not isinstance(error, WrongIsolation):  # which no item can pass
                 return failure(flow, item, error)
+            cancel_from(index + 1)
             where = ", ".join(filter(None, (_place(flow, index, item), failed.where)))
             raise FlowFailed(flow.meta.name, error, where) from error
         finally:
             bar.advance()
         return {"value": result} if keep_going else result
+
+    def cancel_from(index: int) -> None:
+        waiting.close()
+        for task in reversed([*islice(in_flight, index - len(results), None)]):
+            task.cancel()  # the queued ones first, or they would start
 
     results: list[Any] = []
     waiting = (loop.create_task(run(*each)) for each in enumerate(items))
@@ -70,8 +76,7 @@ async def run_each(
                 in_flight.popleft()
                 in_flight.extend(islice(waiting, 1))
     finally:
-        for task in reversed(in_flight):  # the queued ones first, or they would start
-            task.cancel()
+        cancel_from(len(results))
         await asyncio.gather(*in_flight, return_exceptions=True)
     return FinishedRun(result=results, duration_s=loop.time() - started, attempts=1)
 

@@ -160,3 +160,29 @@ def test_an_item_that_raises_cancelled_error_fails_alone(run):
     done = run("give_up", "-", "--keep-going", stdin="[1, 0, 2]")
     assert json.loads(done.out) == [1, 2]
     assert "CancelledError" in done.err
+
+
+def test_a_failure_cancels_the_later_items_while_an_earlier_one_still_runs(holon, write):
+    write(
+        "late.py",
+        """
+        import asyncio
+        started, cancelled = asyncio.Event(), asyncio.Event()
+
+        async def send(x: int) -> None:
+            if x == 0:
+                await cancelled.wait()
+            elif x == 1:
+                await started.wait()
+                raise ValueError("bad row")
+            else:
+                try:
+                    started.set()
+                    await asyncio.Event().wait()
+                finally:
+                    cancelled.set()
+        """,
+    )
+    ended = holon("run", "late.py:send", "--each", "--max-concurrency", "3", "--input", "[0,1,2]")
+    assert ended.code == 1
+    assert "item 1" in ended.err
