@@ -77,3 +77,20 @@ async def test_a_step_with_retries_gets_an_iterable_of_pydantic_as_a_list(world)
     both = flows.parallel([total, flows.tap(total) | total])
     async with DurableEngine(world.sim.store(), flows=[job]) as engine:
         assert await engine.execute(job) == [6, 6, 6]
+
+
+@simulated
+async def test_each_of_many_jobs_gets_the_item_as_its_generator_has_yielded_it(world):
+    def rows():
+        row = {}
+        for number in ITEMS:
+            row["number"] = number
+            yield row
+
+    @flow(durable=True)
+    async def number_of(row: dict) -> int:
+        return row["number"]
+
+    async with DurableEngine(world.sim.store(), flows=[number_of]) as engine:
+        jobs = await engine.submit_many(number_of, rows())
+        assert [await job for job in jobs] == ITEMS

@@ -15,12 +15,12 @@ from holon_actors.distributed.client.feeder import (
 )
 from holon_actors.distributed.client.input_check import InputCheck
 from holon_actors.distributed.client.open_job import OpenedJob
-from holon_actors.distributed.client.sources import snapshot
 from holon_actors.distributed.packed import Packed, detached
 from holon_actors.distributed.slices import check_partitionable, sliced
 from holon_actors.distributed.table_slices import library_of
 from holon_actors.errors import ConfigError
 from holon_actors.flows.inputs import NO_INPUT, Args
+from holon_actors.util.snapshots import snapshot
 
 
 async def send_job(

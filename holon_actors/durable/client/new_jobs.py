@@ -42,6 +42,7 @@ from holon_actors.serving.errors import KeyReused
 from holon_actors.storage.store import Range, Write
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_one_of, require
+from holon_actors.util.snapshots import snapshot
 from holon_actors.util.user_errors import add_note
 
 IfQueued = Literal["append", "skip", "replace"]
@@ -442,8 +443,8 @@ def many_inputs(inputs: Any, options: Mapping[str, Any]) -> ManyInputs:
     require("submit_many(id)", options.get("id"), is_function, "a function from an input to its id")
     placeholders = {name: name for name in functions}
     shared = SubmitOptions.checked("submit_many", **{**options, **placeholders})
-    jobs = []
-    for at, data in enumerate(inputs):
+    jobs, is_in_memory = [], isinstance(inputs, list | tuple)
+    for at, data in enumerate(inputs if is_in_memory else map(snapshot, inputs)):
         try:
             jobs.append((without_django_values(data), *_options_of(data, shared, functions)))
         except Exception as error:
