@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, Iterator
 from contextlib import AsyncExitStack, ExitStack, aclosing, asynccontextmanager, contextmanager
 from inspect import isasyncgen, isgenerator
+from types import AsyncGeneratorType, GeneratorType
 from typing import TYPE_CHECKING, Any
 
+from holon_actors.flows._input_search import warn_once
 from holon_actors.flows._opening import Instance
 from holon_actors.flows.function_calls import RunningFunction, running_function
 from holon_actors.flows.resource_set import (
@@ -16,12 +18,17 @@ from holon_actors.flows.resource_set import (
     override_of,
 )
 from holon_actors.flows.resources import OVERRIDES, Resource
+from holon_actors.flows.stopping import is_stopped, raise_if_stopped
 
 if TYPE_CHECKING:
     from holon_actors.flows._function import FunctionBody
 
 
 Keywords = dict[str, Any]
+_CLOSED_EARLY = (
+    '%s returns a generator, which runs after the resources of the scope "call" have closed; yield'
+    " its items, or return a list"
+)
 
 
 class CallResources:
@@ -121,25 +128,38 @@ class _Injector:
     def call(self, /, *args: Any, **kwargs: Any) -> Any:
         shared = current_resources()
         if shared is None:
-            with _own_resources():
-                return self.call(*args, **kwargs)
+            with _own_resources() as own:
+                return _keeping_open(own, self.call(*args, **kwargs))
         args, kwargs, needed = self._bind(args, kwargs)
+        is_cleanup = is_stopped()
         if not self._closes:  # the common case, without the time that an exit stack takes
             for name, each in needed.items():
                 kwargs[name] = shared.get(each, self._flow)
-            return self._function(*args, **kwargs)
+            return self._started(args, kwargs, is_cleanup=is_cleanup)
         with ExitStack() as stack:
-            return self._function(*args, **kwargs, **self._resources(shared).open(needed, stack))
+            kwargs |= self._resources(shared).open(needed, stack)
+            return self._checked(self._started(args, kwargs, is_cleanup=is_cleanup))
+
+    def _started(self, args: tuple[Any, ...], kwargs: Keywords, *, is_cleanup: bool) -> Any:
+        """Call the function, unless its thread was cancelled while the resources opened."""
+        if not is_cleanup:
+            raise_if_stopped()
+        return self._function(*args, **kwargs)
+
+    def _checked(self, result: Any) -> Any:
+        if self._closes and type(result) in (GeneratorType, AsyncGeneratorType):
+            warn_once(_CLOSED_EARLY, self._flow)
+        return result
 
     async def call_async(self, /, *args: Any, **kwargs: Any) -> Any:
         shared = current_resources()
         if shared is None:
-            async with _own_resources_async():
-                return await self.call_async(*args, **kwargs)
+            async with _own_resources_async() as own:
+                return _keeping_open(own, await self.call_async(*args, **kwargs))
         args, kwargs, needed = self._bind(args, kwargs)
         async with AsyncExitStack() as stack:
             resources = await self._resources(shared).open_async(needed, stack)
-            return await self._function(*args, **kwargs, **resources)
+            return self._checked(await self._function(*args, **kwargs, **resources))
 
     def generate(
         self, shared: ResourceSet | None, args: tuple[Any, ...], kwargs: Keywords
@@ -149,8 +169,9 @@ class _Injector:
             if shared is None or shared.is_closed:
                 shared = ResourceSet()
                 stack.callback(shared.close)
-            resources = self._resources(shared).open(needed, stack)
-            return (yield from self._function(*args, **kwargs, **resources))
+            is_cleanup = is_stopped()
+            kwargs |= self._resources(shared).open(needed, stack)
+            return (yield from self._started(args, kwargs, is_cleanup=is_cleanup))
 
     async def generate_async(
         self, shared: ResourceSet | None, args: tuple[Any, ...], kwargs: Keywords

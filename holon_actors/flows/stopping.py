@@ -128,6 +128,11 @@ def main_task(task: Task[Any] | None) -> Task[Any] | None:
     return task
 
 
+def is_stopped() -> bool:
+    """Return whether no further part may start."""
+    return any(map(Stop.applies, stops.get()))
+
+
 def raise_if_stopped() -> None:
     """Raise a cancellation if no further part may start."""
     for stop in stops.get():

@@ -16,6 +16,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows import Flow, FlowOutputError, Isolation, coerce_input, flow
+from holon_actors.flows._input_search import warn_once
 from holon_actors.flows.function_calls import internal
 from holon_actors.flows.read_once import readers_of
 from holon_actors.flows.shape import is_async_generator, outcome_chain
@@ -31,6 +32,10 @@ if TYPE_CHECKING:
 
 
 _AHEAD = 16  # items that a flow may be ahead of its reader
+_REFILLED = (
+    "a stream yields one %s again before its reader has got it, so a change to it also changes the"
+    " earlier item; yield a new object each time"
+)
 
 
 class _ReaderGone(Exception):
@@ -57,6 +62,8 @@ class _Items:
             await self._changed.wait()
         if self.closed:
             raise _ReaderGone
+        if self._items and self._items[-1] is item and type(item).__hash__ is None:
+            warn_once(_REFILLED, type(item).__name__)
         self._items.append(item)
         self._changed.set()
 

@@ -558,3 +558,14 @@ async def test_a_stop_counts_no_attempt_for_messages_that_a_full_engine_has_not_
         await consumer.drain(0)
     assert ran == [1]
     assert [message.has_started for message in messages] == [True, False, False]
+
+
+def test_a_generator_that_a_consumer_would_not_read_is_logged(caplog):
+    def save_lazily(rows):
+        return (row for row in rows)
+
+    options = {"format": "json", "concurrency": 1, "max_attempts": 1, "timeout": 30.0}
+    options |= {"priority": "normal", "output": None, "letters": None, "halts": False}
+    settings = ConsumerSettings.of(save_lazily, owner="test", **options)
+    assert settings.result_of(Message("s", "0", b"[]", None), [save_lazily([1])]) is None
+    assert "save_lazily returns a generator that nothing reads" in caplog.text

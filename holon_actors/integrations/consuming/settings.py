@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import logging
 from dataclasses import dataclass
+from inspect import isasyncgen, isgenerator
+from itertools import islice
 from typing import Any, Literal
 
 from holon_actors.errors import ConfigError, ResultNotJson
 from holon_actors.flows import Flow
 from holon_actors.flows import flow as make_flow
+from holon_actors.flows._input_search import warn_once
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.json_input import InputTypes
 from holon_actors.flows.result_type import result_encoder
@@ -26,6 +29,7 @@ from holon_actors.typed_values.setting_checks import check_integer, check_second
 from holon_actors.typed_values.units import parse_duration, to_seconds
 
 WRITE_S = 5.0  # for the result of a flow that has used all of its time
+_UNREAD = "%s returns a generator that nothing reads, so its code does not run; return a list"
 GRACE_MAX_S = 86_400.0
 OVERHEAD = 100  # bytes of a message, and of each header, at most
 JOB_SLOTS = 200  # messages whose jobs are stored at once, so that they share commits
@@ -173,6 +177,8 @@ class ConsumerSettings:
     def result_of(self, message: Message, value: Any) -> bytes | None:
         """Return what to write for a flow's result. Raises whatever is wrong with that."""
         if not self.has_output:
+            if value is not None and _has_generator(value):
+                warn_once(_UNREAD, self.name)
             return None
         if value is None and message.content is None and message.key is not None:
             return None  # a tombstone of Kafka is passed on as one
@@ -186,6 +192,12 @@ class ConsumerSettings:
             if size > self.message_max:
                 raise ContentError(f"{len(result):,} bytes exceed the maximum message size")
         return result
+
+
+def _has_generator(value: Any) -> bool:
+    """Return whether a result is a generator, or has one as a result of `map` or `parallel` may."""
+    parts = value.values() if type(value) is dict else value if type(value) is list else [value]
+    return any(isgenerator(each) or isasyncgen(each) for each in islice(parts, 10))
 
 
 def warn_of_loops(source: str, output: str | None, letters: str | None) -> None:
