@@ -167,15 +167,15 @@ class FunctionBody(Body):
             return
         raise ConfigError(f"flow {name!r} has durable=True: {reason}")
 
-    def callable_as(self, label: str) -> Callable[..., Any]:
+    def callable_as(self, label: str, *, is_stage: bool = False) -> Callable[..., Any]:
         """Return the function, as one that gets its resources, and the defaults in its `Field`s, by
-        itself.
+        itself. Unlike a direct call, a stage does not start once its run has to stop.
         """
         call = self.function
         if self.needs:
             from holon_actors.flows._injection import injecting  # noqa: PLC0415  # few need it
 
-            call = injecting(self, label)
+            call = injecting(self, label, is_stage=is_stage)
         if not isinstance(self.function, type) and (fields := self.contract.field_defaults):
             return with_field_defaults(call, fields, self.parameters.positional)
         return call
@@ -201,7 +201,7 @@ class FunctionBody(Body):
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         label = wiring.label
         flow = self._name_for_engines(wiring)
-        function = self.callable_as(label)
+        function = self.callable_as(label, is_stage=True)
         invoke = self._invoker(function, label)
         if self._takes_one_positional and flow is not None and not self.is_generator:
             return sync_of_one(function, invoke, label, RunningFunction(flow))

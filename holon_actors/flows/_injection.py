@@ -25,10 +25,7 @@ if TYPE_CHECKING:
 
 
 Keywords = dict[str, Any]
-_CLOSED_EARLY = (
-    '%s returns a generator, which runs after the resources of the scope "call" have closed; yield'
-    " its items, or return a list"
-)
+_CLOSED_EARLY = "%s returns a generator, which runs after its resources have closed; use yield"
 
 
 class CallResources:
@@ -80,11 +77,11 @@ async def _enter_async(instance: Instance, stack: AsyncExitStack) -> Any:
     return value
 
 
-def injecting(body: FunctionBody, flow: str) -> Callable[..., Any]:
+def injecting(body: FunctionBody, flow: str, *, is_stage: bool) -> Callable[..., Any]:
     """Return the function of `body` as one that takes only its inputs. A resource that is passed by
     keyword is used instead of the declared one.
     """
-    injector = _Injector(body, flow)
+    injector = _Injector(body, flow, is_stage=is_stage)
     if body.is_generator:
         generate = injector.generate_async if body.is_async_generator else injector.generate
         # The items may be read in another context than that of the call.
@@ -93,7 +90,8 @@ def injecting(body: FunctionBody, flow: str) -> Callable[..., Any]:
 
 
 class _Injector:
-    def __init__(self, body: FunctionBody, flow: str) -> None:
+    def __init__(self, body: FunctionBody, flow: str, *, is_stage: bool) -> None:
+        self._is_stage = is_stage
         self._function = body.receiver_of_needs(flow)
         self._needs = body.needs
         self._flow = flow
@@ -129,25 +127,26 @@ class _Injector:
         shared = current_resources()
         if shared is None:
             with _own_resources() as own:
-                return _keeping_open(own, self.call(*args, **kwargs))
+                return self._checked(self.call(*args, **kwargs), len(own))
         args, kwargs, needed = self._bind(args, kwargs)
-        is_cleanup = is_stopped()
+        may_stop = self._is_stage and not is_stopped()  # or it is a cleanup
         if not self._closes:  # the common case, without the time that an exit stack takes
             for name, each in needed.items():
                 kwargs[name] = shared.get(each, self._flow)
-            return self._started(args, kwargs, is_cleanup=is_cleanup)
+            return self._started(args, kwargs, may_stop=may_stop)
         with ExitStack() as stack:
             kwargs |= self._resources(shared).open(needed, stack)
-            return self._checked(self._started(args, kwargs, is_cleanup=is_cleanup))
+            return self._checked(self._started(args, kwargs, may_stop=may_stop), _of_call(needed))
 
-    def _started(self, args: tuple[Any, ...], kwargs: Keywords, *, is_cleanup: bool) -> Any:
+    def _started(self, args: tuple[Any, ...], kwargs: Keywords, *, may_stop: bool) -> Any:
         """Call the function, unless its thread was cancelled while the resources opened."""
-        if not is_cleanup:
+        if may_stop:
             raise_if_stopped()
         return self._function(*args, **kwargs)
 
-    def _checked(self, result: Any) -> Any:
-        if self._closes and type(result) in (GeneratorType, AsyncGeneratorType):
+    def _checked(self, result: Any, closing: int) -> Any:
+        """Return a result, after which a number of resources close."""
+        if closing and type(result) in (GeneratorType, AsyncGeneratorType):
             warn_once(_CLOSED_EARLY, self._flow)
         return result
 
@@ -155,11 +154,12 @@ class _Injector:
         shared = current_resources()
         if shared is None:
             async with _own_resources_async() as own:
-                return _keeping_open(own, await self.call_async(*args, **kwargs))
+                return self._checked(await self.call_async(*args, **kwargs), len(own))
         args, kwargs, needed = self._bind(args, kwargs)
         async with AsyncExitStack() as stack:
             resources = await self._resources(shared).open_async(needed, stack)
-            return self._checked(await self._function(*args, **kwargs, **resources))
+            result = await self._function(*args, **kwargs, **resources)
+            return self._checked(result, self._closes and _of_call(needed))
 
     def generate(
         self, shared: ResourceSet | None, args: tuple[Any, ...], kwargs: Keywords
@@ -169,9 +169,9 @@ class _Injector:
             if shared is None or shared.is_closed:
                 shared = ResourceSet()
                 stack.callback(shared.close)
-            is_cleanup = is_stopped()
+            may_stop = self._is_stage and not is_stopped()  # or it is a cleanup
             kwargs |= self._resources(shared).open(needed, stack)
-            return (yield from self._started(args, kwargs, is_cleanup=is_cleanup))
+            return (yield from self._started(args, kwargs, may_stop=may_stop))
 
     async def generate_async(
         self, shared: ResourceSet | None, args: tuple[Any, ...], kwargs: Keywords
@@ -185,6 +185,10 @@ class _Injector:
             async with aclosing(self._function(*args, **kwargs, **resources)) as items:
                 async for item in items:
                     yield item
+
+
+def _of_call(needed: dict[str, Resource[Any]]) -> int:
+    return sum(each.scope == "call" for each in needed.values())
 
 
 # --- direct calls ---

@@ -39,6 +39,7 @@ class Source:
         self.items, self.label, self.checks = items, label, checks
         self.kept: deque[tuple[Any, int]] = deque()  # with their sizes
         self.count = self.size = 0
+        self.is_limited = True
         self.end: BaseException | None = None  # what each reader gets after the last item
         self.users: WeakSet[object] = WeakSet()  # while it has any, no reader closes the iterator
         self.latest = 0  # the id of the latest reader
@@ -75,7 +76,7 @@ class Source:
         kept.append((item, size))
         self.count += 1
         self.size += size
-        while len(kept) > ITEMS_MAX or (self.size > BYTES_MAX and len(kept) > 1):
+        while self.is_limited and len(kept) > (ITEMS_MAX if self.size <= BYTES_MAX else 1):
             self.size -= kept.popleft()[1]
 
     def stop(self, error: BaseException) -> None:
@@ -222,6 +223,11 @@ class SyncReader(Reader):
 
 class LazyReader(SyncReader):
     """The reader of an iterator of pydantic. Like that, it is stored as a list: see `is_lazy`."""
+
+    def unread_items(self) -> SyncReader:
+        """Return another reader, for a list. All its items are kept, as that keeps them anyway."""
+        self._source.is_limited = False
+        return SyncReader(self._source, self._at)
 
 
 class AsyncReader(Reader):

@@ -313,8 +313,8 @@ class _PlainBody(FunctionBody):
         """Return the callable as one that leaves an awaitable to its caller."""
         return super().callable_as(label)
 
-    def callable_as(self, label: str) -> Callable[..., Any]:
-        call = self.unawaited(label)
+    def callable_as(self, label: str, *, is_stage: bool = False) -> Callable[..., Any]:
+        call = super().callable_as(label, is_stage=is_stage)
 
         def run(*args: Any, **kwargs: Any) -> Any:
             result = call(*args, **kwargs)
@@ -337,8 +337,8 @@ class _InlineBody(FunctionBody):
         """True, so that it can await what the callable returns."""
         return True
 
-    def callable_as(self, label: str) -> Callable[..., Any]:
-        call = FunctionBody(self.function).callable_as(label)
+    def callable_as(self, label: str, *, is_stage: bool = False) -> Callable[..., Any]:
+        call = FunctionBody(self.function).callable_as(label, is_stage=is_stage)
 
         async def run(*args: Any, **kwargs: Any) -> Any:
             result = as_in_thread(call, *args, **kwargs)

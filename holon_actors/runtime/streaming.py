@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.flows import Flow, FlowOutputError, Isolation, coerce_input, flow
 from holon_actors.flows._input_search import warn_once
 from holon_actors.flows.function_calls import internal
-from holon_actors.flows.read_once import readers_of
+from holon_actors.flows.read_once import ItemChecks, readers_of
 from holon_actors.flows.shape import is_async_generator, outcome_chain
 from holon_actors.flows.stages import summary_of
 from holon_actors.runtime.errors import WrongIsolation
@@ -48,6 +48,7 @@ class _Items:
     def __init__(self) -> None:
         self._items: deque[Any] = deque()
         self._changed = asyncio.Event()
+        self._repeated: tuple[object, object] = None, None  # an item, and its content then
         self.closed = False
 
     def close(self) -> None:
@@ -63,7 +64,9 @@ class _Items:
         if self.closed:
             raise _ReaderGone
         if self._items and self._items[-1] is item and type(item).__hash__ is None:
-            warn_once(_REFILLED, type(item).__name__)
+            before, self._repeated = self._repeated, (item, ItemChecks("").content_of(item))
+            if before[0] is item and before[1] != self._repeated[1]:
+                warn_once(_REFILLED, type(item).__name__)
         self._items.append(item)
         self._changed.set()
 

@@ -75,7 +75,9 @@ class _Replacer:
         return self._seen[id(value)][1]
 
     def _listed(self, lazy: Iterator[Any], is_field: bool) -> Any:
-        items = _read_and_rewind(lazy)
+        if (unread := getattr(lazy, "unread_items", None)) is not None:  # a `LazyReader`
+            lazy, is_field = unread(), True
+        items = None if unread else _read_and_rewind(lazy)
         if items is None:
             if not is_field:
                 return lazy
@@ -117,8 +119,6 @@ def _read_and_rewind(lazy: Iterator[Any]) -> list[Any] | None:
     from a list or a tuple.
     """
     source: Any = lazy
-    if type(lazy).__name__ == "LazyReader":  # see `flows._input_views`
-        return None if source._source.count else _read_and_rewind(source._target)
     while is_lazy(type(source)):  # no attribute leads to the iterator that it reads from
         source = next((each for each in gc.get_referents(source) if isinstance(each, Iterator)), ())
     if type(source) not in _REWINDABLE:

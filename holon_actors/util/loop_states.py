@@ -44,12 +44,9 @@ class LoopStates(Generic[S]):
             _users_of(loop).add(self)
         return state
 
-    def discard(self) -> S | None:
-        """Remove and return the state of the running loop, without closing it."""
-        return self._states.pop((os.getpid(), asyncio.get_running_loop()), None)
-
     async def _release(self) -> None:
-        if (state := self.discard()) is not None and self._close is not None:
+        state = self._states.pop((os.getpid(), asyncio.get_running_loop()), None)
+        if state is not None and self._close is not None:
             await self._close(state)
 
 

@@ -6,6 +6,7 @@ import threading
 import pytest
 
 from holon_actors import Engine, flow, needs, resource
+from holon_actors.flows._input_search import warn_once
 from tests.support.waiting import until
 
 
@@ -33,22 +34,34 @@ async def test_a_function_that_is_cancelled_while_its_resource_opens_does_not_st
     assert not events
 
 
-def test_a_generator_that_a_direct_call_returns_keeps_its_resource_open():
-    @resource
-    def pool():
-        state = ["open"]
-        yield state
-        state[0] = "closed"
+async def test_a_direct_call_goes_on_if_its_caller_is_cancelled_while_its_resource_opens():
+    released, opening, go_on = [], threading.Event(), threading.Event()
+
+    @resource(scope="call")
+    def connection():
+        opening.set()
+        go_on.wait()
+        yield
 
     @flow
-    def rows(count, *, pool=needs(pool)):
-        return (pool[0] for _ in range(count))
+    def release(order, *, connection=needs(connection)):
+        released.append(order)
 
-    assert [*rows(2)] == ["open", "open"]
+    async with Engine() as engine:
+        execution = engine.submit(flow(lambda order: [release(order)]), 1)
+        await asyncio.to_thread(opening.wait)
+        execution.cancel()
+        await until(execution.done)
+        go_on.set()
+        await until(lambda: not engine.stats().leases)
+    assert released == [1]
 
 
-def test_a_generator_that_outlives_the_resource_of_its_call_is_logged(caplog):
-    @resource(scope="call")
+@pytest.mark.parametrize("scope", ["call", "engine"])
+def test_a_generator_that_outlives_the_resource_of_its_call_is_logged(caplog, scope):
+    warn_once.cache_clear()
+
+    @resource(scope=scope)
     def transaction():
         yield []
 

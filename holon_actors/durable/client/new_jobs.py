@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
@@ -443,10 +443,11 @@ def many_inputs(inputs: Any, options: Mapping[str, Any]) -> ManyInputs:
     require("submit_many(id)", options.get("id"), is_function, "a function from an input to its id")
     placeholders = {name: name for name in functions}
     shared = SubmitOptions.checked("submit_many", **{**options, **placeholders})
-    jobs, is_in_memory = [], isinstance(inputs, list | tuple)
-    for at, data in enumerate(inputs if is_in_memory else map(snapshot, inputs)):
+    jobs, may_refill = [], not isinstance(inputs, Collection)
+    for at, data in enumerate(inputs):
         try:
-            jobs.append((without_django_values(data), *_options_of(data, shared, functions)))
+            stored = without_django_values(snapshot(data) if may_refill else data)
+            jobs.append((stored, *_options_of(data, shared, functions)))
         except Exception as error:
             _note_index(error, at)
             raise

@@ -200,21 +200,24 @@ async def _drop_connections(client: Any) -> None:
 class _ClosedWithLoop:
     """Closes the connections of a client when their event loop ends. The next one gets new ones."""
 
+    _was_closed = False
+
     @cached_property
     def _loops(self) -> LoopStates[Any]:
         return LoopStates(_drop_connections)
 
     def _note_loop(self) -> None:
         if self._loops.get() is None:
-            if self._loops.is_inherited():
+            if self._loops.is_inherited() and not self._was_closed:
                 self._leave_parent()
             self._loops.put(self)
+        self._was_closed = False
 
     async def close_own(self: Any) -> None:
         """Close the connections, unless they are those of the parent of a forked process."""
         if not self._loops.is_inherited():
-            self._loops.discard()
-            await _drop_connections(self)
+            await self.aclose()
+            self._was_closed = True
 
     def _leave_parent(self) -> None:
         """Set aside the connections of the parent of a forked process, without closing them."""
