@@ -3,6 +3,7 @@
 import datetime as dt
 import random
 from collections import Counter, OrderedDict, defaultdict, deque
+from dataclasses import dataclass
 from decimal import Decimal
 from enum import IntEnum, StrEnum
 from http import HTTPStatus
@@ -23,6 +24,7 @@ from holon_actors.durable.codec.digests import value_digest
 from holon_actors.durable.codec.values import encode_input
 from holon_actors.flows.inputs import CallArguments, NamedInput
 from holon_actors.typed_values.json_values import exact_value
+from tests.durable.kit import simulated
 from tests.durable.stored_types import Point, random_value
 from tests.support.soak import runs
 
@@ -110,3 +112,26 @@ async def test_a_submit_by_name_and_one_by_flow_are_the_same_job():
     await client.submit(total, {"cents": [1, 2]}, id="order")
     with pytest.raises(KeyReused):
         await client.submit("total", {"cents": [1, 3]}, id="order")
+
+
+@dataclass
+class Deposit:
+    cents: int
+
+
+@dataclass
+class Withdrawal:
+    cents: int
+
+
+@simulated
+async def test_an_id_is_not_used_again_for_another_class_with_the_same_fields(world):
+    @flow(durable=True)
+    async def book(changes: list[Deposit | Withdrawal]) -> str:
+        return type(changes[0]).__name__
+
+    async with DurableEngine(world.sim.store(), flows=[book]) as engine:
+        for same in (Deposit(5), Deposit(5), {"cents": 5}):
+            assert await engine.execute(book, [same], id="order") == "Deposit"
+        with pytest.raises(KeyReused):
+            await engine.submit(book, [Withdrawal(5)], id="order")

@@ -261,13 +261,15 @@ class NewJob(JobRows):
     def is_same_as(self, other: Head) -> bool:
         """Return whether a stored job has the same flow, key and input."""
         head = self.head
-        has_same_input = not set(other.digests).isdisjoint(head.digests)
-        if not has_same_input and len(other.digests) == 1 and not head.any_version:
+        own, own_classes = values.split_digests(head.digests)
+        others, other_classes = values.split_digests(other.digests)
+        if own_classes and other_classes not in (None, own_classes) and own[0] == others[0]:
+            return False  # the same fields in other classes
+        has_same_input = not set(others).isdisjoint(own)
+        if not has_same_input and len(others) == 1 and not head.any_version:
             # A job by name has only the digest of its input without classes.
             with suppress(CodecError):
-                has_same_input = other.digests == [
-                    value_digest(values.load_plain(self.given.value))
-                ]
+                has_same_input = others == [value_digest(values.load_plain(self.given.value))]
         return has_same_input and (other.flow, other.key) == (head.flow, head.key)
 
     def check_same_as(self, other: Head) -> None:

@@ -85,6 +85,7 @@ Reducer = Callable[[Any, int], Any]
 
 _histories: ContextVar[Histories | None] = ContextVar("histories", default=None)  # in a digest
 _has_names = ContextVar("has_names", default=False)  # in `wire_digest`
+_has_fields_only = ContextVar("has_fields_only", default=False)  # in `named_input_digest`
 
 
 # Packs and hashes the content of a value, which `digests` defines. The bytes must never change.
@@ -210,6 +211,14 @@ def wire_digest(value: object) -> bytes:
     """Return a digest that also has wire names and further attributes. Raises `CodecError`."""
     digest: bytes = _with_names(value_digest, value)
     return digest
+
+
+def named_input_digest(flow: Flow[Any, Any], value: Any) -> bytes:
+    """Like `input_digest`, with the wire names of all classes."""
+    context = Context()
+    context.run(_has_names.set, True)
+    context.run(_has_fields_only.set, True)
+    return context.run(input_digest, flow, value)
 
 
 def _with_names(function: Callable[[Any], Any], value: object) -> Any:
@@ -484,6 +493,8 @@ def _content(value: Any, depth_left: int) -> Any:
 
 def _with_given(value: Any, content: Any, depth_left: int) -> Any:
     """Return a content with what a store keeps of an object besides its fields or its message."""
+    if _has_fields_only.get():
+        return content
     given = record_of(value.__class__).given_attributes(value) if _is_record(type(value)) else {}
     if isinstance(value, BaseException):
         own = vars(value) | {"args": value.args}

@@ -27,7 +27,7 @@ from holon_transports.codec.stored import (
 )
 
 from holon_actors.actors.remote.error_records import ErrorRecord, record_of, restored
-from holon_actors.durable.codec.digests import input_digest, value_digest
+from holon_actors.durable.codec.digests import input_digest, named_input_digest, value_digest
 from holon_actors.flows import Err, Flow, FlowInputError
 from holon_actors.flows.inputs import (
     NO_INPUT,
@@ -503,6 +503,9 @@ def _coerced(flow: Flow[Any, Any], value: Any) -> Any:
 # submitted by name is not validated yet.
 
 
+_WITH_CLASSES = b"classes/1"
+
+
 class EncodedInput(NamedTuple):
     """The input of a job, as it is stored."""
 
@@ -541,7 +544,15 @@ def encode_input(
             as_given = value_digest(form)
             if as_given not in digests:
                 digests.append(as_given)
+    if not is_valid and classes_defined(data):
+        digests.append(_WITH_CLASSES + named_input_digest(flow, valid))
     return EncodedInput(data, digests)
+
+
+def split_digests(digests: list[bytes]) -> tuple[list[bytes], bytes | None]:
+    """Return the digests of an input's content, and the one with its classes if there is one."""
+    has_classes = bool(digests) and digests[-1].startswith(_WITH_CLASSES)
+    return (digests[:-1], digests[-1]) if has_classes else (digests, None)
 
 
 def plain_form(flow: Flow[Any, Any] | None, given: Any) -> Any:
