@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import io
+import logging
 import mimetypes
 import os
 import re
@@ -18,6 +19,7 @@ from holon_actors.errors import ConfigError
 
 BINARY = "application/octet-stream"
 SPOOL_BYTES = 1_000_000
+_OVERWRITTEN = "%r has changed since its FileResponse was made, and is sent as it is now"
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff]")
 _CONTENT_TYPE = re.compile(r"[\w!#$&^.+-]+/[\w!#$&^.+-]+(\s?;[ -~]*)?", re.ASCII)
 
@@ -120,8 +122,9 @@ class FileResponse:
     """A result that an HTTP server sends as a file. gRPC and consumers send its bytes.
 
     - `content_or_path`: the content as bytes, or a path as a `Path` or a string. The server sends a
-      path in pieces, and honours `Range`. You may delete the file once this object exists. Never
-      pass a path that a caller has chosen.
+      path in pieces, and honours `Range`. You may delete the file once this object exists. If you
+      overwrite it, the new content is sent, with a warning. Never pass a path that a caller has
+      chosen.
     - `content_type`: by default it is guessed from `filename` or the path.
     - `filename`: makes a browser save the file under this name.
 
@@ -131,6 +134,7 @@ class FileResponse:
     """
 
     _inode: int | None = None  # of the file that the original of a copy has held
+    _written: tuple[int, int] = (0, 0)  # its size and time of change, when this object was made
 
     def __init__(
         self,
@@ -148,6 +152,7 @@ class FileResponse:
             with suppress(OSError):  # it may be written later
                 self._held = _open_regular(self.path)
                 weakref.finalize(self, self._held.close)
+                self._written = _size_and_time(self._held)
         else:
             kind = type(content_or_path).__name__  # type: ignore[unreachable]
             raise ConfigError(f"FileResponse: expected bytes or a path, got {kind}")
@@ -171,6 +176,9 @@ class FileResponse:
             if self._inode is not None:
                 raise FileNotFoundError(f"{self.path} was deleted before it could be sent")
             return _open_regular(self.path)
+        if self._written[0] and self._written != (now := _size_and_time(self._held)):
+            logging.getLogger("holon_actors").warning(_OVERWRITTEN, str(self.path))
+            self._written = now
         with suppress(OSError):
             file = _open_regular(self.path)
             if os.path.sameopenfile(file.fileno(), self._held.fileno()):
@@ -201,6 +209,11 @@ class FileResponse:
     @classmethod
     def __get_pydantic_json_schema__(cls, schema: Any, handler: Any) -> dict[str, Any]:
         return {"type": "string", "format": "binary"}
+
+
+def _size_and_time(file: IO[bytes]) -> tuple[int, int]:
+    found = os.fstat(file.fileno())
+    return found.st_size, found.st_mtime_ns
 
 
 def _is_at(file: IO[bytes], path: Any) -> bool:

@@ -167,8 +167,11 @@ def test_a_failure_cancels_the_later_items_while_an_earlier_one_still_runs(holon
         "late.py",
         """
         import asyncio
+        from holon_actors import flow
+
         started, cancelled = asyncio.Event(), asyncio.Event()
 
+        @flow
         async def send(x: int) -> None:
             if x == 0:
                 await cancelled.wait()
@@ -184,5 +187,5 @@ def test_a_failure_cancels_the_later_items_while_an_earlier_one_still_runs(holon
         """,
     )
     ended = holon("run", "late.py:send", "--each", "--max-concurrency", "3", "--input", "[0,1,2]")
-    assert ended.code == 3
+    assert ended.code == 1
     assert "item 1" in ended.err

@@ -515,3 +515,12 @@ async def test_a_wrapped_generator_receives_what_is_sent_and_returns_its_value(w
     made = wrap(adds_async)(1)
     assert (await anext(made), await made.asend(2), await made.asend(4)) == (1, 3, 7)
     await made.aclose()
+
+
+def test_a_file_that_is_overwritten_after_its_response_was_made_is_logged(tmp_path, caplog):
+    (path := tmp_path / "report.csv").write_text("first")
+    response = FileResponse(path)
+    assert (response.read(), caplog.messages) == (b"first", [])
+    path.write_text("the second")
+    assert response.read() == b"the second"
+    assert "has changed since its FileResponse was made" in caplog.text
