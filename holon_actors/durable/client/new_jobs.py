@@ -261,11 +261,10 @@ class NewJob(JobRows):
     def is_same_as(self, other: Head) -> bool:
         """Return whether a stored job has the same flow, key and input."""
         head = self.head
-        own, own_classes = values.split_digests(head.digests)
-        others, other_classes = values.split_digests(other.digests)
-        if own_classes and other_classes not in (None, own_classes) and own[0] == others[0]:
-            return False  # the same fields in other classes
-        has_same_input = not set(others).isdisjoint(own)
+        if values.differ_in_classes(head.digests, other.digests):
+            return False
+        others = values.content_digests(other.digests)
+        has_same_input = not set(others).isdisjoint(head.digests)
         if not has_same_input and len(others) == 1 and not head.any_version:
             # A job by name has only the digest of its input without classes.
             with suppress(CodecError):

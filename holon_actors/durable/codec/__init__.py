@@ -10,6 +10,7 @@ from holon_actors.durable.codec.digests import (
 )
 from holon_actors.durable.codec.histories import Histories
 from holon_actors.durable.codec.output_values import OutputCodec
+from holon_actors.durable.codec.unions import choices_of, hints_by_field, hints_within
 from holon_actors.durable.codec.values import (
     ValueTooLarge,
     dump_error,
@@ -24,11 +25,14 @@ __all__ = [
     "Histories",
     "OutputCodec",
     "ValueTooLarge",
+    "choices_of",
     "dump_error",
     "encode_input",
     "error_text",
     "error_traceback",
     "globals_named",
+    "hints_by_field",
+    "hints_within",
     "input_digest",
     "load_error",
     "names_in",

@@ -85,7 +85,7 @@ Reducer = Callable[[Any, int], Any]
 
 _histories: ContextVar[Histories | None] = ContextVar("histories", default=None)  # in a digest
 _has_names = ContextVar("has_names", default=False)  # in `wire_digest`
-_has_fields_only = ContextVar("has_fields_only", default=False)  # in `named_input_digest`
+_of_unions: ContextVar[frozenset[type]] = ContextVar("of_unions", default=frozenset())
 
 
 # Packs and hashes the content of a value, which `digests` defines. The bytes must never change.
@@ -213,12 +213,12 @@ def wire_digest(value: object) -> bytes:
     return digest
 
 
-def named_input_digest(flow: Flow[Any, Any], value: Any) -> bytes:
-    """Like `input_digest`, with the wire names of all classes."""
+def union_digest(flow: Flow[Any, Any], value: Any, classes: frozenset[type]) -> bytes:
+    """Return the digest of the names of some classes, and that of an input with these names."""
     context = Context()
-    context.run(_has_names.set, True)
-    context.run(_has_fields_only.set, True)
-    return context.run(input_digest, flow, value)
+    context.run(_of_unions.set, classes)
+    names = digest_of(sorted(cls.__name__ for cls in classes))
+    return names + context.run(input_digest, flow, value)
 
 
 def _with_names(function: Callable[[Any], Any], value: object) -> Any:
@@ -488,13 +488,13 @@ def _content(value: Any, depth_left: int) -> Any:
     if depth_left <= 0:
         raise CodecError(f"it contains itself, or has more than {_DEPTH_MAX} levels")
     content = _reducer_for(cls)(value, depth_left - 1)
+    if cls in _of_unions.get():
+        return tagged("class", cls.__name__, content)
     return _of_class(cls, _with_given(value, content, depth_left)) if _has_names.get() else content
 
 
 def _with_given(value: Any, content: Any, depth_left: int) -> Any:
     """Return a content with what a store keeps of an object besides its fields or its message."""
-    if _has_fields_only.get():
-        return content
     given = record_of(value.__class__).given_attributes(value) if _is_record(type(value)) else {}
     if isinstance(value, BaseException):
         own = vars(value) | {"args": value.args}

@@ -27,7 +27,8 @@ from holon_transports.codec.stored import (
 )
 
 from holon_actors.actors.remote.error_records import ErrorRecord, record_of, restored
-from holon_actors.durable.codec.digests import input_digest, named_input_digest, value_digest
+from holon_actors.durable.codec.digests import input_digest, union_digest, value_digest
+from holon_actors.durable.codec.unions import classes_in_unions
 from holon_actors.flows import Err, Flow, FlowInputError
 from holon_actors.flows.inputs import (
     NO_INPUT,
@@ -503,7 +504,7 @@ def _coerced(flow: Flow[Any, Any], value: Any) -> Any:
 # submitted by name is not validated yet.
 
 
-_WITH_CLASSES = b"classes/1"
+_OF_UNIONS = b"unions/1"  # followed by the two digests of `union_digest`
 
 
 class EncodedInput(NamedTuple):
@@ -544,15 +545,21 @@ def encode_input(
             as_given = value_digest(form)
             if as_given not in digests:
                 digests.append(as_given)
-    if not is_valid and classes_defined(data):
-        digests.append(_WITH_CLASSES + named_input_digest(flow, valid))
+    if not is_valid and (classes := classes_in_unions(flow)):
+        digests.append(_OF_UNIONS + union_digest(flow, valid, classes))
     return EncodedInput(data, digests)
 
 
-def split_digests(digests: list[bytes]) -> tuple[list[bytes], bytes | None]:
-    """Return the digests of an input's content, and the one with its classes if there is one."""
-    has_classes = bool(digests) and digests[-1].startswith(_WITH_CLASSES)
-    return (digests[:-1], digests[-1]) if has_classes else (digests, None)
+def content_digests(digests: list[bytes]) -> list[bytes]:
+    """Return those digests of an input that do not have its classes."""
+    return [each for each in digests if not each.startswith(_OF_UNIONS)]
+
+
+def differ_in_classes(first: list[bytes], second: list[bytes]) -> bool:
+    """Return whether two inputs have the same fields, but other choices of the same unions."""
+    if first[:1] != second[:1] or not (first and first[-1].startswith(_OF_UNIONS)):
+        return False
+    return first[-1][:-16] == second[-1][:-16] and first[-1] != second[-1]
 
 
 def plain_form(flow: Flow[Any, Any] | None, given: Any) -> Any:

@@ -33,7 +33,14 @@ from holon_transports.codec.registry import hinted_classes
 from holon_transports.codec.stored import is_found_by_name, record_of, stored_name
 from holon_transports.errors import CodecError, UnknownEnumMember
 
-from holon_actors.durable.codec import globals_named, names_in, values
+from holon_actors.durable.codec import (
+    choices_of,
+    globals_named,
+    hints_by_field,
+    hints_within,
+    names_in,
+    values,
+)
 from holon_actors.durable.entities import shared_objects
 from holon_actors.durable.entities.attributes import Attributes, attributes_of
 from holon_actors.durable.entities.entity import Entity
@@ -53,7 +60,7 @@ from holon_actors.flows import Flow
 from holon_actors.flows._callables import generator_kind
 from holon_actors.flows.resources import Resource, needs_of
 from holon_actors.typed_values.adapters import check_of
-from holon_actors.typed_values.hints import hints_of, resolved_hints, signature_of
+from holon_actors.typed_values.hints import hints_of, signature_of
 from holon_actors.util.hidden_fields import hidden_fields
 from holon_actors.util.lazy_items import is_lazy
 from holon_actors.util.secret_types import MASK
@@ -125,7 +132,7 @@ class EntityType:
                 self._checksums[name] = float(self._checksums[name])
         # The checksums of the values that need no validation: a hint may have become optional.
         self._valid_for = {
-            name: {_checksum(each) for each in (hint, *_choices_of(hint))}
+            name: {_checksum(each) for each in (hint, *choices_of(hint))}
             for name, hint in self._hints.items()
         }
         self._classes = {name: hinted_classes([hint]) for name, hint in self._hints.items()}
@@ -258,7 +265,7 @@ class EntityType:
             (leaves := StoredLeaves()).add(plain, (name,))
             return Restorer(leaves)
         alike = [each for each in old if abs(old[each][0]) in self._valid_for[name]]
-        hints = _hints_within(self._hints[name])
+        hints = hints_within(self._hints[name])
         has_typed_dict = any(hasattr(each, "__total__") for each in hints)
         return Restorer(leaves, alike, name, has_typed_dict, any(map(_may_reorder, hints)))
 
@@ -564,12 +571,12 @@ def _count_of(classes: tuple[type, ...], value: Any) -> int:
 def _alike_classes(hint: Any) -> Iterator[tuple[type, type]]:
     """Yield the pairs of classes in a union that have the same fields, at any depth of a hint."""
     classes = hinted_classes([hint])
-    for each in _hints_within(hint):
+    for each in hints_within(hint):
         by_fields: dict[frozenset[tuple[str, str]], type] = {}
-        for cls in _choices_of(each):
+        for cls in choices_of(each):
             if cls not in classes or issubclass(cls, Enum):
                 continue
-            fields = frozenset((name, _text_of(h)) for name, h in _field_hints(cls).items())
+            fields = frozenset((name, _text_of(h)) for name, h in hints_by_field(cls).items())
             first = by_fields.setdefault(fields, cls)
             if first is not cls:
                 yield first, cls
@@ -610,7 +617,7 @@ def _checksum(hint: Any) -> int:
     """
     classes = []
     for cls in hinted_classes([hint]):
-        fields = [f"{name}: {_text_of(each)}" for name, each in _field_hints(cls).items()]
+        fields = [f"{name}: {_text_of(each)}" for name, each in hints_by_field(cls).items()]
         classes.append(" ".join([cls.__name__, *fields, *getattr(cls, "__members__", ())]))
     return crc32(";".join([_text_of(hint), *sorted(classes)]).encode()) or 1
 
@@ -619,18 +626,6 @@ def _may_reorder(hint: Any) -> bool:
     """Return whether a hint is that of a sequence with a validator of its own."""
     first, *notes = get_args(hint) if get_origin(hint) is Annotated else (None,)
     return get_origin(first) in (list, tuple, deque) and any(hasattr(n, "func") for n in notes)
-
-
-def _choices_of(hint: Any) -> tuple[Any, ...]:
-    return get_args(hint) if get_origin(hint) in (Union, UnionType) else ()
-
-
-def _hints_within(hint: Any) -> list[Any]:
-    classes = hinted_classes([hint])
-    found = [hint, *(each for cls in classes for each in _field_hints(cls).values())]
-    for each in found:
-        found += get_args(each)
-    return found
 
 
 def _text_of(hint: Any) -> str:
@@ -646,15 +641,6 @@ def _text_of(hint: Any) -> str:
     return f"{_text_of(origin)}[{','.join(parts)}]"
 
 
-def _field_hints(cls: Any) -> dict[str, Any]:
-    if not hasattr(cls, "model_fields"):
-        return resolved_hints(cls)
-    return {
-        name: Annotated[(each.annotation, *each.metadata)] if each.metadata else each.annotation
-        for name, each in cls.model_fields.items()
-    }
-
-
 def _hints_of_state(where: str, hint: Any) -> dict[str, Any]:
     """Return the hints of the fields of a state class, which may have type arguments."""
     cls = get_origin(hint) or hint
@@ -662,7 +648,7 @@ def _hints_of_state(where: str, hint: Any) -> dict[str, Any]:
         raise ConfigError(f"{where} has no state class: derive it from Entity[State]")
     if isinstance(cls, type) and dataclasses.is_dataclass(cls):
         fields = dataclasses.fields(cls)
-        hints = _field_hints(cls)
+        hints = hints_by_field(cls)
         required = [
             each.name
             for each in fields
@@ -674,7 +660,7 @@ def _hints_of_state(where: str, hint: Any) -> dict[str, Any]:
     elif hasattr(cls, "model_fields"):
         required = [name for name, each in cls.model_fields.items() if each.is_required()]
         cls.model_rebuild(raise_errors=False)  # for classes that are defined after it
-        found = _field_hints(cls)
+        found = hints_by_field(cls)
     else:
         raise ConfigError(f"{where}: its state {cls!r} must be a dataclass or a pydantic model")
     if required:
