@@ -9,6 +9,7 @@ batches of a flow that has `flows.batch` in it.
 from __future__ import annotations
 
 import os
+import sys
 import time
 import traceback
 from collections.abc import Callable, Sequence
@@ -33,6 +34,7 @@ from holon_actors.runtime.outcomes import (
     is_stop_request,
     outcome_of_error,
 )
+from holon_actors.util.snapshots import snapshot
 from holon_actors.util.user_errors import add_note
 from holon_actors.util.wire_names import wire_named
 
@@ -127,6 +129,12 @@ def _caught(error: BaseException, served: Flow[Any, Any], batch: Batch) -> Excep
     return reported
 
 
+def _copy_if_shared(results: list[Any], given: Any) -> None:
+    """Copy the latest result if the flow still refers to it: its next input may refill that."""
+    if sys.getrefcount(results[-1]) > 2 and results[-1] is not given:  # the list, and the call
+        results[-1] = snapshot(results[-1])
+
+
 def _each_sync(served: Flow[Any, Any], apply: Apply | None, external: bool) -> Apply:
     def one(value: Any, results: list[Any], batch: Batch) -> Exception | None:
         try:
@@ -135,6 +143,7 @@ def _each_sync(served: Flow[Any, Any], apply: Apply | None, external: bool) -> A
             return error
         try:
             results.append((apply or served.apply)(valid))
+            _copy_if_shared(results, valid)
         except BaseException as error:  # noqa: BLE001  # the flow's own
             return _caught(error, served, batch)
         return None
@@ -167,7 +176,9 @@ def _each_async(served: Flow[Any, Any], apply: Apply | None, external: bool, wid
         except Exception as error:  # noqa: BLE001  # also whatever a validator of the user's raises
             return Part([], error)
         try:
-            return Part([await (apply or served.apply)(valid)])
+            results = [await (apply or served.apply)(valid)]
+            _copy_if_shared(results, valid)
+            return Part(results)
         except BaseException as error:  # noqa: BLE001  # the flow's own
             return Part([], _caught(error, served, batch))
 
