@@ -12,12 +12,12 @@ from holon_actors.cli.attach.connection import Access, client_name, linked, secu
 from holon_actors.cli.attach.errors import NodeNotAnswering
 from holon_actors.cli.errors import FlowFailed
 from holon_actors.errors import HolonError
+from holon_actors.flows.errors import mark_in_flow
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.mesh import CallTimeout, Router, StaticDiscovery
 from holon_actors.mesh.discovery.node_facts import with_peer
 from holon_actors.mesh.messages import Answered, CallFlow, Describe
 from holon_actors.mesh.node_actor import ACTOR_NAME
-from holon_actors.runtime.outcomes import mark_in_flow
 from holon_actors.serving import Code, OutcomeUnknown
 
 _ACTOR = f"/user/{ACTOR_NAME}"

@@ -33,6 +33,7 @@ from holon_actors.durable.replay import compiled
 from holon_actors.durable.rows import Head, Outcome, keys, output_rows
 from holon_actors.errors import ConfigError, OutcomeUnknown
 from holon_actors.flows import Flow, FlowInputError
+from holon_actors.flows.errors import is_in_flow
 from holon_actors.flows.flow import goes_by_kind
 from holon_actors.flows.schema import takes_secrets
 from holon_actors.flows.stages import is_durable
@@ -40,7 +41,7 @@ from holon_actors.jobs import FINISHED, JobNotFound, JobTimeout
 from holon_actors.runtime import Engine
 from holon_actors.runtime.execution import level_of
 from holon_actors.runtime.flow_spans import tracer_of
-from holon_actors.runtime.outcomes import error_of_run, is_in_flow
+from holon_actors.runtime.outcomes import error_of_run
 from holon_actors.serving import errors
 from holon_actors.serving.call import Answer, Call, Code, answer_to_error
 from holon_actors.serving.catalog import ServedFlow

@@ -139,7 +139,8 @@ class _View:
             await self._target.aclose()
 
     def _is_last(self) -> bool:
-        raise NotImplementedError
+        """Return whether no other reader can follow. Subclasses know when that is so."""
+        return False
 
 
 class Reader(_View):

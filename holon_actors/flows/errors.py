@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Self
 
-from holon_actors.errors import HolonError
+from holon_actors.errors import HolonError, Rejected
 from holon_actors.util.user_errors import add_note as add_note  # noqa: PLC0414
 from holon_actors.util.wire_names import wire_named
 
@@ -102,12 +102,23 @@ def set_failure_path(error: BaseException, path: str | None) -> None:
     error.__dict__[_PATH_KEY] = path
 
 
+def mark_in_flow(error: BaseException) -> None:
+    """Note that `error` comes from a running flow, and says nothing about the call of that flow."""
+    if isinstance(error, HolonError) and not isinstance(error, Rejected):
+        vars(error)["in_flow"] = True  # a frozen class rejects `setattr`
+
+
+def is_in_flow(error: BaseException) -> bool:
+    """Return whether `error` has the mark of `mark_in_flow`."""
+    return vars(error).get("in_flow") is True
+
+
 def mark_as_late(error: BaseException | None) -> None:
     """Note that a check has failed after its flow had run, so that the call may have had an effect.
     See `runtime.outcomes`.
     """
     if isinstance(error, FlowInputError):
-        vars(error)["in_flow"] = True
+        mark_in_flow(error)
 
 
 class Rounds:

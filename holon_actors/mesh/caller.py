@@ -30,7 +30,7 @@ from holon_actors.actors.remote.proxies import is_undelivered, mark_undelivered
 from holon_actors.actors.system import is_simulated
 from holon_actors.errors import ConfigError
 from holon_actors.flows import FlowInputError, current_context
-from holon_actors.flows.errors import add_note
+from holon_actors.flows.errors import add_note, is_in_flow, mark_in_flow
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.flows.read_once import may_be_used
 from holon_actors.flows.running import current_caller
@@ -42,7 +42,6 @@ from holon_actors.mesh.node_link import Check
 from holon_actors.mesh.service_table import BUSY, KnownNode, Service, ServiceTable
 from holon_actors.runtime import WrongThread, time_remaining
 from holon_actors.runtime.nesting import current_execution
-from holon_actors.runtime.outcomes import is_in_flow, mark_in_flow
 from holon_actors.serving import Code, OutcomeUnknown
 from holon_actors.serving.errors import KeyInUse, KeyReused, StoreUnavailable, listed
 from holon_actors.serving.stored_answers import key_of_caller

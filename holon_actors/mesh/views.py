@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Awaitable, Iterable, Mapping
 from typing import Any
 
+from holon_actors.flows.errors import is_in_flow
 from holon_actors.mesh import errors
 from holon_actors.mesh.service_table import Service, ServiceTable
-from holon_actors.runtime.outcomes import is_in_flow
 from holon_actors.serving import (
     Answer,
     Code,

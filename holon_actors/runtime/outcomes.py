@@ -13,10 +13,10 @@ import enum
 from collections.abc import Iterator
 from typing import Any
 
-from holon_actors.errors import HolonError, Rejected
+from holon_actors.errors import Rejected
 from holon_actors.flows import Flow
 from holon_actors.flows.combinators.basic import ValidateBody
-from holon_actors.flows.errors import FlowInputError, failure_path
+from holon_actors.flows.errors import FlowInputError, failure_path, is_in_flow, mark_in_flow
 from holon_actors.runtime.errors import ExecutionTimeout, FlowExited, WrongIsolation
 from holon_actors.util.interrupts import EXITS, is_from_user
 
@@ -56,17 +56,6 @@ def error_of_run(error: BaseException, flow: Flow[Any, Any]) -> BaseException:
     if not (isinstance(error, FlowInputError) and _is_first_check(error, flow)):
         mark_in_flow(error)
     return error
-
-
-def mark_in_flow(error: BaseException) -> None:
-    """Note that `error` comes from a running flow, and says nothing about the call of that flow."""
-    if isinstance(error, HolonError) and not isinstance(error, Rejected):
-        vars(error)["in_flow"] = True  # a frozen class rejects `setattr`
-
-
-def is_in_flow(error: BaseException) -> bool:
-    """Return whether `error` has the mark of `mark_in_flow`."""
-    return vars(error).get("in_flow") is True
 
 
 def is_rejection(error: BaseException) -> bool:

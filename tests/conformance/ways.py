@@ -37,9 +37,9 @@ from holon_actors import (
     testing,
 )
 from holon_actors.cli.main import cli
+from holon_actors.flows.errors import mark_in_flow
 from holon_actors.flows.inputs import NO_INPUT, bind_input, read_parameters
 from holon_actors.mesh import StaticDiscovery
-from holon_actors.runtime.outcomes import mark_in_flow
 from tests.cli.conftest import runner
 from tests.conformance import catalog
 from tests.conformance.catalog import FLOWS
