@@ -129,9 +129,10 @@ class Setup:
 
     def open(self, connection: _Connection) -> bool:
         """Check or create the store. Return whether the role can call `holon_commit_many_1`."""
+        may_create = self._may_create_tables  # before another connection has seen the new store
         found = self._inspect(connection)
         if not (found["tables"] and found["functions"]):
-            if self._options["create"] != "false" and (found["tables"] or self._may_create_tables):
+            if self._options["create"] != "false" and (found["tables"] or may_create):
                 if found["stores"] and not found["schema"]:
                     message = "creating a store at %s, although there is one in the schemas %s"
                     _log.warning(message, self._name, found["stores"])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import subprocess
+import threading
 from urllib.parse import quote
 
 import psycopg
@@ -15,10 +16,12 @@ from holon_actors.cli.commands.store import command
 from holon_actors.durable import DurableEngine
 from holon_actors.durable.admin import StoreCopy
 from holon_actors.errors import ConfigError
+from holon_actors.storage._postgres_setup import Setup
 from holon_actors.storage.addresses import address_of, store_at
 from tests.storage.stores.kit import increment, insert, keys_of, opened
 from tests.support.services.postgres import PASSWORD, running_pgbouncer
 from tests.support.services.server import ServiceMissing, skip_or_fail
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.services("postgres")
 
@@ -136,6 +139,29 @@ async def test_creation_that_is_turned_off_or_banned_is_a_config_error(sql, post
 def test_an_invalid_option_is_rejected_without_a_server(option):
     with pytest.raises(ConfigError, match=option.partition("=")[0]):
         store_at(f"postgresql://127.0.0.1:1/shop?{option}")
+
+
+async def test_a_connection_finds_the_store_that_another_of_its_client_has_just_created(
+    postgres_url, monkeypatch
+):
+    inspect, has_looked, is_created = Setup._inspect, threading.Event(), threading.Event()
+
+    def first_one_is_late(setup, connection):
+        found = inspect(setup, connection)
+        if not has_looked.is_set():
+            has_looked.set()
+            is_created.wait()
+        return found
+
+    monkeypatch.setattr(Setup, "_inspect", first_one_is_late)
+    with opened(postgres_url) as store:
+        reading = asyncio.ensure_future(keys_of(store))
+        try:
+            await until(has_looked.is_set)
+            await store.commit([insert(b"a")])
+        finally:
+            is_created.set()
+        assert await reading == [b"a"]
 
 
 async def test_a_client_that_has_seen_a_store_creates_no_other(sql, postgres_url):
