@@ -9,7 +9,6 @@ batches of a flow that has `flows.batch` in it.
 from __future__ import annotations
 
 import os
-import sys
 import time
 import traceback
 from collections.abc import Callable, Sequence
@@ -129,10 +128,9 @@ def _caught(error: BaseException, served: Flow[Any, Any], batch: Batch) -> Excep
     return reported
 
 
-def _copy_if_shared(results: list[Any], given: Any) -> None:
-    """Copy the latest result if the flow still refers to it: its next input may refill that."""
-    if sys.getrefcount(results[-1]) > 2 and results[-1] is not given:  # the list, and the call
-        results[-1] = snapshot(results[-1])
+def _kept(result: Any, given: Any) -> Any:
+    """Return a copy of a result, as the flow may refill a part of it for its next input."""
+    return result if result is given else snapshot(result)
 
 
 def _each_sync(served: Flow[Any, Any], apply: Apply | None, external: bool) -> Apply:
@@ -142,8 +140,7 @@ def _each_sync(served: Flow[Any, Any], apply: Apply | None, external: bool) -> A
         except Exception as error:  # noqa: BLE001  # also whatever a validator of the user's raises
             return error
         try:
-            results.append((apply or served.apply)(valid))
-            _copy_if_shared(results, valid)
+            results.append(_kept((apply or served.apply)(valid), valid))
         except BaseException as error:  # noqa: BLE001  # the flow's own
             return _caught(error, served, batch)
         return None
@@ -176,9 +173,7 @@ def _each_async(served: Flow[Any, Any], apply: Apply | None, external: bool, wid
         except Exception as error:  # noqa: BLE001  # also whatever a validator of the user's raises
             return Part([], error)
         try:
-            results = [await (apply or served.apply)(valid)]
-            _copy_if_shared(results, valid)
-            return Part(results)
+            return Part([_kept(await (apply or served.apply)(valid), valid)])
         except BaseException as error:  # noqa: BLE001  # the flow's own
             return Part([], _caught(error, served, batch))
 

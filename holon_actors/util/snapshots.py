@@ -1,4 +1,4 @@
-"""Copies items that are kept for later, as a generator may refill what it has yielded."""
+"""Copies items that are kept for later, as a generator or a flow may refill them."""
 
 from __future__ import annotations
 
@@ -39,8 +39,9 @@ def _copied(value: Any) -> Any:
 
 def _copied_object(value: Any) -> Any:
     library = type(value).__module__.partition(".")[0]
-    if isinstance(value, memoryview) and value.format == "B" and value.ndim == 1:
-        return memoryview(value.tobytes())
+    if isinstance(value, memoryview):
+        view: Any = memoryview(value.tobytes())
+        return view.cast(value.format, value.shape) if value.nbytes else view
     if isinstance(value, MappingProxyType):
         return MappingProxyType(_copied(dict(value)))
     if isinstance(value, bytearray | set) or (library == "pandas" and hasattr(value, "copy")):
@@ -52,7 +53,11 @@ def _copied_object(value: Any) -> Any:
         for field in dataclasses.fields(value):
             object.__setattr__(made, field.name, _copied(getattr(value, field.name)))
         return made
-    is_container = isinstance(value, _CONTAINERS)
-    if is_container or library in ("polars", "array") or hasattr(value, "model_copy"):
+    if hasattr(type(value), "model_copy"):  # several times as fast as a deep copy
+        made = copy.copy(value)
+        for name in ("__dict__", "__pydantic_extra__", "__pydantic_private__"):
+            object.__setattr__(made, name, _copied(getattr(made, name)))
+        return made
+    if isinstance(value, _CONTAINERS) or library in ("polars", "array"):
         return copy.deepcopy(value)
     return value

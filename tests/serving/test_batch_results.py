@@ -1,18 +1,44 @@
 """The results of a batch are kept until its last input has run."""
 
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
 import pytest
+from pydantic import BaseModel
 
 from holon_actors import Engine, flow
 from holon_actors.serving.each import Batch, each
 
 
+@dataclass
+class Frame:
+    pixels: Any
+
+
+class Model(BaseModel, extra="allow"):
+    pixels: Any = None
+
+
+FORMS = {
+    "itself": (lambda buffer: buffer, lambda result: result),
+    "slice": (lambda buffer: buffer[:1], lambda result: result),
+    "memoryview": (memoryview, lambda result: result),
+    "dict": (lambda buffer: {"rows": [buffer]}, lambda result: result["rows"][0]),
+    "dataclass": (Frame, lambda result: result.pixels),
+    "model": (lambda buffer: Model(pixels=buffer), lambda result: result.pixels),
+    "extra": (lambda buffer: Model(more=buffer), lambda result: result.more),
+}
+
+
+@pytest.mark.parametrize("form", FORMS)
 @pytest.mark.parametrize("is_async", [False, True])
-async def test_each_input_keeps_its_result_although_the_flow_refills_one_buffer(is_async):
-    buffer = bytearray(1)
+async def test_each_input_keeps_its_result_although_the_flow_refills_one_buffer(is_async, form):
+    buffer, (wrapped, unwrapped) = np.zeros(2), FORMS[form]
 
     def fill(number):
         buffer[0] = number
-        return buffer
+        return wrapped(buffer)
 
     async def fill_async(number):
         return fill(number)
@@ -21,4 +47,4 @@ async def test_each_input_keeps_its_result_although_the_flow_refills_one_buffer(
     async with Engine() as engine:
         wrapper = each(served, engine._isolations.placement_of(served, None), external=False)
         part = await engine.execute(wrapper, Batch([1, 2, 3], clock=lambda: 0.0))
-    assert part.results == [b"\x01", b"\x02", b"\x03"]
+    assert [unwrapped(result)[0] for result in part.results] == [1, 2, 3]
