@@ -18,6 +18,7 @@ from holon_actors.integrations.consuming.settings import ConsumerSettings
 from holon_actors.integrations.consuming.source import Message, Settled
 from holon_actors.serving import FlowServer
 from tests.actors.kit import virtual
+from tests.runtime.patience import HOUR_S, LoopClock
 from tests.support.waiting import until
 
 
@@ -569,3 +570,38 @@ def test_a_generator_that_a_consumer_would_not_read_is_logged(caplog):
     settings = ConsumerSettings.of(save_lazily, owner="test", **options)
     assert settings.result_of(Message("s", "0", b"[]", None), [save_lazily([1])]) is None
     assert "save_lazily returns a generator that nothing reads" in caplog.text
+
+
+@pytest.mark.parametrize("returns", [True, False])
+@pytest.mark.parametrize("idempotent", [True, False], ids=["in a batch", "alone"])
+async def test_a_key_waits_for_a_thread_that_has_timed_out(
+    monkeypatch, caplog, idempotent, returns
+):
+    monkeypatch.setattr("holon_actors.integrations.consuming.liveness.STUCK_S", 10 * HOUR_S)
+    clock, has_started, may_return, written = LoopClock(), threading.Event(), threading.Event(), []
+
+    @flow(idempotent=idempotent)
+    def write(version: int) -> None:
+        if version == 1:
+            has_started.set()
+            may_return.wait()
+        written.append(version)
+
+    broker = Broker(b"1", b"2")
+    for message in broker.new:
+        message.key = b"account"
+    async with ScriptedConsumer(broker, write, timeout=HOUR_S):
+        try:
+            await until(has_started.is_set)
+            clock.skip(HOUR_S)
+            await until(lambda: broker.settled)
+            broker.new = [Message("s", "2", b"3", None, b"other")]
+            await until(lambda: 3 in written)
+            if not returns:
+                clock.skip(HOUR_S)
+                await until(lambda: 2 in written)
+        finally:
+            may_return.set()
+        await until(lambda: len(written) == 3)
+    assert written == ([3, 1, 2] if returns else [3, 2, 1])
+    assert ("beside later messages with its key" in caplog.text) is not returns

@@ -93,6 +93,8 @@ class Batches:
         part, batch = answer.value, call.input
         if not isinstance(part, Part):
             batch.stopped = True  # a thread goes on to its next message otherwise
+            if batch.begun:
+                pairs[min(batch.begun, len(pairs)) - 1][0].note_failure(call)
             self._failed(pairs, batch, without_blame(call, answer))
             return
         results, error = part.results, part.error

@@ -88,6 +88,7 @@ class Intake:
         self.in_backoff: set[Message] = set()
         self.extras: set[Message] = set()  # in flight without a slot
         self._keyed: tuple[set[Message], set[Message]] = set(), set()  # in flight: others, replays
+        self.held: dict[Message, _Source | None] = {}  # they have ended, and keep their keys
 
     def know(self, name: Hashable) -> _Source:
         """Reserve a slot for a source from now on, though it has no messages yet."""
@@ -144,12 +145,14 @@ class Intake:
             self._keyed[message.is_replay].add(message)
 
     def _leave(self, message: Message) -> None:
-        """Undo `_start`."""
+        """Undo `_start`, except for the key."""
         self.in_flight -= 1
         self.extras.discard(message)
         if (source := self._sources.get(message.source)) is not None:
             source.in_flight -= 1
             self._idle += not source.in_flight
+
+    def _leave_key(self, message: Message) -> None:
         self._keyed[message.is_replay].discard(message)
         if message.key is not None and self._has_replays:
             for source in self._sources.values():
@@ -196,20 +199,26 @@ class Intake:
             return True
         message.has_started = False
         self._leave(message)
+        self._leave_key(message)
         if source is not None:
             source.ready.append(message)
             source.count += 1
         return False
 
-    def end(self, message: Message) -> None:
-        """Record that a message no longer runs."""
+    def end(self, message: Message, *, keeps_key: bool = False) -> None:
+        """Record that a message no longer runs. One that `keeps_key` needs `free_key` later."""
         self._leave(message)
         self.set_backoff(message, waits=False)
-        source = self._sources.get(message.source)
-        if source is None:
-            return  # it was removed meanwhile
-        source.halted_by.discard(message)
-        if self._by_key and message.key is not None:
+        self.resume(message)
+        self.held[message] = self._sources.get(message.source)  # None if it was removed meanwhile
+        if not keeps_key:
+            self.free_key(message)
+
+    def free_key(self, message: Message) -> None:
+        """Let the next message with the key of one that has ended start."""
+        source = self.held.pop(message)
+        self._leave_key(message)
+        if source is not None and self._by_key and message.key is not None:
             source.free_key(message.key)
 
     def set_backoff(self, message: Message, *, waits: bool = True) -> None:

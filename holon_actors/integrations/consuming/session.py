@@ -46,6 +46,10 @@ UNSETTLED_MAX = 2_000  # messages that are done, and wait for the broker
 
 T = TypeVar("T")
 _DISPOSED = object()
+_STILL_RUNS = (
+    "%s, %s: its flow has timed out and still runs, now beside later messages with its key;"
+    ' isolation="process" would end it'
+)
 
 _logger = logging.getLogger("holon_actors")
 
@@ -243,6 +247,8 @@ class Session:
             self.intake.remove(name)
         for message in tuple(self._running):
             self._give_up(message)
+        for free in filter(None, [message.on_last_run for message in self.intake.held]):
+            free()
         await self.source.close()
 
     async def _within(self, seconds: float, awaitable: Awaitable[None]) -> None:
@@ -257,7 +263,7 @@ class Session:
     @property
     def is_starved(self) -> bool:
         """Whether there is nothing to do here, though messages wait at the broker."""
-        is_idle = not (self._running or self.outbox or self.intake.in_flight)
+        is_idle = not (self._running or self.outbox or self.intake.in_flight or self.intake.held)
         return bool(self.source.lag) and is_idle and not self.is_blocked
 
     # --- what a source reports ---
@@ -465,6 +471,8 @@ class Session:
         self._on_call_end(message, call, await steps_in(copy_context(), self._server.answer(call)))
 
     def _on_call_end(self, message: Message, call: Call, answer: Answer) -> None:
+        if answer.error is not None:
+            message.note_failure(call)
         self._on_result(message, without_blame(call, answer))
 
     async def _count_and_run(self, message: Message) -> None:
@@ -582,10 +590,27 @@ class Session:
         self._running.pop(message, None)
         self._calls.pop(message, None)
         self.outbox.put(settled)
-        self.intake.end(message)
+        keeps_key = bool(message.late_runs) and message.key is not None
+        self.intake.end(message, keeps_key=keeps_key)
+        if keeps_key:
+            self._hold_key(message)
         if not self._batches.is_cheap:  # else the outbox does so, once for many batches
             self._changed.set()
         self._start_next()
+
+    def _hold_key(self, message: Message) -> None:
+        """Keep later messages with a key waiting while a thread that has timed out goes on."""
+
+        def free() -> None:
+            timer.cancel()
+            message.on_last_run = None
+            if message.late_runs and not self._is_closed:
+                _logger.warning(_STILL_RUNS, self.source.name, message.place)
+            self.intake.free_key(message)
+            self._start_next()
+
+        timer = asyncio.get_running_loop().call_later(self._settings.timeout, free)
+        message.on_last_run = free
 
     def _forget(self, message: Message) -> None:
         """Drop a message that is another member's now, or will be redelivered."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -13,6 +13,7 @@ from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
     from holon_actors.integrations.consuming.session import Session
+    from holon_actors.serving import Call
 
 
 # Headers that are about the flow's run. The others are passed on with its result.
@@ -42,6 +43,19 @@ class Message:
     exact_key: str | None = None  # the idempotency key, if `headers` have lost bytes of it
     is_replay: bool = False  # it has the key of a record from another source
     is_counted: bool = True  # False: the source has to store this attempt before it starts
+    late_runs: int = 0  # attempts that have failed, and whose threads go on
+    on_last_run: Callable[[], object] | None = None  # called when they have all ended
+
+    def note_failure(self, call: Call) -> None:
+        """Count a call that has failed among the `late_runs`, for as long as it is one."""
+
+        def end() -> None:
+            self.late_runs -= 1
+            if not self.late_runs and self.on_last_run is not None:
+                self.on_last_run()
+
+        self.late_runs += 1
+        call._when_input_is_unused(end)
 
     def call_origin(self) -> Origin:
         """Return what `current_call()` returns for this message."""
