@@ -11,7 +11,7 @@ import re
 import sys
 import types
 from collections import deque
-from collections.abc import Callable, Container, Generator, Iterator, Mapping, MappingView
+from collections.abc import Callable, Container, Generator, Iterable, Iterator, Mapping, MappingView
 from contextlib import suppress
 from dataclasses import is_dataclass
 from datetime import UTC, datetime, timedelta
@@ -34,7 +34,7 @@ from holon_actors.typed_values.arrays import with_arrays
 from holon_actors.typed_values.hints import resolved_hints
 from holon_actors.typed_values.json_records import keeps_undeclared_keys, record_of
 from holon_actors.typed_values.units import parse_duration
-from holon_actors.util.core_schemas import schemas_in, with_parts
+from holon_actors.util.core_schemas import choices_of, schemas_in, with_parts
 from holon_actors.util.secret_errors import hiding_secrets
 from holon_actors.util.secret_types import secret_type
 
@@ -71,15 +71,28 @@ Check = Callable[[Any], Any]
 # A `timedelta` is also read from the spellings that options of commands take, such as "1h30m".
 
 
-def with_compact_dates(schema: Any) -> Any:
+def with_compact_dates(schema: Any, choices: Iterable[Any] = ()) -> Any:
     """Return a pydantic core schema that also reads compact dates. It is `schema` itself if there
-    are no dates in it.
+    are no dates in it. `choices` are those of the union that it is in.
     """
     reader = _READERS.get(schema["type"])
     if reader is None:
-        return with_parts(schema, with_compact_dates)
+        choices = choices_of(schema) if schema["type"] == "union" else []
+        return with_parts(schema, partial(with_compact_dates, choices=choices))
+    rival = {"date": "datetime", "datetime": "date"}.get(schema["type"])
+    if rivals := [_validator(each) for each in choices if each["type"] == rival]:
+        reader = partial(_read_choice, rivals, whole_days=rival == "datetime")
     function = {"type": "no-info", "function": reader}
     return {"type": "function-before", "function": function, "schema": schema}
+
+
+def _read_choice(rivals: list[Any], value: Any, *, whole_days: bool) -> Any:
+    """In `date | datetime`, both would take a midnight. A text with a time is for the second."""
+    value = _read_date(value, whole_days=whole_days)
+    is_for_rival = type(value) is str and "-" in value[1:] and (":" in value) == whole_days
+    if is_for_rival and any(each.isinstance_python(value) for each in rivals):
+        raise ValueError("it is for another choice of the union")
+    return value
 
 
 def _read_date(value: Any, *, whole_days: bool) -> Any:
@@ -194,8 +207,7 @@ def _eager(schema: dict[str, Any], for_json: bool) -> Any:
 
 def _of_union(schema: dict[str, Any]) -> Any:
     """Return the wrapper of a union in which one choice would use up an iterator for the next."""
-    given = schema["choices"] if schema["type"] == "union" else ()
-    choices = [each[0] if type(each) is tuple else each for each in given]
+    choices = choices_of(schema) if schema["type"] == "union" else []
     reading = [each["type"] for each in choices if each["type"] in _READ_ITEMS]
     as_is = tuple(
         each.get("cls", object) for each in choices if each["type"] in ("any", "is-instance")

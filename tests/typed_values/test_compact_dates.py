@@ -5,7 +5,7 @@ from datetime import UTC, date, datetime, time, timedelta
 from typing import Any
 
 import pytest
-from pydantic import BaseModel
+from pydantic import AwareDatetime, BaseModel, create_model
 
 from holon_actors.flows import FlowInputError, coerce_input, flow
 from holon_actors.typed_values.adapters import check_of, with_compact_dates
@@ -133,3 +133,14 @@ def test_an_unclear_duration_is_refused() -> None:
 def test_a_schema_without_dates_is_left_alone() -> None:
     schema = {"type": "list", "items_schema": {"type": "int"}}
     assert with_compact_dates(schema) is schema
+
+
+@pytest.mark.parametrize("hint", [date | datetime, datetime | date | None])
+@pytest.mark.parametrize("value", [MARCH, datetime(2024, 3, 1), datetime(2024, 3, 1, tzinfo=UTC)])
+def test_a_date_and_a_midnight_keep_their_classes_in_a_union(hint, value):
+    found = check_of(create_model("Due", at=(hint, ...)))({"at": value.isoformat()}).at
+    assert (type(found), found) == (type(value), value)
+
+
+def test_a_midnight_that_the_other_choice_rejects_is_still_a_date():
+    assert check_of(date | AwareDatetime)("2024-03-01T00:00:00") == MARCH
