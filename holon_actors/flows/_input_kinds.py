@@ -51,7 +51,7 @@ _CONTAINERS_MAX, _OBJECTS_MAX = 30, 8  # that are looked at within an object
 _OF_ITEMS = ("posix", "fileinput", "encodings.", "pandas.")  # modules without cursors
 _CLOSING = ("close", "aclose", "__exit__", "__aexit__")
 _COMMANDS = ("send", "subscribe", "unsubscribe")
-_WITH_INPUTS = {"argparse", "subprocess", "types"}  # of the standard library
+_WITH_INPUTS = {"argparse", "concurrent", "contextlib", "subprocess", "types", "urllib", "wave"}
 _WITHOUT_INPUTS = {*sys.stdlib_module_names, "holon_actors", "holon_transports"} - _WITH_INPUTS
 
 

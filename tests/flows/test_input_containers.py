@@ -6,10 +6,12 @@ import io
 import itertools
 from argparse import Namespace
 from collections import ChainMap, UserDict, UserList, deque
+from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
 from types import MappingProxyType, SimpleNamespace
 from typing import Any
+from urllib.request import Request
 
 import pytest
 from pydantic import BaseModel
@@ -157,6 +159,8 @@ def within_itself(rows):
         (lambda rows: Batch([Slotted(rows)]), lambda value: value.rows[0].rows),
         (lambda rows: Batch(Batch(Batch(rows))), lambda value: value.rows.rows.rows),
         (Progress, iter),
+        (closing, lambda value: value.thing),
+        (partial(Request, "http://127.0.0.1:1"), lambda value: value.data),
         (lambda rows: lambda: rows, lambda value: value()),
         (lambda rows: partial(iter, rows), lambda value: value()),
         (lambda rows: [rows.__iter__], lambda value: value[0]()),
