@@ -143,18 +143,22 @@ class _Outlet:
 
     def put_from_thread(self, item: Any) -> None:
         """Block until the item is taken. Raises an error if the execution has ended."""
+        self.run_from_thread(partial(self.put, item))
+
+    def run_from_thread(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Like `put_from_thread`, for work on the loop that puts items."""
         # Set before `_is_closed` is read, and `close` does the reverse: one sees the other. So the
         # thread does not depend on a loop that may have ended.
         taken = self._taken = Future()
         if self._is_closed:
             raise _ReaderGone
-        self._loop.call_soon_threadsafe(self._start_put, item, taken)
+        self._loop.call_soon_threadsafe(self._start_put, work, taken)
         taken.result()
 
-    def _start_put(self, item: Any, taken: Future[None]) -> None:
+    def _start_put(self, work: Callable[[], Awaitable[None]], taken: Future[None]) -> None:
         async def put() -> None:
             try:
-                await self.put(item)
+                await work()
             except Exception as error:  # noqa: BLE001  # the thread raises it
                 if not taken.done():
                     taken.set_exception(error)
@@ -208,6 +212,9 @@ def _pump(
     in_thread = placement.isolation == "thread"
 
     def pass_on(made: Any) -> None:
+        if inspect.isasyncgen(made):  # of a branch, or of a plain function
+            outlet.run_from_thread(partial(pass_on_from_loop, name, made, outlet.put))
+            return
         with items_of(name, made) as items:
             for item in items:
                 outlet.put_from_thread(item)

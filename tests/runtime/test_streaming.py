@@ -9,7 +9,7 @@ from contextlib import aclosing
 
 import pytest
 
-from holon_actors import Engine, FlowInputError, flow
+from holon_actors import Engine, FlowInputError, flow, flows
 from holon_actors.flows import FlowOutputError
 from holon_actors.runtime import ExecutionTimeout, WrongIsolation
 from holon_actors.runtime.streaming import submit_stream
@@ -110,6 +110,22 @@ async def test_a_stream_ends_with_its_time() -> None:
         clock.skip(HOUR_S)
         with pytest.raises(ExecutionTimeout):
             await anext(items)
+
+
+async def test_an_async_generator_that_a_thread_has_chosen_is_streamed_and_closed() -> None:
+    closed = asyncio.Event()
+
+    async def endless(start: int) -> AsyncIterator[int]:
+        try:
+            while True:
+                yield (start := start + 1)
+        finally:
+            closed.set()
+
+    async with Engine() as engine:
+        async with aclosing(engine.stream(flows.when(bool, endless), 1)) as items:
+            assert [await anext(items), await anext(items)] == [2, 3]
+        await closed.wait()
 
 
 async def test_what_cannot_stream_says_why() -> None:
