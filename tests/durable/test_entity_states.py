@@ -10,7 +10,7 @@ from types import new_class
 from typing import Annotated, Any
 
 import pytest
-from pydantic import AfterValidator, BaseModel, Field
+from pydantic import AfterValidator, BaseModel, Field, field_validator, model_validator
 
 from holon_actors import ConfigError, Request, flow, message
 from holon_actors.durable import CodecError, DurableEngine, Entity, StateUnreadable
@@ -294,6 +294,54 @@ def test_a_validator_runs_once_and_only_on_what_an_upgrade_changes():
     items = [Scaled(changed=1, kept=1), Scaled(changed=1, kept=1)]
     found = upgraded(list[Scaled], lambda stored: stored["x"][0].update(changed=2), x=items)
     assert [(each.changed, each.kept) for each in found.x] == [(20, 10), (10, 10)]
+
+
+class Invoice(BaseModel):
+    customer: Annotated[str, AfterValidator(str.lower)] = ""
+    secret: Annotated[str, AfterValidator(lambda text: f"hash({text})")] = ""
+    prices: list[int] = []
+    total: int = 0
+
+    @model_validator(mode="after")
+    def add_up(self):
+        self.total = sum(self.prices)
+        return self
+
+
+def test_a_sum_that_a_validator_derives_follows_an_upgrade_and_the_rest_stays():
+    invoices = [Invoice(secret="a", prices=[3000]), Invoice(prices=[1])]
+    invoices[0].customer, invoices[1].total = "Ada", 7  # handlers assign without validation
+    found = upgraded(list[Invoice], lambda s: s["x"][0]["prices"].append(5), x=invoices)
+    assert [(each.customer, each.secret, each.total) for each in found.x] == [
+        ("Ada", "hash(a)", 3005),
+        ("", "", 7),
+    ]
+
+
+class WithFee(BaseModel):
+    fee: int
+    total: int
+
+    @field_validator("total")
+    @classmethod
+    def at_least_the_fee(cls, total, info):
+        return max(total, info.data["fee"])
+
+
+class WithName(BaseModel):
+    fee: int
+    total: Annotated[int, AfterValidator(abs)]
+
+
+@pytest.mark.parametrize(("cls", "total"), [(WithFee, 5), (WithName, -1)])
+def test_a_field_follows_a_new_required_one_only_if_its_validator_sees_that(cls, total):
+    def upgrade(_, stored, version):
+        return {"x": stored["x"] | {"fee": 5}}
+
+    old = state(x=(dict[str, int], None))
+    data = EntityType(entity(old)).dump(old({"total": -1}), {})
+    new = EntityType(entity(state(x=(cls, None)), upgrade, version=2))
+    assert new.load(Name("Cart", "c"), data, 1).state.x.total == total
 
 
 def test_an_item_that_an_upgrade_leaves_alone_is_validated_for_a_new_hint_of_its_class():

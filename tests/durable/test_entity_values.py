@@ -682,6 +682,19 @@ async def test_the_change_of_a_private_attribute_is_logged_once(world, warned, s
 
 
 @simulated
+async def test_a_rare_change_of_a_private_attribute_is_logged_before_it_is_lost(world, warned):
+    class Gate(Entity[Session]):
+        def receive(self, message, sender):
+            self.state._visits += message
+
+    node = await world.start(entities=[Gate])
+    for visits in [*[0] * 20, 1]:
+        await world.client.ref(Gate, "g").ask(visits)
+    await world.stop(node)
+    assert ["'_visits'" in text for text in warned] == [True]
+
+
+@simulated
 async def test_the_change_of_a_list_of_a_nested_class_is_logged(world, warned):
     @dataclass
     class Shelves:

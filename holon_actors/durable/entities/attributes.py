@@ -96,9 +96,13 @@ class Attributes:
                     raise self._not_a_field(owner, name)
         self._turns[handled] = count = self._turns[handled] + 1
         if count <= _COMPARED_TURNS or count.bit_count() == 1:  # a constructor may be slow
-            with suppress(Exception):  # of the user's classes; a warning must not fail the turn
-                self._warn_of_differences(state, load)
+            self.compare(state, load)
         return after
+
+    def compare(self, state: Any, load: Callable[[], Any]) -> None:
+        """Log the attributes that `load` would give other values."""
+        with suppress(Exception):  # of the user's classes; a warning must not fail the turn
+            self._warn_of_differences(state, load)
 
     def _places_in(self, state: Any, others: Iterable[str] = ()) -> set[tuple[object, ...]]:
         """Return the attributes with their digests, in a form that an equal state has too."""

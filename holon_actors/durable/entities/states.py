@@ -24,7 +24,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from decimal import Decimal
 from enum import Enum
-from functools import cache
+from functools import cache, partial
 from types import FunctionType, ModuleType, UnionType
 from typing import Annotated, Any, NamedTuple, Optional, TypeVar, Union, cast, get_args, get_origin
 from zlib import crc32
@@ -52,6 +52,7 @@ from holon_actors.durable.entities.stored_leaves import (
     StoredLeaves,
     are_equal,
     has_field,
+    relates_fields,
 )
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name, pack, unpack
@@ -231,7 +232,7 @@ class EntityType:
                         self._report(entity, _TWICE.format(name), exact=exact)
             if name in old and type(stored) is bytes and checksum == _NO_HINT:
                 both = (_value(each, values.load_untyped) for each in (old[name][1], stored))
-                value = _with_untouched(value, *both)
+                value = _with_untouched(partial(self._validated, name), value, *both)
             known[name] = value
         for name, (_, stored) in tuple(fields.items()) if has_extra else ():
             with suppress(CodecError):  # it stays unknown
@@ -408,9 +409,9 @@ class _Origins:
             return type(value)(parts.values())
         if issubclass(type(typed), hinted):
             with suppress(Exception):  # of a validator, too
-                found = _check_of_class(typed.__class__)(parts)
+                found = (check := _check_of_class(typed.__class__))(parts)
                 if _lost(_plain(value), _plain(found)) is None:
-                    return _with_dict_classes(_with_untouched(found, plain, value), value)
+                    return _with_dict_classes(_with_untouched(check, found, plain, value), value)
         return _with_dict_classes(parts, value)
 
 
@@ -491,26 +492,47 @@ def _plain(value: Any) -> Any:
     return _value(_stored(value, any_class=True), values.load_untyped)
 
 
-def _with_untouched(found: Any, before: Any, after: Any) -> Any:
+def _with_untouched(validate: Callable[[Any], Any], found: Any, before: Any, after: Any) -> Any:
     """Return a validated value in which the parts that an upgrade has left alone are as they were
-    stored. `before` and `after` are its plain forms around the upgrade.
+    stored, unless validation derives them from what it has changed, as it does a sum. `before` and
+    `after` are its plain forms around the upgrade.
     """
-    if isinstance(before, dict) and isinstance(after, dict):
-        for key in before.keys() & after.keys():
+    once = twice = earlier = _UNSET
+    with suppress(Exception):  # of a validator; the upgrade may be what makes the value valid
+        if not are_equal(after, once := _plain(found)):
+            twice = _plain(validate(_plain(found)))
+            earlier = _plain(validate(_plain(before)))
+    return _untouched_in(found, Forms(before, earlier, _UNSET), Forms(after, once, twice), False)
+
+
+def _untouched_in(found: Any, before: Forms, after: Forms, may_derive: bool) -> Any:
+    old, new = before.given, after.given
+    if isinstance(old, dict) and isinstance(new, dict):
+        may_derive = may_derive or relates_fields(found.__class__)
+        for key in old.keys() & new.keys():
+            forms = before.part(key), after.part(key)
             if isinstance(found, dict) and key in found:
-                found[key] = _with_untouched(found[key], before[key], after[key])
+                found[key] = _untouched_in(found[key], *forms, may_derive)
             elif has_field(found, key):
-                kept = _with_untouched(getattr(found, key), before[key], after[key])
+                kept = _untouched_in(getattr(found, key), *forms, may_derive)
                 object.__setattr__(found, key, kept)
         return found
-    if type(found) is type(before) is type(after) is list and len(found) == len(after):
+    if type(found) is type(old) is type(new) is list and len(found) == len(new):
         items = {_stored(_plain(each), any_class=True) for each in found}
-        kept = (at for at, each in enumerate(after) if _stored(each, any_class=True) in items)
-        if any(not are_equal(_plain(found[at]), after[at]) for at in kept):  # a validator sorts
+        kept = (at for at, each in enumerate(new) if _stored(each, any_class=True) in items)
+        if any(not are_equal(_plain(found[at]), new[at]) for at in kept):  # a validator sorts
             return found
-        return [*map(_with_untouched, found, before, after), *found[len(before) :]]
-    is_scalar = type(found) is type(before) and isinstance(found, _NUMBERS_AND_TEXTS)
-    return before if is_scalar and are_equal(before, after) else found
+        for at, each in enumerate(found[: len(old)]):
+            found[at] = _untouched_in(each, before.part(at), after.part(at), may_derive)
+        return found
+    is_scalar = type(found) is type(old) and isinstance(found, _NUMBERS_AND_TEXTS)
+    if not (is_scalar and are_equal(old, new)):
+        return found
+    if are_equal(found, old) or not are_equal(after.once, after.twice):
+        return old
+    if type(before.once) is not object:  # it is known what validation made of it before
+        may_derive = not are_equal(before.once, after.once)
+    return found if may_derive else old
 
 
 def _has_fewer_classes(value: Any, stored: bytes) -> bool:

@@ -10,12 +10,14 @@ from collections import deque
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Any, NamedTuple
 
 from holon_transports.errors import CodecError
 
 from holon_actors.durable.codec import values
 from holon_actors.durable.entities.attributes import attributes_of
+from holon_actors.typed_values.hints import signature_of
 
 Path = tuple[Any, ...]  # the name of a field, and the keys and positions within it
 
@@ -34,6 +36,17 @@ def _entries_of(value: Any) -> Iterable[tuple[Any, Any]]:
 def has_field(value: Any, name: Any) -> bool:
     """Return whether an object keeps a value under a name."""
     return name in attributes_of(value) or name in getattr(value, "__slots__", ())
+
+
+@lru_cache(1024)
+def relates_fields(cls: Any) -> bool:
+    """Return whether a class has a validator that sees several of its fields."""
+    if (known := getattr(cls, "__pydantic_decorators__", None)) is None:
+        return hasattr(cls, "__post_init__")
+    functions = (each.func for each in known.field_validators.values())
+    has_info = any(len(signature_of(each).parameters) > 1 for each in functions)
+    has_hook = hasattr(cls, "__post_init__") or getattr(cls, "__pydantic_post_init__", None)
+    return bool(has_info or has_hook or known.model_validators)
 
 
 class StoredLeaves:

@@ -205,6 +205,8 @@ class Turns:
         takes no message in the meantime. No turn and no `start` may be running.
         """
         instance = self._retired if self._instance is None else self._instance
+        if self._instance is not None and self._kind.attributes.are_watched:
+            self._kind.attributes.compare(self._instance.state, partial(self._state_in, self.state))
         self._instance = self._retired = None
         if instance is None:
             return
