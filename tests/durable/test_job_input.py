@@ -1,6 +1,7 @@
 """The one way of a job's input into the store."""
 
 import datetime as dt
+import logging
 import random
 from collections import Counter, OrderedDict, defaultdict, deque
 from dataclasses import dataclass
@@ -79,7 +80,7 @@ def assert_digest_is_that_of_the_stored_bytes(value):
         with pytest.raises(CodecError):
             encode_input(None, value)
         return False
-    assert encode_input(None, value) == (stored, [digest]), value
+    assert encode_input(None, value)[:2] == (stored, [digest]), value
     return True
 
 
@@ -135,3 +136,23 @@ async def test_an_id_is_not_used_again_for_another_class_with_the_same_fields(wo
             assert await engine.execute(book, [same], id="order") == "Deposit"
         with pytest.raises(KeyReused):
             await engine.submit(book, [Withdrawal(5)], id="order")
+
+
+@pytest.mark.parametrize("by_name", [(True, True), (True, False), (False, True)])
+@simulated
+async def test_another_class_under_the_id_of_a_job_by_name_is_logged(world, monkeypatch, by_name):
+    warned, log = [], logging.getLogger("holon_actors.durable")
+    monkeypatch.setattr(log, "warning", lambda text, *args: warned.append(text % args))
+
+    @flow(durable=True)
+    async def book(changes: list[Deposit | Withdrawal]) -> str:
+        return type(changes[0]).__name__
+
+    first, second = ("book" if each else book for each in by_name)
+    async with DurableEngine(world.sim.store(), flows=[book]) as engine:
+        assert await engine.execute(first, [Deposit(5)], id="order") == "Deposit"
+        for same in (Deposit(5), {"cents": 5}):
+            await engine.submit(second, [same], id="order")
+        assert not warned
+        await engine.submit(second, [Withdrawal(5)], id="order")
+        assert "with Deposit in its input, so the submit with Withdrawal" in warned.pop()

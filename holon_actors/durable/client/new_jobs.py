@@ -277,6 +277,10 @@ class NewJob(JobRows):
             error = KeyReused(other.id)
             error.args = (f"the job id {other.id!r} is used for another flow, key or input",)
             raise error
+        own, stored = set(self.head.input_classes or ()), set(other.input_classes or ())
+        if own - stored and stored - own:  # only the flow's hints could tell this from a renaming
+            text = "job %r exists with %s in its input, so the submit with %s starts no job"
+            _log.warning(text, other.id, min(stored - own), min(own - stored))
 
 
 def new_job(
@@ -306,6 +310,7 @@ def new_job(
         any_version=flow is None,
         digests=encoded.digests,
         created_at=0.0,
+        input_classes=encoded.classes,
     )
     return _of_this_call(head, encoded.data, None if flow is None else module_of(flow))
 

@@ -20,6 +20,7 @@ from holon_transports.codec.stored import (
     Classes,
     Extensions,
     class_count,
+    class_names,
     decode,
     encode,
     extension,
@@ -512,6 +513,7 @@ class EncodedInput(NamedTuple):
 
     data: bytes
     digests: list[bytes]
+    classes: list[str] | None = None  # their names, if these may tell it from another input
 
 
 def encode_input(
@@ -526,9 +528,8 @@ def encode_input(
     if flow is None:
         data = dump_input(given, validated=False)
         plain = without_flow(given)
-        return EncodedInput(
-            data, [value_digest(plain if plain is None else plain_of_dumped(plain, data))]
-        )
+        digest = value_digest(plain if plain is None else plain_of_dumped(plain, data))
+        return EncodedInput(data, [digest], class_names(data[_HEADER_SIZE:]) or None)
     allow_flow(flow)
     valid = given if is_valid else coerce_input(flow, given)
     data = dump_input(valid, validated=True)
@@ -547,6 +548,7 @@ def encode_input(
                 digests.append(as_given)
     if not is_valid and (classes := classes_in_unions(flow)):
         digests.append(_OF_UNIONS + union_digest(flow, valid, classes))
+        return EncodedInput(data, digests, class_names(data[_HEADER_SIZE:]) or None)
     return EncodedInput(data, digests)
 
 

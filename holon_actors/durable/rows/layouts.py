@@ -153,6 +153,7 @@ class Head(Layout):
     last_start_at: float | None = None  # which counts for `key_rate`
     needs_0_4: bool = False  # an engine of 0.3.0 could not replay it
     accepted_module: str | None = None  # `force` has let the flow of this other module run it
+    input_classes: list[str] | None = None  # see `EncodedInput`
     paused_child: str | None = field(default=None, init=False)  # not stored: a reader looks it up
 
     def packed(self, format_number: int = FORMAT) -> bytes:

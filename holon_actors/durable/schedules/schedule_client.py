@@ -138,7 +138,7 @@ def _definition_of(schedule: Schedule, registry: Registry) -> _Definition:
             warn_if_time_replaces_default(schedule.name, flow, registry.warned_schedules)
         flow, module = job.head.flow, job.given.module
         check_flow_name("Schedule(flow)", flow)
-    input_row = pack(*encode_input(None, schedule._input)) if schedule._has_input else None
+    input_row = pack(*encode_input(None, schedule._input)[:2]) if schedule._has_input else None
     times = schedule._times
     stored = schedule_rows.StoredSchedule(
         name=schedule.name,

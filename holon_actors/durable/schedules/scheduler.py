@@ -368,7 +368,7 @@ def _job(due: _Due, time: int, nonce: bytes, given: Row | None) -> NewJob:
     """Return a job as if it was submitted by name, so that it runs on the newest version."""
     schedule = due.schedule
     if given is None:  # or the schedule has changed since it was read, and the write will fail
-        data, digests = encode_input(None, default_input(due.flow, schedule.times, time))
+        data, digests, _ = encode_input(None, default_input(due.flow, schedule.times, time))
     else:
         data, digests = unpack(given.value)[:2]
     head = Head(

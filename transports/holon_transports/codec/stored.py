@@ -41,6 +41,7 @@ __all__ = [
     "Classes",
     "Extensions",
     "class_count",
+    "class_names",
     "decode",
     "encode",
     "extension",
@@ -234,6 +235,12 @@ def is_classless(data: bytes) -> bool:
 def class_count(data: Buffer) -> int:
     """Return the number of classes that an encoded value defines. Raises `CodecError`."""
     return len(_objects_of(data)) - 1
+
+
+def class_names(data: Buffer) -> list[str]:
+    """Return the names of the classes in an encoded value, without modules. Raises `CodecError`."""
+    defined = (each for found in _objects_of(data)[:-1] for each in found.values())
+    return sorted({name.rpartition(".")[2] for name, kind, *_ in defined if kind != _EXTENSION})
 
 
 def _objects_of(data: Buffer) -> list[Any]:
