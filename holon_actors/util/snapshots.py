@@ -3,61 +3,104 @@
 from __future__ import annotations
 
 import copy
-import dataclasses
+import sys
 from collections import ChainMap, deque
-from types import MappingProxyType, SimpleNamespace
+from enum import Enum
+from functools import lru_cache
+from types import MappingProxyType, MemberDescriptorType, SimpleNamespace
 from typing import Any
 
 _IMMUTABLE = frozenset({int, float, str, bytes, bool, type(None)})
 _CONTAINERS = (tuple, list, dict, deque, ChainMap, SimpleNamespace)
+_TABLE_MIN = 1000  # items, from which a container in an attribute that is no field is not copied
+
+Copies = dict[int, Any]  # by the id of the original, as `copy.deepcopy` has them
 
 
 def snapshot(item: Any) -> Any:
     """Return an item as it is now. One that cannot be copied is returned itself, and the code that
     encodes it names the reason.
     """
-    if type(item) in _IMMUTABLE:
+    if (kind := type(item)) in _IMMUTABLE:
         return item
+    if kind is dict and _is_flat(item):
+        return item.copy()
     try:
-        return _copied(item)
-    except Exception:  # noqa: BLE001  # a cycle, or whatever the class of the item raises
+        return _copied(item, {})
+    except Exception:  # noqa: BLE001  # too deep, or whatever the class of the item raises
         return item
 
 
-def _copied(value: Any) -> Any:
-    kind = type(value)
-    if kind is tuple or kind is list:
+def _copied(value: Any, copies: Copies) -> Any:
+    kind: Any = type(value)
+    if kind in _IMMUTABLE:
+        return value
+    if (key := id(value)) in copies:
+        return copies[key]
+    if kind is list:
+        made = copies[key] = value[:]
+        if not _IMMUTABLE.issuperset(map(type, value)):
+            made[:] = [_copied(each, copies) for each in value]
+    elif kind is dict:
+        made = copies[key] = value.copy()
+        if not _is_flat(value):
+            made.clear()
+            made |= {_copied(name, copies): _copied(each, copies) for name, each in value.items()}
+    elif _fields_of(kind) is not None:
+        made = _copied_record(value, copies)
+    else:
+        made = copies[key] = _copied_object(value, copies)
+    copies[-key] = value  # a `__copy__` may have made it, and no other object must get its id
+    return made
+
+
+def _copied_object(value: Any, copies: Copies) -> Any:
+    kind, numpy = type(value), sys.modules.get("numpy")
+    if kind in (tuple, set, frozenset) or (isinstance(value, tuple) and hasattr(kind, "_make")):
         if _IMMUTABLE.issuperset(map(type, value)):
-            return value[:]
-        return kind([_copied(each) for each in value])
-    if kind is dict:
-        if _IMMUTABLE.issuperset(map(type, value.values())):
-            return value.copy()
-        return {key: _copied(each) for key, each in value.items()}
-    return value if kind in _IMMUTABLE else _copied_object(value)
-
-
-def _copied_object(value: Any) -> Any:
-    library = type(value).__module__.partition(".")[0]
-    if isinstance(value, memoryview):
+            return value.copy() if kind is set else value
+        return getattr(kind, "_make", kind)([_copied(each, copies) for each in value])
+    if kind is memoryview:
         view: Any = memoryview(value.tobytes())
-        return view.cast(value.format, value.shape) if value.nbytes else view
-    if isinstance(value, MappingProxyType):
-        return MappingProxyType(_copied(dict(value)))
+        return view.cast(value.format.lstrip("<="), value.shape) if value.nbytes else view
+    if kind is MappingProxyType:
+        return MappingProxyType({name: _copied(each, copies) for name, each in value.items()})
+    if numpy is not None and isinstance(value, numpy.ndarray | numpy.void):
+        return copy.deepcopy(value, copies) if value.dtype.hasobject else value.copy(order="K")
+    library = kind.__module__.partition(".")[0]
     if isinstance(value, bytearray | set) or (library == "pandas" and hasattr(value, "copy")):
         return value.copy()
-    if library == "numpy" and hasattr(value, "flags"):
-        return copy.deepcopy(value) if value.dtype.hasobject else value.copy(order="K")
-    if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        made = copy.copy(value)
-        for field in dataclasses.fields(value):
-            object.__setattr__(made, field.name, _copied(getattr(value, field.name)))
-        return made
-    if hasattr(type(value), "model_copy"):  # several times as fast as a deep copy
-        made = copy.copy(value)
-        for name in ("__dict__", "__pydantic_extra__", "__pydantic_private__"):
-            object.__setattr__(made, name, _copied(getattr(made, name)))
-        return made
     if isinstance(value, _CONTAINERS) or library in ("polars", "array"):
-        return copy.deepcopy(value)
+        return copy.deepcopy(value, copies)
     return value
+
+
+def _is_flat(value: dict[Any, Any]) -> bool:
+    return _IMMUTABLE.issuperset(map(type, (*value, *value.values())))
+
+
+@lru_cache(1024)
+def _fields_of(cls: Any) -> dict[str, bool] | None:
+    """Return the fields of a model or a dataclass, each with whether it is a slot."""
+    names = getattr(cls, "__dataclass_fields__", getattr(cls, "__pydantic_fields__", None))
+    if names is None or issubclass(cls, BaseException | Enum):
+        return None
+    return {name: type(getattr(cls, name, None)) is MemberDescriptorType for name in names}
+
+
+def _copied_record(value: Any, copies: Copies) -> Any:
+    made = copies[id(value)] = copy.copy(value)
+    fields = _fields_of(value.__class__) or {}
+    for holder in ("__dict__", "__pydantic_extra__", "__pydantic_private__"):
+        attributes = getattr(made, holder, None) or {}
+        for name, each in attributes.items():
+            if name in fields or holder == "__pydantic_extra__" or not _is_table(each):
+                attributes[name] = _copied(each, copies)
+    for name, is_slot in fields.items():
+        if is_slot and hasattr(made, name):
+            object.__setattr__(made, name, _copied(getattr(made, name), copies))
+    return made
+
+
+def _is_table(value: Any) -> bool:
+    return isinstance(value, list | tuple | dict | set | frozenset) and len(value) >= _TABLE_MIN

@@ -141,7 +141,7 @@ def test_a_snapshot_does_not_change_with_its_item():
     pixels[0], row[0] = 0, 0
     assert copied == (Frame(bytearray(b"a")), {"row": [1]}, b"a")
     row.append(row)
-    assert snapshot(row) is row
+    assert (copied := snapshot(row))[1] is copied is not row
 
 
 @pytest.mark.slow

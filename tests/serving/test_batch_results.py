@@ -1,6 +1,6 @@
 """The results of a batch are kept until its last input has run."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 import numpy as np
@@ -9,11 +9,27 @@ from pydantic import BaseModel
 
 from holon_actors import Engine, flow
 from holon_actors.serving.each import Batch, each
+from holon_actors.util.snapshots import snapshot
 
 
 @dataclass
 class Frame:
     pixels: Any
+
+
+@dataclass(slots=True)
+class Slotted:
+    pixels: Any
+    unset: int = field(init=False)
+
+
+@dataclass(eq=False)
+class Node:
+    links: list
+
+
+class Image(np.ndarray):
+    pass
 
 
 class Model(BaseModel, extra="allow"):
@@ -26,6 +42,8 @@ FORMS = {
     "memoryview": (memoryview, lambda result: result),
     "dict": (lambda buffer: {"rows": [buffer]}, lambda result: result["rows"][0]),
     "dataclass": (Frame, lambda result: result.pixels),
+    "slots": (Slotted, lambda result: result.pixels),
+    "subclass": (lambda buffer: buffer.view(Image), lambda result: result),
     "model": (lambda buffer: Model(pixels=buffer), lambda result: result.pixels),
     "extra": (lambda buffer: Model(more=buffer), lambda result: result.more),
 }
@@ -48,3 +66,12 @@ async def test_each_input_keeps_its_result_although_the_flow_refills_one_buffer(
         wrapper = each(served, engine._isolations.placement_of(served, None), external=False)
         part = await engine.execute(wrapper, Batch([1, 2, 3], clock=lambda: 0.0))
     assert [unwrapped(result)[0] for result in part.results] == [1, 2, 3]
+
+
+def test_an_object_that_a_result_has_twice_stays_one_object():
+    node = Node([])
+    node.links.append(node)
+    made = snapshot({"start": node, "distances": {node: 0}, "seen": {node}})
+    start = made["start"]
+    assert start is not node
+    assert (start.links, made["distances"], made["seen"]) == ([start], {start: 0}, {start})
