@@ -75,22 +75,31 @@ def with_compact_dates(schema: Any, choices: Iterable[Any] = ()) -> Any:
     """Return a pydantic core schema that also reads compact dates. It is `schema` itself if there
     are no dates in it. `choices` are those of the union that it is in.
     """
-    reader = _READERS.get(schema["type"])
-    if reader is None:
-        choices = choices_of(schema) if schema["type"] == "union" else []
+    kind = schema["type"]
+    if (reader := _READERS.get(kind)) is None:
+        if not kind.startswith("function-"):
+            choices = choices_of(schema) if kind == "union" else ()
         return with_parts(schema, partial(with_compact_dates, choices=choices))
-    rival = {"date": "datetime", "datetime": "date"}.get(schema["type"])
-    if rivals := [_validator(each) for each in choices if each["type"] == rival]:
-        reader = partial(_read_choice, rivals, whole_days=rival == "datetime")
+    rival = {"date": "datetime", "datetime": "date"}.get(kind)
+    if rivals := [_validator(each) for each in choices if _checked_type(each) == rival]:
+        reader = partial(_read_choice, rivals, whole_days=kind == "date")
+        vars(reader)["__name__"] = f"read_{kind}"  # errors would have the `repr`
     function = {"type": "no-info", "function": reader}
     return {"type": "function-before", "function": function, "schema": schema}
 
 
+def _checked_type(schema: Any) -> Any:
+    is_wrapper = schema["type"].startswith("function-") and "schema" in schema
+    return _checked_type(schema["schema"]) if is_wrapper else schema["type"]
+
+
 def _read_choice(rivals: list[Any], value: Any, *, whole_days: bool) -> Any:
     """In `date | datetime`, both would take a midnight. A text with a time is for the second."""
-    value = _read_date(value, whole_days=whole_days)
-    is_for_rival = type(value) is str and "-" in value[1:] and (":" in value) == whole_days
-    if is_for_rival and any(each.isinstance_python(value) for each in rivals):
+    value, is_taken = _read_date(value, whole_days=whole_days), False
+    if type(value) is str and "-" in value[1:] and (":" in value) == whole_days:
+        with suppress(Exception):  # of a validator that needs the other fields
+            is_taken = any(each.isinstance_python(value) for each in rivals)
+    if is_taken:
         raise ValueError("it is for another choice of the union")
     return value
 

@@ -2,15 +2,16 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, time, timedelta
-from typing import Any
+from typing import Annotated, Any
 
 import pytest
-from pydantic import AwareDatetime, BaseModel, create_model
+from pydantic import AfterValidator, AwareDatetime, BaseModel, create_model
 
 from holon_actors.flows import FlowInputError, coerce_input, flow
 from holon_actors.typed_values.adapters import check_of, with_compact_dates
 
 MARCH = date(2024, 3, 1)
+SAME = AfterValidator(lambda value: value)
 
 
 @dataclass
@@ -135,7 +136,10 @@ def test_a_schema_without_dates_is_left_alone() -> None:
     assert with_compact_dates(schema) is schema
 
 
-@pytest.mark.parametrize("hint", [date | datetime, datetime | date | None])
+@pytest.mark.parametrize(
+    "hint",
+    [date | datetime, datetime | date | None, Annotated[date, SAME] | Annotated[datetime, SAME]],
+)
 @pytest.mark.parametrize("value", [MARCH, datetime(2024, 3, 1), datetime(2024, 3, 1, tzinfo=UTC)])
 def test_a_date_and_a_midnight_keep_their_classes_in_a_union(hint, value):
     found = check_of(create_model("Due", at=(hint, ...)))({"at": value.isoformat()}).at
