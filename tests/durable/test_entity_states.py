@@ -16,6 +16,7 @@ from holon_actors import ConfigError, Request, flow, message
 from holon_actors.durable import CodecError, DurableEngine, Entity, StateUnreadable
 from holon_actors.durable.codec import values
 from holon_actors.durable.entities.states import STATE_BYTES_MAX, EntityType
+from holon_actors.durable.entities.stored_leaves import warn_of_kept_value
 from holon_actors.durable.rows import Name
 from tests.durable.bank import Account, Balance, action
 from tests.durable.kit import simulated
@@ -328,20 +329,23 @@ class WithFee(BaseModel):
         return max(total, info.data["fee"])
 
 
-class WithName(BaseModel):
+class WithoutSign(BaseModel):
     fee: int
     total: Annotated[int, AfterValidator(abs)]
 
 
-@pytest.mark.parametrize(("cls", "total"), [(WithFee, 5), (WithName, -1)])
-def test_a_field_follows_a_new_required_one_only_if_its_validator_sees_that(cls, total):
+@pytest.mark.parametrize("cls", [WithFee, WithoutSign])
+def test_a_field_stays_beside_a_new_required_one_with_a_warning_if_it_may_follow(cls, caplog):
+    warn_of_kept_value.cache_clear()
+
     def upgrade(_, stored, version):
         return {"x": stored["x"] | {"fee": 5}}
 
     old = state(x=(dict[str, int], None))
     data = EntityType(entity(old)).dump(old({"total": -1}), {})
     new = EntityType(entity(state(x=(cls, None)), upgrade, version=2))
-    assert new.load(Name("Cart", "c"), data, 1).state.x.total == total
+    assert new.load(Name("Cart", "c"), data, 1).state.x.total == -1
+    assert ("total keeps its stored value" in caplog.text) == (cls is WithFee)
 
 
 def test_an_item_that_an_upgrade_leaves_alone_is_validated_for_a_new_hint_of_its_class():

@@ -53,6 +53,7 @@ from holon_actors.durable.entities.stored_leaves import (
     are_equal,
     has_field,
     relates_fields,
+    warn_of_kept_value,
 )
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name, pack, unpack
@@ -502,20 +503,21 @@ def _with_untouched(validate: Callable[[Any], Any], found: Any, before: Any, aft
         if not are_equal(after, once := _plain(found)):
             twice = _plain(validate(_plain(found)))
             earlier = _plain(validate(_plain(before)))
-    return _untouched_in(found, Forms(before, earlier, _UNSET), Forms(after, once, twice), False)
+    return _untouched_in(found, Forms(before, earlier, _UNSET), Forms(after, once, twice), "")
 
 
-def _untouched_in(found: Any, before: Forms, after: Forms, may_derive: bool) -> Any:
+def _untouched_in(found: Any, before: Forms, after: Forms, place: str) -> Any:
+    """`place` is the nearest field around the value that a validator may derive from others."""
     old, new = before.given, after.given
     if isinstance(old, dict) and isinstance(new, dict):
-        may_derive = may_derive or relates_fields(found.__class__)
+        cls = found.__class__
         for key in old.keys() & new.keys():
             forms = before.part(key), after.part(key)
+            inner = f"{cls.__name__}.{key}" if relates_fields(cls) else place
             if isinstance(found, dict) and key in found:
-                found[key] = _untouched_in(found[key], *forms, may_derive)
+                found[key] = _untouched_in(found[key], *forms, inner)
             elif has_field(found, key):
-                kept = _untouched_in(getattr(found, key), *forms, may_derive)
-                object.__setattr__(found, key, kept)
+                object.__setattr__(found, key, _untouched_in(getattr(found, key), *forms, inner))
         return found
     if type(found) is type(old) is type(new) is list and len(found) == len(new):
         items = {_stored(_plain(each), any_class=True) for each in found}
@@ -523,16 +525,19 @@ def _untouched_in(found: Any, before: Forms, after: Forms, may_derive: bool) -> 
         if any(not are_equal(_plain(found[at]), new[at]) for at in kept):  # a validator sorts
             return found
         for at, each in enumerate(found[: len(old)]):
-            found[at] = _untouched_in(each, before.part(at), after.part(at), may_derive)
+            found[at] = _untouched_in(each, before.part(at), after.part(at), place)
         return found
     is_scalar = type(found) is type(old) and isinstance(found, _NUMBERS_AND_TEXTS)
     if not (is_scalar and are_equal(old, new)):
         return found
-    if are_equal(found, old) or not are_equal(after.once, after.twice):
+    if are_equal(found, old) or are_equal(before.once, after.once):
         return old
-    if type(before.once) is not object:  # it is known what validation made of it before
-        may_derive = not are_equal(before.once, after.once)
-    return found if may_derive else old
+    is_stable = are_equal(after.once, after.twice)
+    if is_stable and are_equal(before.once, old):
+        return found
+    if place and (is_stable or not isinstance(old, str | bytes)):  # and not a salted hash
+        warn_of_kept_value(place)
+    return old
 
 
 def _has_fewer_classes(value: Any, stored: bytes) -> bool:

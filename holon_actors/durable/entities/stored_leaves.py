@@ -6,6 +6,7 @@ are the stored objects themselves unless the upgrade has replaced them, wherever
 
 from __future__ import annotations
 
+import logging
 from collections import deque
 from collections.abc import Collection, Iterable
 from contextlib import suppress
@@ -47,6 +48,13 @@ def relates_fields(cls: Any) -> bool:
     has_info = any(len(signature_of(each).parameters) > 1 for each in functions)
     has_hook = hasattr(cls, "__post_init__") or getattr(cls, "__pydantic_post_init__", None)
     return bool(has_info or has_hook or known.model_validators)
+
+
+@lru_cache(1024)
+def warn_of_kept_value(place: str) -> None:
+    """Log once that a field may be outdated."""
+    text = "%s keeps its stored value, which a validator would change: set it in upgrade()"
+    logging.getLogger("holon_actors.durable").warning(text, place)
 
 
 class StoredLeaves:
