@@ -41,7 +41,6 @@ def reach_options(function: F, timeout_s: float | None = None) -> F:
         click.option(
             "--timeout",
             type=DURATION,
-            metavar="DURATION",
             help='Exit with 124 if there is no response within this time (such as "250ms").  '
             f"[default: {timeout_s or _TIMEOUT_S:g}s]",
         ),

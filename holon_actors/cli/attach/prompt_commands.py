@@ -46,7 +46,6 @@ def _show_mailbox(page: admin.MailboxPage, as_json: bool) -> None:
     "for_s",
     type=DURATION,
     default=600.0,
-    metavar="DURATION",
     help="Resume automatically after this long without a command for the actor.  [default: 10min]",
 )
 @access_options

@@ -12,7 +12,7 @@ from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.input.loading import load_all
 from holon_actors.cli.options.command_group import CommandGroup
 from holon_actors.cli.options.dashboard import dashboard_of, dashboard_options
-from holon_actors.cli.options.params import debug_option, default_timeout_option, json_option
+from holon_actors.cli.options.params import debug_option, duration_option, json_option
 from holon_actors.cli.options.workers import wait_for_workers_option, worker_options
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.table import table_text
@@ -79,7 +79,7 @@ def command() -> None:
 @worker_options(click.option)
 @wait_for_workers_option(click.option)
 @dashboard_options()
-@default_timeout_option("60s", "Time to wait for the processes to start.")
+@duration_option("--timeout", "60s", "Time to wait for the processes to start.")
 @_common_options
 def up(
     target: str, workers: int | None, timeout: float, name: str, as_json: bool, **options: Any
@@ -116,7 +116,7 @@ def _arguments(options: dict[str, Any], *names: str) -> list[str]:
 
 
 @command.command(name="restart")
-@default_timeout_option("60s", "Time to wait for the new workers to start.")
+@duration_option("--timeout", "60s", "Time to wait for the new workers to start.")
 @_common_options
 def restart(timeout: float, name: str, as_json: bool) -> None:
     """Load new code, without losing a job.
@@ -165,7 +165,7 @@ def _state_of(member: ClusterProcess) -> str:
 
 
 @command.command(name="down")
-@default_timeout_option("30s", "Time to wait for running jobs to finish.")
+@duration_option("--timeout", "30s", "Time to wait for running jobs to finish.")
 @_common_options
 def down(timeout: float, name: str, as_json: bool) -> None:
     """Stop a cluster once its jobs have finished.

@@ -13,7 +13,7 @@ from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.configuration import option
 from holon_actors.cli.options.dashboard import dashboard_of, dashboard_options
 from holon_actors.cli.options.durable import engine_options, settings_of
-from holon_actors.cli.options.params import DURATION
+from holon_actors.cli.options.params import duration_option
 from holon_actors.cli.servers.served_flows import flow_to_call
 from holon_actors.cli.servers.serving import Announcement, ServingOptions, serve, serving_options
 from holon_actors.flows.resources import Resource
@@ -57,14 +57,7 @@ if TYPE_CHECKING:
     show_default=True,
     help="Serialization format of inputs and results.",
 )
-@click.option(
-    "--flow-timeout",
-    type=DURATION,
-    default="30s",
-    show_default=True,
-    metavar="DURATION",
-    help="Timeout for processing one message.",
-)
+@duration_option("--flow-timeout", "30s", "Timeout for processing one message.")
 @consumer_options
 @engine_options
 @dashboard_options()

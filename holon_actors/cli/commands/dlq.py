@@ -16,7 +16,7 @@ from holon_actors.cli.options.brokers import BROKERS, source_of, source_options
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.configuration import strongest
 from holon_actors.cli.options.durable import store_option
-from holon_actors.cli.options.params import DURATION, debug_option, json_option
+from holon_actors.cli.options.params import debug_option, duration_option, json_option
 from holon_actors.cli.options.verbs import Verb, parse_verb
 from holon_actors.cli.output.reporting import shortened, visible
 from holon_actors.cli.output.table import table_text
@@ -59,14 +59,7 @@ JSON of `dlq --store`: a list of dead letters with `id`, `time`, `type`, `key`, 
     "--dry-run", is_flag=True, help="Show what `replay` or `drop` would do, without doing it."
 )
 @click.option("--yes", is_flag=True, help="Skip the confirmation prompt of `drop`.")
-@click.option(
-    "--timeout",
-    type=DURATION,
-    default="60s",
-    show_default=True,
-    metavar="DURATION",
-    help="Exit with 124 if the command takes longer than this.",
-)
+@duration_option("--timeout", "60s", "Exit with 124 if the command takes longer than this.")
 @json_option
 @debug_option
 def command(

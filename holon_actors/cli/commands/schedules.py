@@ -14,7 +14,7 @@ from holon_actors.cli.options.durable import store_option
 from holon_actors.cli.options.params import (
     DURATION,
     debug_option,
-    default_timeout_option,
+    duration_option,
     input_format_option,
     input_option,
     json_option,
@@ -52,7 +52,7 @@ JSON of `schedules list`: as for `holon jobs schedules`.
 @click.option("--limit", type=click.IntRange(min=1), metavar="N", help="List at most N schedules.")
 @click.option("--after", metavar="NAME", help="Start the list after this name.")
 @click.option("--cron", metavar="EXPRESSION", help='The times, such as "0 7 * * mon-fri".')
-@click.option("--every", type=DURATION, metavar="DURATION", help="An interval, instead of --cron.")
+@click.option("--every", type=DURATION, help="An interval, instead of --cron.")
 @click.option("--tz", default="UTC", show_default=True, metavar="ZONE", help="Time zone of --cron.")
 @input_option()
 @input_format_option
@@ -67,10 +67,8 @@ JSON of `schedules list`: as for `holon jobs schedules`.
 @click.option("--overlap", is_flag=True, help="Start a job even if the last one is unfinished.")
 @click.option("--key", metavar="KEY", help="The key of each job, such as a tenant.")
 @click.option("--tag", "tags", multiple=True, metavar="TAG", help="A tag of each job. Repeatable.")
-@click.option(
-    "--deadline", type=DURATION, metavar="DURATION", help="Fail a job that takes longer than this."
-)
-@default_timeout_option("30s", "Exit with 4 if the store does not respond within this time.")
+@click.option("--deadline", type=DURATION, help="Fail a job that takes longer than this.")
+@duration_option("--timeout", "30s", "Exit with 4 if the store does not respond within this time.")
 @json_option
 @debug_option
 def command(words: tuple[str, ...], store_address: str | None, **options: Any) -> None:

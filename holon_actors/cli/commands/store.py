@@ -9,7 +9,7 @@ import click
 
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options.command_group import DetailedCommand
-from holon_actors.cli.options.params import debug_option, default_timeout_option, json_option
+from holon_actors.cli.options.params import debug_option, duration_option, json_option
 from holon_actors.cli.options.verbs import Verb, parse_verb
 from holon_actors.cli.output.progress import progress_bar
 from holon_actors.cli.output.reporting import visible
@@ -36,7 +36,7 @@ _HOW_TO_CONTINUE = (
 @click.argument("words", nargs=-1, metavar="copy SOURCE TARGET")
 @click.option("--schema", metavar="NAME", help="The PostgreSQL schema, for `store schema`.")
 @click.option("--restart", is_flag=True, help="Replace an incomplete copy in TARGET.")
-@default_timeout_option("30s", "Exit with 4 if a store keeps failing for this long.")
+@duration_option("--timeout", "30s", "Exit with 4 if a store keeps failing for this long.")
 @json_option
 @debug_option
 def command(

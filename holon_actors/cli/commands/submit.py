@@ -82,7 +82,6 @@ JSON of `submit`: `id`, or with --wait the result itself.
 @click.option(
     "--deadline",
     type=params.DURATION,
-    metavar="DURATION",
     help="Fail the job if it takes longer than this.",
 )
 @click.option(

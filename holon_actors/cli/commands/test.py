@@ -59,7 +59,6 @@ JSON of `test`: `passed`, `failed`, `skipped`, and `cases` with `name`, `flow`, 
 @click.option(
     "--case-timeout",
     type=params.DURATION,
-    metavar="DURATION",
     help='Timeout for each case that has no "timeout" of its own (such as "5s").',
 )
 @click.option(

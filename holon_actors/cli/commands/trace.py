@@ -43,7 +43,7 @@ JSON of `trace`: one object per line, with `time`, `sender`, `recipient`, `verb`
 @click.command(name="trace", cls=DetailedCommand, epilog=_EPILOG)
 @words_argument("[ENDPOINT] [PATH]")
 @click.option("--count", type=click.IntRange(min=1), metavar="N", help="Exit after N messages.")
-@click.option("--for", "period", type=DURATION, metavar="DURATION", help="Exit after this long.")
+@click.option("--for", "period", type=DURATION, help="Exit after this long.")
 @node_options
 def command(
     words: tuple[str, ...],

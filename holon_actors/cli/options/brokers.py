@@ -16,7 +16,7 @@ from click.core import ParameterSource
 
 from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.options.configuration import option, strongest
-from holon_actors.cli.options.params import DURATION, add_options
+from holon_actors.cli.options.params import add_options, duration_option
 from holon_actors.cli.servers.logs import notice
 
 if TYPE_CHECKING:
@@ -150,13 +150,10 @@ _REDIS = Broker(
         click.option("--stream", metavar="STREAM", help="Redis stream that the flow consumes."),
     ),
     consumer_options=(
-        click.option(
+        duration_option(
             "--min-idle",
-            type=DURATION,
-            default="30s",
-            show_default=True,
-            metavar="DURATION",
-            help="Claim pending entries that have been idle for this long (Redis only).",
+            "30s",
+            "Claim pending entries that have been idle for this long (Redis only).",
         ),
         click.option(
             "--output-maxlen",

@@ -120,7 +120,6 @@ def job_options(function: F) -> F:
     function = click.option(
         "--wait-for-workers",
         type=DURATION,
-        metavar="DURATION",
         help="How long the job waits while no worker can run it, before it fails.",
     )(function)
     function = click.option(

@@ -35,14 +35,12 @@ def engine_options(function: F) -> F:
     lease = option(
         "--lease",
         type=DURATION,
-        metavar="DURATION",
         help="With --store, the time after which others take over the jobs of this process if it "
         "stops responding.  [default: 10s]",
     )
     retention = option(
         "--retention",
         type=DURATION,
-        metavar="DURATION",
         help="With --store, how long a finished job and its ID are kept.  [default: 7d]",
     )
     return store_option(lease(retention(function)))

@@ -35,7 +35,6 @@ def heartbeat_option(function: F) -> F:
         type=DURATION,
         default="1s",
         show_default=True,
-        metavar="DURATION",
         help="Heartbeat interval. A lost peer is detected within two intervals. Increase it on "
         "heavily loaded machines.",
     )(function)
@@ -102,7 +101,6 @@ def node_options(function: F) -> F:
         option(
             "--drain-delay",
             type=DURATION,
-            metavar="DURATION",
             help="Keep accepting calls for this long after SIGTERM, so that callers and load "
             "balancers have time to notice.",
         ),

@@ -123,16 +123,9 @@ def add_options(options: Sequence[Callable[[Any], Any]], function: F) -> F:
     return function
 
 
-def default_timeout_option(default: str, text: str) -> Callable[[F], F]:
-    """Add `--timeout` with a default, and with `text` as its help."""
-    return click.option(
-        "--timeout",
-        type=DURATION,
-        default=default,
-        show_default=True,
-        metavar="DURATION",
-        help=text,
-    )
+def duration_option(flag: str, default: str, text: str) -> Callable[[F], F]:
+    """Add an option for a duration that has a default, with `text` as its help."""
+    return click.option(flag, type=DURATION, default=default, show_default=True, help=text)
 
 
 def timeout_option(function: F) -> F:
@@ -140,7 +133,6 @@ def timeout_option(function: F) -> F:
     return click.option(
         "--timeout",
         type=DURATION,
-        metavar="DURATION",
         help='Exit with 124 after this long (such as "5s" or "250ms"). Loading a flow file is '
         "timed separately.",
     )(function)
@@ -148,14 +140,7 @@ def timeout_option(function: F) -> F:
 
 def interval_option(function: F) -> F:
     """Add `--interval`, in seconds, for a view that refreshes."""
-    return click.option(
-        "--interval",
-        type=DURATION,
-        default="1s",
-        show_default=True,
-        metavar="DURATION",
-        help="Refresh interval.",
-    )(function)
+    return duration_option("--interval", "1s", "Refresh interval.")(function)
 
 
 def input_option(text: str = "Input for the flow, as for `holon run`.") -> Callable[[F], F]:
@@ -179,7 +164,6 @@ def max_input_option(what: str, default: str = "64MB") -> Callable[[F], F]:
         type=SIZE,
         default=default,
         show_default=True,
-        metavar="SIZE",
         help=f"Maximum size of the {what}.",
     )
 
@@ -206,7 +190,6 @@ def plan_options(function: F) -> F:
         click.option(
             "--memory",
             type=SIZE,
-            metavar="SIZE",
             help='Memory limit (such as "512MB" or "1GiB"). Enforced with --isolation process.',
         ),
         click.option(

@@ -28,7 +28,6 @@ def process_options(*, processes: str, watchdog_default: str, reload: str) -> Ca
     watchdog = option(
         "--watchdog-timeout",
         type=DURATION,
-        metavar="DURATION",
         help="With --processes, replace a process whose event loop is blocked for this long.  "
         f"[default: {watchdog_default}]",
     )

@@ -52,7 +52,6 @@ def wait_for_workers_option(option: Callable[..., Callable[[F], F]]) -> Callable
     return option(
         "--wait-for-workers",
         type=DURATION,
-        metavar="DURATION",
         help="Time that a job waits for a worker that can run it, before it fails.",
     )
 

@@ -274,7 +274,6 @@ def serving_options(function: F) -> F:
             type=params.DURATION,
             default="30s",
             show_default=True,
-            metavar="DURATION",
             help="Time that work in flight gets to finish after SIGTERM.",
         ),
         *TRACE_OPTIONS,
