@@ -305,20 +305,14 @@ class StoreConnection:
 
     async def read(self, ranges: Sequence[Range], counted: Sequence[Range] = ()) -> Snapshot:
         """See `Store.read`."""
-        failed = 0
-        while True:
+
+        async def attempt() -> Snapshot:
             started = self.local_time()
-            try:
-                snapshot = await self.store.read(ranges, counted)
-            except (StoreFailure, ConfigError) as error:
-                if isinstance(error, ConfigError) and not self.is_background:
-                    raise
-                failed += 1
-                await self._back_off("read", error, failed)
-            else:
-                self._clock.observe(started, self.local_time(), snapshot.now)
-                self.note_success("read")
-                return snapshot
+            snapshot = await self.store.read(ranges, counted)
+            self._clock.observe(started, self.local_time(), snapshot.now)
+            return snapshot
+
+        return await self._retried("read", attempt)
 
     async def get(self, wanted: Sequence[bytes]) -> list[Row | None]:
         """Return the rows with these keys."""
