@@ -14,6 +14,11 @@ from holon_actors.util.wire_names import wire_named
 _SHORT = Uniform(0.000_1, 0.001)
 
 
+def _check_delay(setting: str, value: object) -> None:
+    if not isinstance(value, Constant | Uniform | Exponential):
+        raise invalid_setting(setting, value, "Constant, Uniform or Exponential")
+
+
 @wire_named("holon_actors.testing.profiles.LinkProfile")
 @dataclass(frozen=True, kw_only=True, repr=False)
 class LinkProfile:
@@ -48,10 +53,7 @@ class LinkProfile:
     def __post_init__(self) -> None:
         for name in ("loss", "duplicate", "reorder"):
             check_fraction(f"LinkProfile({name})", getattr(self, name))
-        if not isinstance(self.delay, Constant | Uniform | Exponential):
-            raise invalid_setting(
-                "LinkProfile(delay)", self.delay, "Constant, Uniform or Exponential"
-            )
+        _check_delay("LinkProfile(delay)", self.delay)
         if self.late_s < 0:
             raise invalid_setting(
                 "LinkProfile(late_s)", self.late_s, "a number of seconds of at least 0"
@@ -128,10 +130,7 @@ class DiskProfile:
     def __post_init__(self) -> None:
         for name in ("survival", "error", "rot"):
             check_fraction(f"DiskProfile({name})", getattr(self, name))
-        if not isinstance(self.sync, Constant | Uniform | Exponential):
-            raise invalid_setting(
-                "DiskProfile(sync)", self.sync, "Constant, Uniform or Exponential"
-            )
+        _check_delay("DiskProfile(sync)", self.sync)
         if self.capacity is not None and self.capacity < 0:
             raise invalid_setting(
                 "DiskProfile(capacity)", self.capacity, "at least 0 bytes, or None"
@@ -164,10 +163,7 @@ class StoreProfile:
     def __post_init__(self) -> None:
         for name in ("loss", "late", "no_response"):
             check_fraction(f"StoreProfile({name})", getattr(self, name))
-        if not isinstance(self.delay, Constant | Uniform | Exponential):
-            raise invalid_setting(
-                "StoreProfile(delay)", self.delay, "Constant, Uniform or Exponential"
-            )
+        _check_delay("StoreProfile(delay)", self.delay)
 
     def __repr__(self) -> str:
         return short_repr(self)
