@@ -165,9 +165,7 @@ def _parts_of(value: Any) -> list[Any]:
     match value:
         case Flow():
             parts = [value.meta.name, value.body]
-        case FunctionBody():
-            parts = [value.function]
-        case Resource():
+        case FunctionBody() | Resource():
             parts = [value.function]
         case FunctionType():
             defaults = value.__defaults__, value.__kwdefaults__
