@@ -21,7 +21,7 @@ from holon_actors.errors import OutcomeUnknown as AnyOutcomeUnknown
 from holon_actors.flows import Flow, FlowTimeout, Ok
 from holon_actors.flows._body import AsyncCall, Wiring
 from holon_actors.flows.combinators.group import first_of, first_success, gather_all
-from holon_actors.flows.combinators.items import for_predicate, items_of
+from holon_actors.flows.combinators.items import for_predicate, items_ahead
 from holon_actors.flows.combinators.streams import for_branches
 from holon_actors.flows.combinators.waiting import AnyEventBody, EventBody, SleepBody
 from holon_actors.flows.errors import Rounds
@@ -233,7 +233,7 @@ def _items(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
             raise
 
     async def run(value: Any) -> Any:
-        items = _in_stable_order(items_of(value, label))
+        items = _in_stable_order(items_ahead(value, label))
         if flow.body.kind == "map":
             return await _run_all((partial(each, *pair) for pair in enumerate(items)), concurrency)
         tested = [*for_predicate(items, label, 0)]
@@ -245,7 +245,7 @@ def _items(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
 
 def _reduce(flow: AnyFlow, calls: Calls, name: str) -> AsyncCall:
     call = flow.body.asynchronous(Wiring(flow.label, calls))
-    return lambda value: call(_in_stable_order(items_of(value, flow.label)))
+    return lambda value: call(_in_stable_order(items_ahead(value, flow.label)))
 
 
 def _in_stable_order(items: Iterable[Any]) -> list[Any]:

@@ -8,13 +8,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Callable, Coroutine, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
+from itertools import chain, groupby
 from typing import Any, ClassVar, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
-from holon_actors.flows._input_search import Search
+from holon_actors.flows._input_search import Search, warn_once
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
 from holon_actors.flows.combinators.group import FailureOrder, gather_all
 from holon_actors.flows.combinators.streams import without_items
@@ -22,13 +23,16 @@ from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
 from holon_actors.flows.inputs import single
-from holon_actors.flows.read_once import readers_of
+from holon_actors.flows.read_once import ItemChecks, readers_of
 from holon_actors.flows.stages import summary_of
 from holon_actors.flows.stopping import raise_if_stopped
 from holon_actors.flows.wiring import extend_path
 from holon_actors.typed_values.setting_checks import check_integer
 
 _EachAsync = Callable[[int, Any], Coroutine[Any, Any, Any]]
+_END = object()
+_GROUP: Any = type(next(groupby([0]))[1])
+_REFILLED = "its input changes an item that is still needed; yield a new object for each item"
 
 
 def items_of(value: Any, label: str) -> Iterable[Any]:
@@ -36,6 +40,34 @@ def items_of(value: Any, label: str) -> Iterable[Any]:
     if not isinstance(value, Iterable) and not isinstance(value := single(value, label), Iterable):
         raise FlowInputError(label, None, f"expected an iterable, got {type(value).__name__}")
     return value
+
+
+def items_ahead(value: Any, label: str, *, are_in_use: bool = False) -> Iterable[Any]:
+    """Like `items_of`, for a reader that takes the next item before it is done with the last.
+    If they `are_in_use` meanwhile, it may be the reader that changes one.
+    """
+    items = items_of(value, label)
+    is_collection = isinstance(items, list | tuple | set | frozenset | dict | range)
+    return items if is_collection else _unchanged(items, label, are_in_use)
+
+
+def _unchanged(items: Iterable[Any], label: str, are_in_use: bool) -> Iterator[Any]:
+    content_of, last, before = ItemChecks(label).content_of, None, None
+    for item in chain(items, [_END]):
+        if before is not None and before != content_of(last):
+            if item is last and not are_in_use:
+                raise FlowInputError(label, None, _REFILLED)
+            warn_once("%s: %s", label, _REFILLED)
+        if item is not _END:
+            yield (last := _with_whole_group(item))
+            before = content_of(last)
+
+
+def _with_whole_group(item: Any) -> Any:
+    """Read a group of `itertools.groupby`, which the next group would empty."""
+    if type(item) is tuple and any(type(part) is _GROUP for part in item):
+        return tuple(_with_whole_group(part) for part in item)
+    return iter(list(item)) if type(item) is _GROUP else item
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -66,7 +98,8 @@ class MapBody(Body):
         if together is not None:
             each = _each_sync(wiring, self.flow)
             return lambda value: together(
-                (0, partial(each, at, item)) for at, item in enumerate(items_of(value, label))
+                (0, partial(each, at, item))
+                for at, item in enumerate(items_ahead(value, label, are_in_use=True))
             )
 
         def run(value: Any) -> Any:
@@ -88,7 +121,7 @@ class MapBody(Body):
         call = _each_async(wiring, self.flow)
 
         async def run(value: Any) -> Any:
-            items, each = list(items_of(value, label)), _in_order(wiring, call)
+            items, each = list(items_ahead(value, label)), _in_order(wiring, call)
             if limit is None or limit >= len(items):
                 return await gather_all([each(at, item) for at, item in enumerate(items)])
             results: list[Any] = [None] * len(items)
@@ -166,7 +199,8 @@ class FilterBody(Body):
         call = _each_async(wiring, self.predicate)
 
         async def run(value: Any) -> Any:
-            items, test = list(for_predicate(value, label, abandons)), _in_order(wiring, call)
+            items = list(for_predicate(items_ahead(value, label), label, abandons))
+            test = _in_order(wiring, call)
             kept = await gather_all([test(at, item) for at, item, _ in items])
             return [again() if again else item for at, item, again in items if kept[at]]
 

@@ -1,0 +1,52 @@
+"""A concurrent `map` or `filter` takes the next item before its flow has used the last."""
+
+from itertools import groupby
+
+import pytest
+
+from holon_actors import Engine, FlowInputError, flow, flows
+from holon_actors.flows._input_search import warn_once
+
+
+def size(pair):
+    return len(list(pair[1]))
+
+
+async def size_async(pair):
+    return size(pair)
+
+
+async def listed(batch):
+    return list(batch)
+
+
+def batches():
+    batch = []
+    for number in range(3):
+        batch.append(number)
+        yield batch
+        batch.clear()
+
+
+@pytest.mark.parametrize("each", [size, size_async, flow(size, isolation="thread")])
+async def test_the_groups_of_groupby_stay_whole(each):
+    async with Engine() as engine:
+        assert await engine.execute(flow(groupby) | flows.map(each), "aabbc") == [2, 2, 1]
+
+
+@pytest.mark.parametrize("combinator", [flows.map, flows.filter])
+async def test_an_item_that_is_refilled_and_yielded_again_is_an_error(combinator):
+    with pytest.raises(FlowInputError, match="yield a new object"):
+        await combinator(listed)(batches())
+
+
+async def test_a_refilled_part_of_an_item_is_logged(caplog):
+    warn_once.cache_clear()
+    await flows.map(listed)((at, batch) for at, batch in enumerate(batches()))
+    assert "yield a new object" in caplog.text
+
+
+async def test_a_constant_item_may_come_again(caplog):
+    settings = [1]
+    assert await flows.map(listed)(settings for _ in range(2)) == [[1], [1]]
+    assert not caplog.messages
