@@ -12,7 +12,6 @@ from typing import Any
 
 _IMMUTABLE = frozenset({int, float, str, bytes, bool, type(None)})
 _CONTAINERS = (tuple, list, dict, deque, ChainMap, SimpleNamespace)
-_TABLE_MIN = 1000  # items, from which a container in an attribute that is no field is not copied
 
 Copies = dict[int, Any]  # by the id of the original, as `copy.deepcopy` has them
 
@@ -46,7 +45,7 @@ def _copied(value: Any, copies: Copies) -> Any:
         if not _is_flat(value):
             made.clear()
             made |= {_copied(name, copies): _copied(each, copies) for name, each in value.items()}
-    elif _fields_of(kind) is not None:
+    elif _slots_of(kind) is not None:
         made = _copied_record(value, copies)
     else:
         made = copies[key] = _copied_object(value, copies)
@@ -80,27 +79,21 @@ def _is_flat(value: dict[Any, Any]) -> bool:
 
 
 @lru_cache(1024)
-def _fields_of(cls: Any) -> dict[str, bool] | None:
-    """Return the fields of a model or a dataclass, each with whether it is a slot."""
+def _slots_of(cls: Any) -> list[str] | None:
+    """Return the fields of a model or a dataclass that are slots, or None for another class."""
     names = getattr(cls, "__dataclass_fields__", getattr(cls, "__pydantic_fields__", None))
     if names is None or issubclass(cls, BaseException | Enum):
         return None
-    return {name: type(getattr(cls, name, None)) is MemberDescriptorType for name in names}
+    return [name for name in names if type(getattr(cls, name, None)) is MemberDescriptorType]
 
 
 def _copied_record(value: Any, copies: Copies) -> Any:
     made = copies[id(value)] = copy.copy(value)
-    fields = _fields_of(value.__class__) or {}
     for holder in ("__dict__", "__pydantic_extra__", "__pydantic_private__"):
         attributes = getattr(made, holder, None) or {}
         for name, each in attributes.items():
-            if name in fields or holder == "__pydantic_extra__" or not _is_table(each):
-                attributes[name] = _copied(each, copies)
-    for name, is_slot in fields.items():
-        if is_slot and hasattr(made, name):
+            attributes[name] = _copied(each, copies)
+    for name in _slots_of(value.__class__) or ():
+        if hasattr(made, name):
             object.__setattr__(made, name, _copied(getattr(made, name), copies))
     return made
-
-
-def _is_table(value: Any) -> bool:
-    return isinstance(value, list | tuple | dict | set | frozenset) and len(value) >= _TABLE_MIN
