@@ -15,8 +15,7 @@ from pydantic import AfterValidator, BaseModel, Field, field_validator, model_va
 from holon_actors import ConfigError, Request, flow, message
 from holon_actors.durable import CodecError, DurableEngine, Entity, StateUnreadable
 from holon_actors.durable.codec import values
-from holon_actors.durable.entities.states import STATE_BYTES_MAX, EntityType
-from holon_actors.durable.entities.stored_leaves import warn_of_kept_value
+from holon_actors.durable.entities.states import STATE_BYTES_MAX, EntityType, _warn_of_kept_value
 from holon_actors.durable.rows import Name
 from tests.durable.bank import Account, Balance, action
 from tests.durable.kit import simulated
@@ -329,23 +328,40 @@ class WithFee(BaseModel):
         return max(total, info.data["fee"])
 
 
-class WithoutSign(BaseModel):
-    fee: int
-    total: Annotated[int, AfterValidator(abs)]
-
-
-@pytest.mark.parametrize("cls", [WithFee, WithoutSign])
-def test_a_field_stays_beside_a_new_required_one_with_a_warning_if_it_may_follow(cls, caplog):
-    warn_of_kept_value.cache_clear()
+def test_a_field_that_may_follow_a_new_required_one_stays_with_a_warning(caplog):
+    _warn_of_kept_value.cache_clear()
 
     def upgrade(_, stored, version):
         return {"x": stored["x"] | {"fee": 5}}
 
     old = state(x=(dict[str, int], None))
     data = EntityType(entity(old)).dump(old({"total": -1}), {})
-    new = EntityType(entity(state(x=(cls, None)), upgrade, version=2))
+    new = EntityType(entity(state(x=(WithFee, None)), upgrade, version=2))
     assert new.load(Name("Cart", "c"), data, 1).state.x.total == -1
-    assert ("total keeps its stored value" in caplog.text) == (cls is WithFee)
+    assert "WithFee.total keeps its stored value" in caplog.text
+
+
+@dataclass
+class Show:
+    name: str
+    free: list[int] = field(default_factory=list)
+    coupon: str | None = None
+    tags: set[str] = field(default_factory=set)
+    size: Size | None = None
+    opens: datetime | None = None
+
+    def __post_init__(self):
+        self.free, self.coupon = self.free or [1, 2], self.coupon or "welcome"
+        self.size, self.opens = Size.SMALL, datetime(2024, 1, 1)
+        self.tags.add("new")
+
+
+def test_a_constructor_resets_no_field_that_an_upgrade_leaves_alone():
+    show = Show("old")
+    sold_out = {"free": [], "coupon": None, "tags": set(), "size": None, "opens": datetime.max}
+    vars(show).update(sold_out)
+    found = upgraded(Show, lambda stored: stored["x"].update(name="new"), x=show)
+    assert vars(found.x) == {"name": "new"} | sold_out
 
 
 def test_an_item_that_an_upgrade_leaves_alone_is_validated_for_a_new_hint_of_its_class():

@@ -18,6 +18,7 @@ is, and one further down makes the state unreadable.
 from __future__ import annotations
 
 import dataclasses
+import logging
 import re
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
@@ -52,8 +53,7 @@ from holon_actors.durable.entities.stored_leaves import (
     StoredLeaves,
     are_equal,
     has_field,
-    relates_fields,
-    warn_of_kept_value,
+    has_same_classes,
 )
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name, pack, unpack
@@ -507,17 +507,15 @@ def _with_untouched(validate: Callable[[Any], Any], found: Any, before: Any, aft
 
 
 def _untouched_in(found: Any, before: Forms, after: Forms, place: str) -> Any:
-    """`place` is the nearest field around the value that a validator may derive from others."""
+    """`place` names the nearest field of a class around the value."""
     old, new = before.given, after.given
     if isinstance(old, dict) and isinstance(new, dict):
-        cls = found.__class__
         for key in old.keys() & new.keys():
             forms = before.part(key), after.part(key)
-            inner = f"{cls.__name__}.{key}" if relates_fields(cls) else place
             if isinstance(found, dict) and key in found:
-                found[key] = _untouched_in(found[key], *forms, inner)
+                found[key] = _untouched_in(found[key], *forms, place)
             elif has_field(found, key):
-                object.__setattr__(found, key, _untouched_in(getattr(found, key), *forms, inner))
+                object.__setattr__(found, key, _untouched_field(found, key, *forms))
         return found
     if type(found) is type(old) is type(new) is list and len(found) == len(new):
         items = {_stored(_plain(each), any_class=True) for each in found}
@@ -528,16 +526,39 @@ def _untouched_in(found: Any, before: Forms, after: Forms, place: str) -> Any:
             found[at] = _untouched_in(each, before.part(at), after.part(at), place)
         return found
     is_scalar = type(found) is type(old) and isinstance(found, _NUMBERS_AND_TEXTS)
-    if not (is_scalar and are_equal(old, new)):
-        return found
-    if are_equal(found, old) or are_equal(before.once, after.once):
-        return old
+    is_untouched = is_scalar and are_equal(old, new)
+    return old if is_untouched and not _follows_change(found, before, after, place) else found
+
+
+def _untouched_field(owner: Any, name: str, before: Forms, after: Forms) -> Any:
+    """Return a field of an object. Its hint may be new, so a conversion of its classes stays."""
+    found, old, place = getattr(owner, name), before.given, f"{type(owner).__name__}.{name}"
+    is_validated = type(after.once) is not object  # see `Forms.part`
+    if is_validated and are_equal(old, after.given) and not are_equal(old, after.once):
+        if isinstance(found, Enum):
+            old = next((each for each in type(found) if are_equal(_plain(each), old)), old)
+        hint = hints_by_field(type(owner)).get(name) if old is None or found is None else None
+        if has_same_classes(old, found) or type(None) in choices_of(hint):
+            return found if _follows_change(_plain(found), before, after, place) else old
+    return _untouched_in(found, before, after, place)
+
+
+def _follows_change(found: Any, before: Forms, after: Forms, place: str) -> bool:
+    """Return whether validation derives an untouched value from what an upgrade has changed."""
+    if are_equal(found, before.given) or are_equal(before.once, after.once):
+        return False
     is_stable = are_equal(after.once, after.twice)
-    if is_stable and are_equal(before.once, old):
-        return found
-    if place and (is_stable or not isinstance(old, str | bytes)):  # and not a salted hash
-        warn_of_kept_value(place)
-    return old
+    if is_stable and are_equal(before.once, before.given):
+        return True
+    if place and (is_stable or not isinstance(found, str | bytes)):  # and not a salted hash
+        _warn_of_kept_value(place)
+    return False
+
+
+@cache
+def _warn_of_kept_value(place: str) -> None:
+    text = "%s keeps its stored value, which a validator would change: set it in upgrade()"
+    logging.getLogger("holon_actors.durable").warning(text, place)
 
 
 def _has_fewer_classes(value: Any, stored: bytes) -> bool:

@@ -6,19 +6,16 @@ are the stored objects themselves unless the upgrade has replaced them, wherever
 
 from __future__ import annotations
 
-import logging
 from collections import deque
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import lru_cache
 from typing import Any, NamedTuple
 
 from holon_transports.errors import CodecError
 
 from holon_actors.durable.codec import values
 from holon_actors.durable.entities.attributes import attributes_of
-from holon_actors.typed_values.hints import signature_of
 
 Path = tuple[Any, ...]  # the name of a field, and the keys and positions within it
 
@@ -37,24 +34,6 @@ def _entries_of(value: Any) -> Iterable[tuple[Any, Any]]:
 def has_field(value: Any, name: Any) -> bool:
     """Return whether an object keeps a value under a name."""
     return name in attributes_of(value) or name in getattr(value, "__slots__", ())
-
-
-@lru_cache(1024)
-def relates_fields(cls: Any) -> bool:
-    """Return whether a class has a validator that sees several of its fields."""
-    if (known := getattr(cls, "__pydantic_decorators__", None)) is None:
-        return hasattr(cls, "__post_init__")
-    functions = (each.func for each in known.field_validators.values())
-    has_info = any(len(signature_of(each).parameters) > 1 for each in functions)
-    has_hook = hasattr(cls, "__post_init__") or getattr(cls, "__pydantic_post_init__", None)
-    return bool(has_info or has_hook or known.model_validators)
-
-
-@lru_cache(1024)
-def warn_of_kept_value(place: str) -> None:
-    """Log once that a field may be outdated."""
-    text = "%s keeps its stored value, which a validator would change: set it in upgrade()"
-    logging.getLogger("holon_actors.durable").warning(text, place)
 
 
 class StoredLeaves:
@@ -166,6 +145,19 @@ class Restorer:
 
 def _classes_of(value: Any) -> tuple[type, set[type]]:
     return type(value), {type(each) for _, each in _entries_of(value)}
+
+
+def has_same_classes(stored: Any, found: Any) -> bool:
+    """Return whether validation has converted no part of a value. It may have replaced some."""
+    if type(stored) is not type(found):
+        return False
+    if not (isinstance(stored, (dict, *_SEQUENCES, *_SETS)) and found):
+        return True
+    parts, others = ([each for _, each in _entries_of(value)] for value in (stored, found))
+    has_keys = not isinstance(stored, dict) or {*map(type, stored)} <= {*map(type, found)}
+    is_kept = has_keys and {*map(type, parts)} <= {*map(type, others)}
+    pairs = (pair for pair in zip(parts, others, strict=False) if type(pair[0]) is type(pair[1]))
+    return is_kept and all(has_same_classes(*pair) for pair in pairs)
 
 
 def _is_shared(leaf: Any) -> bool:
