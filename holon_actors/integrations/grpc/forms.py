@@ -6,7 +6,7 @@ Protocol buffers send None, an empty list and an empty dict as they send a field
 So that a flow can tell them apart, `GrpcClient` repeats the field `_EMPTY_FIELDS` in a message of a
 request, with the number of each field that has such a value. No `.proto` file declares that field,
 and other programs ignore it. Another meaning would need another number. In the same way, the field
-`_IS_BYTES` marks the text of a `Value` that stands for bytes.
+`_IS_BYTES` marks the text of a `Value` that stands for bytes, and `_IS_FLOAT` a whole float.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _DURATION = SchemaValidator({"type": "timedelta"})
 _BOOLEAN = SchemaValidator({"type": "bool"})
 
 _VALUE = "google.protobuf.Value"
-_EMPTY_FIELDS, _IS_BYTES = 18_999, 18_998
+_EMPTY_FIELDS, _IS_BYTES, _IS_FLOAT = 18_999, 18_998, 18_997
 
 
 # Any JSON value as a message, `google.protobuf.Value`, and back.
@@ -47,9 +47,10 @@ def read_value(message: Any) -> Any:
     match message.WhichOneof("kind"):
         case "number_value":
             number = message.number_value
-            return int(number) if number.is_integer() and abs(number) < 2**64 else number
+            is_whole = number.is_integer() and abs(number) < 2**64
+            return int(number) if is_whole and not _has_mark(message, _IS_FLOAT) else number
         case "string_value":
-            is_bytes = any(each.field_number == _IS_BYTES for each in UnknownFieldSet(message))
+            is_bytes = _has_mark(message, _IS_BYTES)
             return message.string_value.encode() if is_bytes else message.string_value
         case "bool_value":
             return message.bool_value
@@ -61,7 +62,17 @@ def read_value(message: Any) -> Any:
     return None
 
 
-def write_value(message: Any, value: Any) -> None:
+def _has_mark(message: Any, number: int) -> bool:
+    fields = UnknownFieldSet(message)
+    return len(fields) > 0 and any(each.field_number == number for each in fields)
+
+
+def has_float_marks(data: bytes) -> bool:
+    """Return whether an encoded request may have a whole float in a `Value`."""
+    return varint(_IS_FLOAT << 3) in data
+
+
+def write_value(message: Any, value: Any, is_request: bool = False) -> None:
     """Put a JSON value in a message. Raises `Misfit` and `ValueError`."""
     match value:
         case None:
@@ -72,19 +83,21 @@ def write_value(message: Any, value: Any) -> None:
             raise Misfit(f"{value} is too large to be represented exactly; send it as a string")
         case int() | float():
             message.number_value = value
+            if is_request and isinstance(value, float) and value.is_integer():
+                message.MergeFromString(varint(_IS_FLOAT << 3) + varint(1))
         case str():
             message.string_value = value
         case list():
             message.list_value.SetInParent()
             for item in value:
-                write_value(message.list_value.values.add(), item)
+                write_value(message.list_value.values.add(), item, is_request)
         case bytes():
             message.string_value = _text_of(value)
             message.MergeFromString(varint(_IS_BYTES << 3) + varint(1))
         case _:
             message.struct_value.SetInParent()
             for key, item in value.items():
-                write_value(message.struct_value.fields[key], item)
+                write_value(message.struct_value.fields[key], item, is_request)
 
 
 def _text_of(data: bytes) -> str:
@@ -361,7 +374,7 @@ def _field(
         return _Field(name, field.number, many, is_nullable, None, exact, convert, None)
     if described.full_name == _VALUE:
         is_nullable = nullable is None  # null is a value of its own
-        fill_value = partial(_fill_value, with_bytes if is_strict else served_plain)
+        fill_value = partial(_fill_value, is_strict)
         return _Field(name, field.number, many, is_nullable, read_value, None, plain, fill_value)
     form = form_of(described)
     return _Field(name, field.number, many, is_nullable, form.read, None, plain, form.fill)
@@ -374,9 +387,9 @@ def _read_many(field: _Field, found: Any) -> Any:
     return list(found) if read is None else [read(item) for item in found]
 
 
-def _fill_value(as_json: Callable[[Any], Any], message: Any, value: Any) -> None:
+def _fill_value(is_request: bool, message: Any, value: Any) -> None:
     try:
-        write_value(message, as_json(value))
+        write_value(message, with_bytes(value) if is_request else served_plain(value), is_request)
     except UnicodeEncodeError:
         raise Misfit("a string contains an unpaired surrogate") from None
 

@@ -23,7 +23,7 @@ from holon_actors.flows import FlowInputError
 from holon_actors.flows.result_type import result_encoder
 from holon_actors.flows.running import Origin
 from holon_actors.integrations.grpc import descriptors
-from holon_actors.integrations.grpc.forms import Form
+from holon_actors.integrations.grpc.forms import Form, has_float_marks
 from holon_actors.integrations.grpc.misfits import Misfit
 from holon_actors.integrations.grpc.requests import RequestFields
 from holon_actors.integrations.grpc.statuses import schema_changed, status_of
@@ -345,6 +345,8 @@ class _Method:
             call.input = self._fields.input_of(values, is_kept=key is not None)
             if key is not None:
                 call.sent_input = self._fields.key_input_of(values)
+                if has_float_marks(data):  # 0.3.0 has stored the digest of integers
+                    message.DiscardUnknownFields()
                 call.key_input = self._fields.key_input_of(self._filled_request.read(message))
         except FlowInputError as error:
             self._flows.count_error(served.name, Code.INVALID_INPUT)

@@ -188,6 +188,19 @@ async def test_bytes_within_a_json_value_arrive_as_they_are_or_are_refused() -> 
             await client.call("joined", [b"\xff"])
 
 
+async def test_a_whole_float_within_a_json_value_stays_a_float() -> None:
+    @flow
+    def shown(options: dict[str, Any]) -> str:
+        return repr(options)
+
+    options = {"count": 1, "shares": [1.0, -0.0, 0.5]}
+    async with GrpcServer(flows=[shown]) as server, GrpcClient(server.address) as client:
+        for _ in range(2):
+            assert await client.call("shown", options, idempotency_key="k") == repr(options)
+        as_0_3_0_reads_it = {"count": 1, "shares": [1, 0, 0.5]}
+        assert await client.call("shown", as_0_3_0_reads_it, idempotency_key="k") == repr(options)
+
+
 async def test_a_result_that_the_reply_cannot_hold_is_a_failure_that_says_so() -> None:
     @flow
     def large() -> int:
