@@ -111,6 +111,8 @@ def code_pickler() -> Any:
                 return SystemRandom, ()
             if issubclass(type(value), Random) or type(value).__module__ in _NUMPY_GENERATORS:
                 _warn_of_copy()
+            elif type(value).__name__ == "SeedSequence" and not getattr(value, "spawn_key", True):
+                _warn_of_copy()  # of the root; each task may get a child of its own
             if _is_arrow_without_columns(value):  # pyarrow would lose the number of rows
                 column = import_module("pyarrow").nulls(len(value))
                 return methodcaller("select", []), (value.append_column("", column),)

@@ -8,6 +8,7 @@ import secrets
 import subprocess
 import sys
 
+import numpy as np
 import pytest
 
 from holon_actors.interprocess import context_parts
@@ -45,4 +46,13 @@ def test_a_copied_generator_is_logged_unless_it_has_no_state_or_is_global(caplog
     assert not caplog.messages
     seeded = random.Random(1)
     assert copied(seeded).random() == seeded.random()
+    assert "each copy gives the same numbers" in caplog.text
+
+
+def test_a_copied_seed_sequence_is_logged_unless_it_is_a_child(caplog) -> None:
+    context_parts._warn_of_copy.cache_clear()
+    root = np.random.SeedSequence()
+    context_parts.code_dumps(root.spawn(2))
+    assert not caplog.messages
+    context_parts.code_dumps(root)
     assert "each copy gives the same numbers" in caplog.text
