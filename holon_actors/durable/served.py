@@ -225,8 +225,8 @@ class ServedJobs:
         has got an error, so a call that cannot name its job again writes nothing during an outage.
         """
         jobs = self._share.jobs
-        job_id = job.head.id
-        is_named = call.job_id is not None or call.idempotency_key is not None
+        job_id, key = job.head.id, call.idempotency_key
+        is_named = call.job_id is not None or key is not None
         timeout_s = inf if call.job_id or call.timeout is None else call.timeout
         limit_s = max(timeout_s, _STORING_MIN_S) if timeout_s < UNAVAILABLE_S else None
         may_repeat = True
@@ -235,14 +235,14 @@ class ServedJobs:
                 while not is_named and jobs.runner is not None and jobs.connection.failure:  # noqa: ASYNC110
                     await asyncio.sleep(POLL_S)
                 may_repeat = is_named
-                if call.idempotency_key == job_id:
+                if key is not None and call.job_id in (key, job_id_of(key)):  # of a record
                     return await self._create_for_key(job, flow)
                 head = await jobs.create(job)
                 if call.job_id is None and not _is_visible(head, call.caller):
                     raise errors.KeyReused(job_id)
                 return head
         except errors.KeyReused:
-            return Answer(Code.KEY_REUSED, error=errors.KeyReused(call.idempotency_key or job_id))
+            return Answer(Code.KEY_REUSED, error=errors.KeyReused(key or job_id))
         except (errors.StoreUnavailable, ConfigError) as error:
             _log.warning("%s", error)
             return _unavailable(None if may_repeat else job_id)

@@ -128,6 +128,22 @@ async def test_binary_keys_stay_apart_and_match_what_an_earlier_release_stored(w
         await jobs.stop()
 
 
+@pytest.mark.parametrize("key", [b"text", b"\xff"])
+@simulated
+async def test_each_durable_flow_that_reads_a_record_gets_one_job_for_its_key(world, key):
+    store = world.sim.store()
+    for name in ("bill", "ship"):
+        served = flow(world.step(name), name=name, durable=True)
+        async with serving(served) as server:
+            jobs = server.jobs = ServedJobs(DurableEngine(store))
+            await jobs.start(server.engine, server.catalog)
+            for _ in range(2):
+                assert (await server.answer(record(served, key))).code is Code.OK
+            await asyncio.sleep(2)
+            await jobs.stop()
+    assert (world.runs["bill"], world.runs["ship"]) == (1, 1)
+
+
 @pytest.mark.parametrize(("first", "code"), [(b'"invalid"', Code.OK), (b"1", Code.KEY_REUSED)])
 @virtual
 async def test_a_record_waits_while_another_input_has_its_key(first: bytes, code: Code) -> None:
