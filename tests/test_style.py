@@ -342,7 +342,7 @@ READERS = {
         "flows/schema.py",
         "flows/_batch_items.py",  # of an item that comes from an earlier stage
         "durable/codec/values.py",  # of an event
-        "typed_values/from_json.py",
+        "typed_values/json_fitting.py",
         "durable/entities/states.py",
     },
 }

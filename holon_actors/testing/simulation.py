@@ -22,8 +22,7 @@ from typing import Any, Literal, Self, TypeAlias, TypeVar
 from holon_actors.actors.system import ActorSystem
 from holon_actors.errors import ConfigError
 from holon_actors.testing._choices.sources import ScheduledChoices
-from holon_actors.testing._choices.stream_random import StreamRandom
-from holon_actors.testing._choices.tape import STREAMS, ReplayedChoices, SeededChoices, Tape
+from holon_actors.testing._choices.tape import STREAMS, ReplayedChoices, SeededChoices, Stream, Tape
 from holon_actors.testing._loop.scheduling import CallbackScheduler, Fifo, Pct, RandomOrder
 from holon_actors.testing._run.cluster import Start
 from holon_actors.testing._run.session import Choices, RunLimits, SimulationRun
@@ -346,7 +345,7 @@ class Simulation:
         """A `random.Random` for choices of the scenario. Its numbers come from the same source as
         those of `draw`.
         """
-        return StreamRandom(self._choices.stream("work"))
+        return _StreamRandom(self._choices.stream("work"))
 
     # --- checks and results ---
 
@@ -414,3 +413,30 @@ def fingerprint(trace: Trace, tape: Tape) -> str:
     """
     draws = tape.without("plan").to_json()
     return hashlib.sha256(f"{trace.fingerprint()}{draws}".encode()).hexdigest()
+
+
+class _StreamRandom(random.Random):
+    """A `Random` that draws from a stream of the tape, and so has no state of its own."""
+
+    def __init__(self, stream: Stream) -> None:
+        self._draw = stream.draw
+        super().__init__(0)
+
+    def random(self) -> float:
+        return self._draw("random", 2**53) / 2**53
+
+    def getrandbits(self, k: int, /) -> int:
+        return self._draw("bits", 1 << k) if k else 0
+
+    def _randbelow(self, n: int) -> int:
+        # choice, randrange, shuffle and sample call this. One draw shrinks better than several.
+        return self._draw("below", n)
+
+    def seed(self, *args: Any, **options: Any) -> None:
+        """Do nothing, as the numbers come from the tape."""
+
+    def getstate(self) -> tuple[Any, ...]:
+        raise NotImplementedError("a simulation's random state is its tape: use sim.tape")
+
+    def setstate(self, state: Any) -> None:
+        raise NotImplementedError("a simulation's random state is its tape: use sim.tape")

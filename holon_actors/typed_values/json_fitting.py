@@ -13,6 +13,7 @@ from decimal import Decimal, InvalidOperation
 from itertools import count, repeat
 from typing import Any
 
+from holon_actors.typed_values.adapters import adapter_of, check_of
 from holon_actors.typed_values.json_records import ANY, RECORDS, RecordSchema, record_of
 from holon_actors.typed_values.json_values import MARK, JsonFloat, bytes_of, without_marks
 from holon_actors.util.core_schemas import choices_of
@@ -226,6 +227,17 @@ class Fitting:
             self.unknown = before
             return self._plain(value) if found is MISFIT else found
         return found
+
+
+def from_json(hint: Any, value: Any) -> Any:
+    """Return a JSON value as the type `hint` has it. The value may have `JsonFloat`s and marked
+    texts in it. A hint that pydantic cannot check accepts any value.
+
+    Raises ValueError, which is pydantic's ValidationError.
+    """
+    adapter = adapter_of(hint, any_class=True)
+    fitted = MISFIT if adapter is None else Fitting().fit(adapter.core_schema, value)
+    return check_of(hint)(without_marks(value) if fitted is MISFIT else fitted)
 
 
 def _innermost(schema: Schema, config: Schema) -> tuple[Schema, Schema]:

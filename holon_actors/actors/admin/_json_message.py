@@ -16,8 +16,8 @@ from holon_transports.codec.registry import REGISTRY, Registry
 
 from holon_actors.actors.admin.errors import MessageRejected
 from holon_actors.actors.kernel.ref import ActorRef
-from holon_actors.typed_values.from_json import from_json
 from holon_actors.typed_values.hints import resolved_hints
+from holon_actors.typed_values.json_fitting import from_json
 from holon_actors.typed_values.json_values import exact_value, without_marks
 
 _TEXT_MAX = 16 * 1024 * 1024

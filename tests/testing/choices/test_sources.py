@@ -8,8 +8,8 @@ import pytest
 from holon_actors.testing import Tape
 from holon_actors.testing._choices.sources import LenientChoices, ScheduledChoices
 from holon_actors.testing._choices.stepped import SteppedChoices
-from holon_actors.testing._choices.stream_random import StreamRandom
 from holon_actors.testing._choices.tape import Draw, SeededChoices, Stream
+from holon_actors.testing.simulation import _StreamRandom
 
 
 def draws(choices: Any, stream: str, count: int) -> list[int]:
@@ -55,7 +55,7 @@ def test_each_step_draws_from_its_own_seed() -> None:
 
 
 def test_a_random_made_of_draws_has_all_that_a_random_has() -> None:
-    rng = StreamRandom(SeededChoices(1).stream("work"))
+    rng = _StreamRandom(SeededChoices(1).stream("work"))
     items = list(range(10))
     assert rng.choice(items) in items
     assert sorted(rng.sample(items, 10)) == items
@@ -72,7 +72,7 @@ def test_a_random_made_of_draws_has_all_that_a_random_has() -> None:
 
 def test_one_choice_is_one_draw_and_0_the_first() -> None:
     choices = LenientChoices(Tape({}))
-    rng: random.Random = StreamRandom(choices.stream("work"))
+    rng: random.Random = _StreamRandom(choices.stream("work"))
     assert rng.choice("abc") == "a"
     assert rng.randrange(5, 10) == 5
     assert rng.random() == 0
