@@ -50,3 +50,27 @@ async def test_a_constant_item_may_come_again(caplog):
     settings = [1]
     assert await flows.map(listed)(settings for _ in range(2)) == [[1], [1]]
     assert not caplog.messages
+
+
+async def test_a_flow_in_threads_may_change_its_own_items(caplog):
+    warn_once.cache_clear()
+    marked = flows.map(flow(lambda row: row.update(done=True), isolation="thread"))
+    async with Engine() as engine:
+        await engine.execute(marked, ({"at": at} for at in range(200)))
+    assert not caplog.messages
+
+
+async def test_an_object_with_an_identity_may_change_and_come_again():
+    class Client:
+        calls = 0
+
+    def clients(client):
+        for _ in range(3):
+            client.calls += 1
+            yield client
+
+    async def call(client):
+        return client
+
+    client = Client()
+    assert await flows.map(call)(clients(client)) == [client] * 3

@@ -8,9 +8,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Iterable, Iterator
+from collections.abc import Callable, Collection, Coroutine, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
+from gc import get_referents
 from itertools import chain, groupby
 from typing import Any, ClassVar, overload
 
@@ -31,6 +32,7 @@ from holon_actors.typed_values.setting_checks import check_integer
 
 _EachAsync = Callable[[int, Any], Coroutine[Any, Any, Any]]
 _END = object()
+_WATCHED_ITEMS = 100  # a generator that refills its items does so from the start
 _GROUP: Any = type(next(groupby([0]))[1])
 _REFILLED = "its input changes an item that is still needed; yield a new object for each item"
 
@@ -47,20 +49,26 @@ def items_ahead(value: Any, label: str, *, are_in_use: bool = False) -> Iterable
     If they `are_in_use` meanwhile, it may be the reader that changes one.
     """
     items = items_of(value, label)
-    is_collection = isinstance(items, list | tuple | set | frozenset | dict | range)
+    is_collection = isinstance(items, Collection) and not hasattr(items, "close")  # unlike tqdm
     return items if is_collection else _unchanged(items, label, are_in_use)
 
 
 def _unchanged(items: Iterable[Any], label: str, are_in_use: bool) -> Iterator[Any]:
     content_of, last, before = ItemChecks(label).content_of, None, None
-    for item in chain(items, [_END]):
+    for at, item in enumerate(chain(items, [_END])):
         if before is not None and before != content_of(last):
-            if item is last and not are_in_use:
+            if item is last and type(item).__hash__ is None and not are_in_use:
                 raise FlowInputError(label, None, _REFILLED)
-            warn_once("%s: %s", label, _REFILLED)
+            if not are_in_use or _mutable_parts(item) & _mutable_parts(last):
+                warn_once("%s: %s", label, _REFILLED)
         if item is not _END:
+            is_watched = at < _WATCHED_ITEMS or item is last
             yield (last := _with_whole_group(item))
-            before = content_of(last)
+            before = content_of(last) if is_watched else None
+
+
+def _mutable_parts(item: Any) -> set[int]:
+    return {id(item), *(id(part) for part in get_referents(item) if type(part).__hash__ is None)}
 
 
 def _with_whole_group(item: Any) -> Any:
