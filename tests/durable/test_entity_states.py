@@ -15,7 +15,8 @@ from pydantic import AfterValidator, BaseModel, Field, field_validator, model_va
 from holon_actors import ConfigError, Request, flow, message
 from holon_actors.durable import CodecError, DurableEngine, Entity, StateUnreadable
 from holon_actors.durable.codec import values
-from holon_actors.durable.entities.states import STATE_BYTES_MAX, EntityType, _warn_of_kept_value
+from holon_actors.durable.entities.states import STATE_BYTES_MAX, EntityType
+from holon_actors.durable.entities.stored_leaves import _warn_of_kept_value
 from holon_actors.durable.rows import Name
 from tests.durable.bank import Account, Balance, action
 from tests.durable.kit import simulated
@@ -378,3 +379,27 @@ def test_an_item_that_an_upgrade_leaves_alone_is_validated_for_a_new_hint_of_its
     line, new = with_lines(Decimal)
     found = EntityType(entity(new, upgrade, version=2)).load(Name("Cart", "c"), data, 1).state
     assert [(type(each), type(each.price)) for each in found.lines] == [(line, Decimal)] * 2
+
+
+@pytest.mark.parametrize(
+    ("hint", "old", "new"),
+    [
+        (tuple[int, str], ("1", "2"), (1, "2")),
+        (set[tuple[int]], {("1",)}, {(1,)}),
+        (list[Decimal], [1.5], [Decimal("1.5")]),
+        (
+            Annotated[datetime, AfterValidator(lambda at: at.replace(tzinfo=UTC))],
+            datetime(2024, 1, 1),
+            datetime(2024, 1, 1, tzinfo=UTC),
+        ),
+    ],
+)
+def test_an_untouched_field_is_converted_for_its_new_hint(hint, old, new):
+    def upgrade(_, stored, version):
+        return {"x": stored["x"] | {"name": "new"}}
+
+    before = state(x=(dict[str, Any], None))
+    data = EntityType(entity(before)).dump(before({"name": "old", "value": old}), {})
+    after = state(x=(make_dataclass("Named", [("name", str), ("value", hint)]), None))
+    loaded = EntityType(entity(after, upgrade, version=2)).load(Name("Cart", "c"), data, 1)
+    assert loaded.state.x.value == new

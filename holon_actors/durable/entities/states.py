@@ -18,12 +18,10 @@ is, and one further down makes the state unreadable.
 from __future__ import annotations
 
 import dataclasses
-import logging
 import re
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from decimal import Decimal
 from enum import Enum
 from functools import cache, partial
 from types import FunctionType, ModuleType, UnionType
@@ -48,12 +46,16 @@ from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.refs import allow_reply
 from holon_actors.durable.entities.shared_objects import DICTS, objects_in, public_attributes
 from holon_actors.durable.entities.stored_leaves import (
+    INLINE,
     Forms,
     Restorer,
     StoredLeaves,
     are_equal,
-    has_field,
-    has_same_classes,
+    has_typed_dict,
+    loaded_form,
+    plain_form,
+    stored_form,
+    with_untouched,
 )
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name, pack, unpack
@@ -71,8 +73,6 @@ STATE_BYTES_MAX = 1024 * 1024
 
 # Modules and addresses in the text of a hint, which change without the hint changing.
 _INCIDENTAL = re.compile(r"(?<![\w.])[A-Za-z_][\w.<>]*\.(?=\w)| at 0x[0-9a-f]+")
-_INLINE = frozenset({str, float, bool, type(None)})
-_NUMBERS_AND_TEXTS = (str, bytes, int, float, Decimal)
 _SHARED = "shared/1"
 _COPIES = (
     "the state refers to an object twice, and is loaded with two copies, so a change to one misses"
@@ -100,7 +100,7 @@ def plain_state(data: bytes) -> Any:
     infinities stay. Raises `CodecError`.
     """
     return {
-        name: MASK if _is_hidden(checksum) else _value(stored, values.load_for_operator)
+        name: MASK if _is_hidden(checksum) else loaded_form(stored, values.load_for_operator)
         for name, (checksum, stored) in _contents_of(data)[0].items()
     }
 
@@ -172,13 +172,13 @@ class EntityType:
         try:
             for name, checksum in self._checksums.items():
                 value: Any = getattr(state, name, _UNSET)
-                if type(value) in _INLINE or (type(value) is int and value.bit_length() < 64):
-                    items += name, checksum, value  # as `_stored` does, without two calls
+                if type(value) in INLINE or (type(value) is int and value.bit_length() < 64):
+                    items += name, checksum, value  # as `stored_form` does, without two calls
                 elif value is not _UNSET:  # a field with init=False may not be set yet
                     fields[name] = _field_of(state, name)
                     items += name, checksum, values.dump(fields[name])
             for name, value in extra.items():
-                items += name, _NO_HINT, _stored(value)
+                items += name, _NO_HINT, stored_form(value)
         except CodecError as error:
             raise type(error)(f"the state of entity {self.name}, field {name}: {error}") from error
         for name, field in unknown.items():
@@ -225,19 +225,19 @@ class EntityType:
                 self._check_classes_known(entity, name, value, stored)
             if abs(checksum) not in self._valid_for[name]:
                 is_changed = checksum == _NO_HINT and name in given
-                plain = given[name] if is_changed else _value(stored, values.load_untyped)
+                plain = given[name] if is_changed else loaded_form(stored, values.load_untyped)
                 if (forms := self._forms(name, plain, value)) is not None:
                     restorer = self._restorer(name, plain, leaves if is_changed else None, old)
                     value = restorer.restored(value, forms, (name,))
                     if restorer.has_doubt:
                         self._report(entity, _TWICE.format(name), exact=exact)
             if name in old and type(stored) is bytes and checksum == _NO_HINT:
-                both = (_value(each, values.load_untyped) for each in (old[name][1], stored))
-                value = _with_untouched(partial(self._validated, name), value, *both)
+                both = (loaded_form(each, values.load_untyped) for each in (old[name][1], stored))
+                value = with_untouched(partial(self._validated, name), value, *both)
             known[name] = value
         for name, (_, stored) in tuple(fields.items()) if has_extra else ():
             with suppress(CodecError):  # it stays unknown
-                known[name] = _value(stored, values.load_exact)
+                known[name] = loaded_form(stored, values.load_exact)
                 del fields[name]
         if shared and not _join_all(known, shared, names):
             self._report(entity, _COPIES, exact=exact)
@@ -267,17 +267,16 @@ class EntityType:
             (leaves := StoredLeaves()).add(plain, (name,))
             return Restorer(leaves)
         alike = [each for each in old if abs(old[each][0]) in self._valid_for[name]]
-        hints = hints_within(self._hints[name])
-        has_typed_dict = any(hasattr(each, "__total__") for each in hints)
-        return Restorer(leaves, alike, name, has_typed_dict, any(map(_may_reorder, hints)))
+        may_reorder = any(map(_may_reorder, hints_within(self._hints[name])))
+        return Restorer(leaves, alike, name, has_typed_dict(self._hints[name]), may_reorder)
 
     def _forms(self, name: str, plain: Any, found: Any) -> Forms | None:
         """Return the forms of a field, or None if validation has not changed it."""
         once, twice = _UNSET, object()
         with suppress(Exception):  # of a validator, too
-            if are_equal(plain, once := _plain(found)):
+            if are_equal(plain, once := plain_form(found)):
                 return None
-            twice = _plain(self._validated(name, _plain(found)))
+            twice = plain_form(self._validated(name, plain_form(found)))
         return Forms(plain, once, twice)
 
     def _upgraded(
@@ -286,15 +285,17 @@ class EntityType:
         """Run the upgrades, and return the fields and their values. A value that they leave as it
         is keeps its classes and its checksum, also under another name.
         """
-        state: Any = {name: _value(each[1], values.load_untyped) for name, each in fields.items()}
-        before = {name: _stored(value) for name, value in state.items()}
+        state: Any = {
+            name: loaded_form(each[1], values.load_untyped) for name, each in fields.items()
+        }
+        before = {name: stored_form(value) for name, value in state.items()}
         given = dict(state)
         origins = _Origins()
         for name, (_, stored) in fields.items():
             leaves.add(given[name], (name,))
             with suppress(CodecError):  # a class is unknown here, or has changed
-                typed = _value(stored, values.load_exact)
-                origins.add(given[name], _value(stored, values.load_untyped), typed)
+                typed = loaded_form(stored, values.load_exact)
+                origins.add(given[name], loaded_form(stored, values.load_untyped), typed)
         for version in range(first, self.version):
             try:
                 state = self.cls.upgrade(state, version)
@@ -306,7 +307,7 @@ class EntityType:
                 raise StateUnreadable(*entity, None, f"{reason} of fields")
         upgraded: Fields = {}
         for name, value in state.items():
-            new = _stored(value, any_class=True)
+            new = stored_form(value, any_class=True)
             moved = [old for old in given if given[old] is value is not state.get(old, _UNSET)]
             is_moved = len(moved) == 1 and given.get(name, _UNSET) is not value
             old = moved[0] if is_moved else name
@@ -314,7 +315,7 @@ class EntityType:
                 upgraded[name] = fields[old]
             else:
                 typed = origins.with_classes(value, tuple(self._classes.get(name, ())))
-                upgraded[name] = _NO_HINT, _stored(typed, any_class=True)
+                upgraded[name] = _NO_HINT, stored_form(typed, any_class=True)
         return upgraded, state
 
     def _field(
@@ -324,22 +325,22 @@ class EntityType:
         is_same = abs(checksum) in self._valid_for[name]
         failure = None
         try:
-            typed = _value(stored, values.load_exact)
+            typed = loaded_form(stored, values.load_exact)
             if is_same and all(map(is_found_by_name, self._classes[name])):
                 return typed
             with suppress(Exception):  # of a validator, too
                 found = self._validated(name, typed)
                 if (
                     found == typed
-                    or _lost(_value(stored, values.load_untyped), _plain(found)) is None
+                    or _lost(loaded_form(stored, values.load_untyped), plain_form(found)) is None
                 ):
                     return _with_dict_classes(found, typed)
         except CodecError as error:  # a class is unknown here, or has changed
             failure = error
         try:
-            plain = _value(stored, values.load_untyped)
-            found = self._validated(name, _value(stored, values.load_untyped))
-            lost = _lost(plain, _plain(found))
+            plain = loaded_form(stored, values.load_untyped)
+            found = self._validated(name, loaded_form(stored, values.load_untyped))
+            lost = _lost(plain, plain_form(found))
         except Exception as error:
             raise StateUnreadable(*entity, name, _reason_of(error)) from error
         if lost is not None:
@@ -358,7 +359,7 @@ class EntityType:
         """Raise if validation has had to choose a class for a dict that an upgrade has returned."""
         given = None
         with suppress(CodecError):
-            given = _value(stored, values.load_exact)
+            given = loaded_form(stored, values.load_exact)
         for pair in _alike_classes(self._hints[name]):
             if _count_of(pair, found) > _count_of(pair, given):
                 reason = (
@@ -411,8 +412,8 @@ class _Origins:
         if issubclass(type(typed), hinted):
             with suppress(Exception):  # of a validator, too
                 found = (check := _check_of_class(typed.__class__))(parts)
-                if _lost(_plain(value), _plain(found)) is None:
-                    return _with_dict_classes(_with_untouched(check, found, plain, value), value)
+                if _lost(plain_form(value), plain_form(found)) is None:
+                    return _with_dict_classes(with_untouched(check, found, plain, value), value)
         return _with_dict_classes(parts, value)
 
 
@@ -431,7 +432,7 @@ def _parts_of(value: Any, fields: Iterable[Any] = ()) -> dict[Any, Any]:
 
 
 def _is_same(value: Any, other: Any) -> bool:
-    first, second = _stored(value, any_class=True), _stored(other, any_class=True)
+    first, second = stored_form(value, any_class=True), stored_form(other, any_class=True)
     return type(first) is type(second) and first == second
 
 
@@ -477,88 +478,6 @@ def _join_all(fields: dict[str, Any], shared: bytes, names: dict[str, str | None
         return False
     groups = [[(names[name], *rest) for name, *rest in each if name in names] for each in objects]
     return False not in [shared_objects.join(fields, each) for each in groups if len(each) > 1]
-
-
-def _stored(value: Any, *, any_class: bool = False) -> Any:
-    if type(value) in _INLINE or (type(value) is int and value.bit_length() < 64):
-        return value
-    return values.dump(value, any_class=any_class)
-
-
-def _value(stored: Any, load: Callable[[bytes], Any]) -> Any:
-    return load(stored) if type(stored) is bytes else stored
-
-
-def _plain(value: Any) -> Any:
-    return _value(_stored(value, any_class=True), values.load_untyped)
-
-
-def _with_untouched(validate: Callable[[Any], Any], found: Any, before: Any, after: Any) -> Any:
-    """Return a validated value in which the parts that an upgrade has left alone are as they were
-    stored, unless validation derives them from what it has changed, as it does a sum. `before` and
-    `after` are its plain forms around the upgrade.
-    """
-    once = twice = earlier = _UNSET
-    with suppress(Exception):  # of a validator; the upgrade may be what makes the value valid
-        if not are_equal(after, once := _plain(found)):
-            twice = _plain(validate(_plain(found)))
-            earlier = _plain(validate(_plain(before)))
-    return _untouched_in(found, Forms(before, earlier, _UNSET), Forms(after, once, twice), "")
-
-
-def _untouched_in(found: Any, before: Forms, after: Forms, place: str) -> Any:
-    """`place` names the nearest field of a class around the value."""
-    old, new = before.given, after.given
-    if isinstance(old, dict) and isinstance(new, dict):
-        for key in old.keys() & new.keys():
-            forms = before.part(key), after.part(key)
-            if isinstance(found, dict) and key in found:
-                found[key] = _untouched_in(found[key], *forms, place)
-            elif has_field(found, key):
-                object.__setattr__(found, key, _untouched_field(found, key, *forms))
-        return found
-    if type(found) is type(old) is type(new) is list and len(found) == len(new):
-        items = {_stored(_plain(each), any_class=True) for each in found}
-        kept = (at for at, each in enumerate(new) if _stored(each, any_class=True) in items)
-        if any(not are_equal(_plain(found[at]), new[at]) for at in kept):  # a validator sorts
-            return found
-        for at, each in enumerate(found[: len(old)]):
-            found[at] = _untouched_in(each, before.part(at), after.part(at), place)
-        return found
-    is_scalar = type(found) is type(old) and isinstance(found, _NUMBERS_AND_TEXTS)
-    is_untouched = is_scalar and are_equal(old, new)
-    return old if is_untouched and not _follows_change(found, before, after, place) else found
-
-
-def _untouched_field(owner: Any, name: str, before: Forms, after: Forms) -> Any:
-    """Return a field of an object. Its hint may be new, so a conversion of its classes stays."""
-    found, old, place = getattr(owner, name), before.given, f"{type(owner).__name__}.{name}"
-    is_validated = type(after.once) is not object  # see `Forms.part`
-    if is_validated and are_equal(old, after.given) and not are_equal(old, after.once):
-        if isinstance(found, Enum):
-            old = next((each for each in type(found) if are_equal(_plain(each), old)), old)
-        hint = hints_by_field(type(owner)).get(name) if old is None or found is None else None
-        if has_same_classes(old, found) or type(None) in choices_of(hint):
-            return found if _follows_change(_plain(found), before, after, place) else old
-    return _untouched_in(found, before, after, place)
-
-
-def _follows_change(found: Any, before: Forms, after: Forms, place: str) -> bool:
-    """Return whether validation derives an untouched value from what an upgrade has changed."""
-    if are_equal(found, before.given) or are_equal(before.once, after.once):
-        return False
-    is_stable = are_equal(after.once, after.twice)
-    if is_stable and are_equal(before.once, before.given):
-        return True
-    if place and (is_stable or not isinstance(found, str | bytes)):  # and not a salted hash
-        _warn_of_kept_value(place)
-    return False
-
-
-@cache
-def _warn_of_kept_value(place: str) -> None:
-    text = "%s keeps its stored value, which a validator would change: set it in upgrade()"
-    logging.getLogger("holon_actors.durable").warning(text, place)
 
 
 def _has_fewer_classes(value: Any, stored: bytes) -> bool:

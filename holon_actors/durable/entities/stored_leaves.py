@@ -6,19 +6,26 @@ are the stored objects themselves unless the upgrade has replaced them, wherever
 
 from __future__ import annotations
 
+import logging
 from collections import deque
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
+from datetime import datetime, time
+from decimal import Decimal
+from enum import Enum
+from functools import cache
 from typing import Any, NamedTuple
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable.codec import values
+from holon_actors.durable.codec import choices_of, hints_by_field, hints_within, values
 from holon_actors.durable.entities.attributes import attributes_of
 
 Path = tuple[Any, ...]  # the name of a field, and the keys and positions within it
 
+INLINE = frozenset({str, float, bool, type(None)})
+_NUMBERS_AND_TEXTS = (str, bytes, int, float, Decimal)
 _SETS = (set, frozenset)
 _SEQUENCES = (list, tuple, deque)
 
@@ -31,7 +38,7 @@ def _entries_of(value: Any) -> Iterable[tuple[Any, Any]]:
     return enumerate(value) if isinstance(value, _SEQUENCES) else ()
 
 
-def has_field(value: Any, name: Any) -> bool:
+def _has_field(value: Any, name: Any) -> bool:
     """Return whether an object keeps a value under a name."""
     return name in attributes_of(value) or name in getattr(value, "__slots__", ())
 
@@ -111,7 +118,7 @@ class Restorer:
             steps = here if self.has_typed_dict else named
             for key in given.keys() & found.keys():
                 found[key] = self.restored(found[key], forms.part(key), (*path, key), steps)
-        elif isinstance(given, dict) and all(has_field(found, key) for key in given):
+        elif isinstance(given, dict) and all(_has_field(found, key) for key in given):
             for key in given:
                 kept = self.restored(getattr(found, key), forms.part(key), (*path, key), here)
                 object.__setattr__(found, key, kept)
@@ -147,17 +154,21 @@ def _classes_of(value: Any) -> tuple[type, set[type]]:
     return type(value), {type(each) for _, each in _entries_of(value)}
 
 
-def has_same_classes(stored: Any, found: Any) -> bool:
+def _has_same_classes(stored: Any, found: Any) -> bool:
     """Return whether validation has converted no part of a value. It may have replaced some."""
     if type(stored) is not type(found):
         return False
+    if isinstance(stored, datetime | time):
+        return (stored.tzinfo is None) == (found.tzinfo is None)
     if not (isinstance(stored, (dict, *_SEQUENCES, *_SETS)) and found):
         return True
-    parts, others = ([each for _, each in _entries_of(value)] for value in (stored, found))
-    has_keys = not isinstance(stored, dict) or {*map(type, stored)} <= {*map(type, found)}
-    is_kept = has_keys and {*map(type, parts)} <= {*map(type, others)}
-    pairs = (pair for pair in zip(parts, others, strict=False) if type(pair[0]) is type(pair[1]))
-    return is_kept and all(has_same_classes(*pair) for pair in pairs)
+    if not {*map(type, stored)} <= {*map(type, found)}:
+        return False
+    if isinstance(stored, dict):
+        return all(_has_same_classes(stored[key], found[key]) for key in stored.keys() & found)
+    if isinstance(stored, _SETS):
+        return not any(isinstance(each, tuple | frozenset) for each in stored)
+    return all(map(_has_same_classes, stored, found))
 
 
 def _is_shared(leaf: Any) -> bool:
@@ -165,3 +176,101 @@ def _is_shared(leaf: Any) -> bool:
     if isinstance(leaf, int):
         return -5 <= leaf <= 1024
     return isinstance(leaf, str | bytes) and len(leaf) < 2
+
+
+def stored_form(value: Any, *, any_class: bool = False) -> Any:
+    """Return a value as the row of a state has it."""
+    if type(value) in INLINE or (type(value) is int and value.bit_length() < 64):
+        return value
+    return values.dump(value, any_class=any_class)
+
+
+def loaded_form(stored: Any, load: Callable[[bytes], Any]) -> Any:
+    """Undo `stored_form`."""
+    return load(stored) if type(stored) is bytes else stored
+
+
+def plain_form(value: Any) -> Any:
+    """Return a value without its classes."""
+    return loaded_form(stored_form(value, any_class=True), values.load_untyped)
+
+
+def with_untouched(validate: Callable[[Any], Any], found: Any, before: Any, after: Any) -> Any:
+    """Return a validated value in which the parts that an upgrade has left alone are as they were
+    stored, unless validation derives them from what it has changed, as it does a sum. `before` and
+    `after` are its plain forms around the upgrade.
+    """
+    once = twice = earlier = object()
+    with suppress(Exception):  # of a validator; the upgrade may be what makes the value valid
+        if not are_equal(after, once := plain_form(found)):
+            twice = plain_form(validate(plain_form(found)))
+            earlier = plain_form(validate(plain_form(before)))
+    return _untouched_in(found, Forms(before, earlier, object()), Forms(after, once, twice), "")
+
+
+def _untouched_in(found: Any, before: Forms, after: Forms, place: str) -> Any:
+    """`place` names the nearest field of a class around the value."""
+    old, new = before.given, after.given
+    if isinstance(old, dict) and isinstance(new, dict):
+        for key in old.keys() & new.keys():
+            forms = before.part(key), after.part(key)
+            if isinstance(found, dict) and key in found:
+                found[key] = _untouched_in(found[key], *forms, place)
+            elif _has_field(found, key):
+                object.__setattr__(found, key, _untouched_field(found, key, *forms))
+        return found
+    if type(found) is type(old) is type(new) is list and len(found) == len(new):
+        items = {stored_form(plain_form(each), any_class=True) for each in found}
+        kept = (at for at, each in enumerate(new) if stored_form(each, any_class=True) in items)
+        if any(not are_equal(plain_form(found[at]), new[at]) for at in kept):  # a validator sorts
+            return found
+        for at, each in enumerate(found[: len(old)]):
+            found[at] = _untouched_in(each, before.part(at), after.part(at), place)
+        return found
+    is_scalar = type(found) is type(old) and isinstance(found, _NUMBERS_AND_TEXTS)
+    is_untouched = is_scalar and are_equal(old, new)
+    return old if is_untouched and not _follows_change(found, before, after, place) else found
+
+
+def _untouched_field(owner: Any, name: str, before: Forms, after: Forms) -> Any:
+    """Return a field of an object. Its hint may be new, so a conversion of its classes stays."""
+    found, old, place = getattr(owner, name), before.given, f"{type(owner).__name__}.{name}"
+    is_validated = type(after.once) is not object  # see `Forms.part`
+    if is_validated and are_equal(old, after.given) and not are_equal(old, after.once):
+        if isinstance(found, Enum):
+            old = next((each for each in type(found) if are_equal(plain_form(each), old)), old)
+        takes_none, is_typed_dict = _kind_of_field(owner.__class__, name)
+        has_none = takes_none and (old is None or found is None)
+        if has_none or (_has_same_classes(old, found) and not is_typed_dict):
+            return found if _follows_change(plain_form(found), before, after, place) else old
+    return _untouched_in(found, before, after, place)
+
+
+@cache
+def _kind_of_field(cls: Any, name: str) -> tuple[bool, bool]:
+    """Return whether a field takes None, and whether it has a `TypedDict`."""
+    hint = hints_by_field(cls).get(name)
+    return type(None) in choices_of(hint), has_typed_dict(hint)
+
+
+def has_typed_dict(hint: Any) -> bool:
+    """Return whether a hint has a `TypedDict`, at any depth."""
+    return any(hasattr(each, "__total__") for each in hints_within(hint))
+
+
+def _follows_change(found: Any, before: Forms, after: Forms, place: str) -> bool:
+    """Return whether validation derives an untouched value from what an upgrade has changed."""
+    if are_equal(found, before.given) or are_equal(before.once, after.once):
+        return False
+    is_stable = are_equal(after.once, after.twice)
+    if is_stable and are_equal(before.once, before.given):
+        return True
+    if place and (is_stable or not isinstance(found, str | bytes)):  # and not a salted hash
+        _warn_of_kept_value(place)
+    return False
+
+
+@cache
+def _warn_of_kept_value(place: str) -> None:
+    text = "%s keeps its stored value, which a validator would change: set it in upgrade()"
+    logging.getLogger("holon_actors.durable").warning(text, place)
