@@ -6,7 +6,8 @@ Protocol buffers send None, an empty list and an empty dict as they send a field
 So that a flow can tell them apart, `GrpcClient` repeats the field `_EMPTY_FIELDS` in a message of a
 request, with the number of each field that has such a value. No `.proto` file declares that field,
 and other programs ignore it. Another meaning would need another number. In the same way, the field
-`_IS_BYTES` marks the text of a `Value` that stands for bytes, and `_IS_FLOAT` a whole float.
+`_IS_BYTES` marks the text of a `Value` that stands for bytes, and `_IS_FLOAT` a whole float, or a
+list of floats.
 """
 
 from __future__ import annotations
@@ -54,6 +55,8 @@ def read_value(message: Any) -> Any:
             return message.string_value.encode() if is_bytes else message.string_value
         case "bool_value":
             return message.bool_value
+        case "list_value" if _has_mark(message, _IS_FLOAT):
+            return [item.number_value for item in message.list_value.values]
         case "list_value":
             return [read_value(item) for item in message.list_value.values]
         case "struct_value":
@@ -89,8 +92,10 @@ def write_value(message: Any, value: Any, is_request: bool = False) -> None:
             message.string_value = value
         case list():
             message.list_value.SetInParent()
+            if are_floats := is_request and {*map(type, value)} == {float}:
+                message.MergeFromString(varint(_IS_FLOAT << 3) + varint(1))
             for item in value:
-                write_value(message.list_value.values.add(), item, is_request)
+                write_value(message.list_value.values.add(), item, is_request and not are_floats)
         case bytes():
             message.string_value = _text_of(value)
             message.MergeFromString(varint(_IS_BYTES << 3) + varint(1))

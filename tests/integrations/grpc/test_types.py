@@ -193,11 +193,11 @@ async def test_a_whole_float_within_a_json_value_stays_a_float() -> None:
     def shown(options: dict[str, Any]) -> str:
         return repr(options)
 
-    options = {"count": 1, "shares": [1.0, -0.0, 0.5]}
+    options = {"all": 1.0, "count": 1, "mixed": [1, 2.0], "shares": [1.0, -0.0, 0.5]}
     async with GrpcServer(flows=[shown]) as server, GrpcClient(server.address) as client:
         for _ in range(2):
             assert await client.call("shown", options, idempotency_key="k") == repr(options)
-        as_0_3_0_reads_it = {"count": 1, "shares": [1, 0, 0.5]}
+        as_0_3_0_reads_it = {"all": 1, "count": 1, "mixed": [1, 2], "shares": [1, 0, 0.5]}
         assert await client.call("shown", as_0_3_0_reads_it, idempotency_key="k") == repr(options)
 
 
