@@ -12,6 +12,7 @@ from typing import Any
 
 _IMMUTABLE = frozenset({int, float, str, bytes, bool, type(None)})
 _CONTAINERS = (tuple, list, dict, deque, ChainMap, SimpleNamespace)
+_TABLE_MIN = 1000  # items of a table that a dataclass refers to outside of its fields; not copied
 
 Copies = dict[int, Any]  # by the id of the original, as `copy.deepcopy` has them
 
@@ -92,7 +93,9 @@ def _copied_record(value: Any, copies: Copies) -> Any:
     for holder in ("__dict__", "__pydantic_extra__", "__pydantic_private__"):
         attributes = getattr(made, holder, None) or {}
         for name, each in attributes.items():
-            attributes[name] = _copied(each, copies)
+            is_large = isinstance(each, list | dict | set) and len(each) >= _TABLE_MIN
+            if not is_large or name in getattr(made, "__dataclass_fields__", (name,)):
+                attributes[name] = _copied(each, copies)
     for name in _slots_of(value.__class__) or ():
         if hasattr(made, name):
             object.__setattr__(made, name, _copied(getattr(made, name), copies))
