@@ -26,7 +26,7 @@ from collections.abc import Callable
 from typing import Any, ClassVar, TypeAlias
 
 from holon_actors.errors import ConfigError, MissingExtra
-from holon_actors.testing._choices.stepped import SteppedChoices
+from holon_actors.testing._choices.sources import SteppedChoices
 from holon_actors.testing.conditions import assert_not_false, call_check
 from holon_actors.testing.faults import FaultPlan
 from holon_actors.testing.simulation import Simulation, warn_of_unused_faults

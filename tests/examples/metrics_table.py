@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from holon_actors.actors import metrics as actors
 from holon_actors.distributed.consensus import metrics as raft
-from holon_actors.distributed.coordinator import metrics as coordinator
+from holon_actors.distributed.coordinator import coordinator as coordinator
 from holon_actors.durable import metrics as durable
 from holon_actors.integrations.consuming import metrics as consumers
 from holon_actors.mesh import metrics as mesh

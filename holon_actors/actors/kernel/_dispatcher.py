@@ -19,6 +19,7 @@ from bisect import bisect_left
 from collections import deque
 from collections.abc import Awaitable, Callable, Generator
 from contextvars import Context
+from dataclasses import dataclass, field
 from itertools import cycle
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -62,29 +63,18 @@ _GAPS = (7, 12, 3, 9, 14, 5, 10, 4)
 # lock, and may see old values. It therefore reports a handler only after seeing it twice.
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class LoopWatchdog:
     """Watches the event loop's thread for one dispatcher."""
 
-    __slots__ = (
-        "_condition",
-        "_dispatcher",
-        "_log",
-        "_loop_thread",
-        "_stopped",
-        "_thread",
-        "parked",
-        "period_s",
-    )
-
-    def __init__(self, log: KernelLog, *, period_s: float = 0.5) -> None:
-        self.period_s = period_s  # shorter: sooner reports, and more wake-ups while actors run
-        self._log = log
-        self._loop_thread = threading.get_ident()
-        self._dispatcher: Dispatcher | None = None
-        self._condition = threading.Condition()
-        self._thread: threading.Thread | None = None
-        self._stopped = False
-        self.parked = True  # read by the dispatcher each time it wakes
+    _log: KernelLog
+    period_s: float = 0.5  # shorter: sooner reports, and more wake-ups while actors run
+    _loop_thread: int = field(default_factory=threading.get_ident)
+    _dispatcher: Dispatcher | None = None
+    _condition: threading.Condition = field(default_factory=threading.Condition)
+    _thread: threading.Thread | None = None
+    _stopped: bool = False
+    parked: bool = True  # read by the dispatcher each time it wakes
 
     def unpark(self, dispatcher: Dispatcher) -> None:
         """Resume the periodic checks, as actors run again. The first call starts the thread."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from bisect import insort
 from collections import deque
+from dataclasses import InitVar, dataclass, field
 
 from holon_actors.distributed.scheduling.job_tasks import JobTasks, Rank
 from holon_actors.distributed.scheduling.worker import Needs, WorkerLoad
@@ -16,6 +17,7 @@ _MEMBER_SETTINGS = BalancerSettings()
 _PACE_WEIGHT = 0.3  # of the last batch
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class FlowWork:
     """Jobs that wait for workers, and the workers that can do them.
 
@@ -23,55 +25,30 @@ class FlowWork:
     workers. Others have it as their `whole`, and only the workers with one `code`, or `only` one.
     """
 
-    __slots__ = (
-        "_lines",
-        "_ranks",
-        "_ring",
-        "code",
-        "codes",
-        "has_keys",
-        "jobs",
-        "load",
-        "needs",
-        "only",
-        "pace_s",
-        "parts",
-        "pool",
-        "slots",
-        "turn",
-        "used_at",
-        "versions",
-        "whole",
-        "workers",
-    )
+    needs: Needs
+    part_of: InitVar[FlowWork | None] = None
+    code: str | None = None
+    only: str | None = None
+    whole: FlowWork = field(init=False)
+    pool: Pool = field(default_factory=lambda: Pool((0, 0)))  # of the workers that have capacity
+    workers: dict[str, WorkerLoad] = field(default_factory=dict)
+    codes: dict[str, str] = field(default_factory=dict)  # by worker
+    versions: set[str] = field(default_factory=set)  # the codes of the workers that take tasks
+    slots: int = 0  # of all workers
+    turn: int = 0  # when it was served last
+    has_keys: bool = False  # jobs with a key wait here, until there is a worker for them
+    _ring: PoolRing | None = None
+    _lines: dict[Rank, deque[JobTasks]] = field(default_factory=dict)
+    _ranks: list[Rank] = field(default_factory=list)  # the lowest first
+    # Of the whole only:
+    parts: dict[tuple[str | None, str | None], FlowWork] = field(default_factory=dict)
+    jobs: int = 0
+    used_at: float = 0.0
+    load: int = 0  # the weights of all leases
+    pace_s: float | None = None  # of one task, whatever its job
 
-    def __init__(
-        self,
-        needs: Needs,
-        whole: FlowWork | None = None,
-        code: str | None = None,
-        only: str | None = None,
-    ) -> None:
-        self.needs = needs
-        self.whole = whole or self
-        self.code = code
-        self.only = only
-        self.pool = Pool((0, 0))  # of the workers that have capacity
-        self.workers: dict[str, WorkerLoad] = {}
-        self.codes: dict[str, str] = {}  # by worker
-        self.versions: set[str] = set()  # the codes of the workers that take tasks
-        self.slots = 0  # of all workers
-        self.turn = 0  # when it was served last
-        self.has_keys = False  # jobs with a key wait here, until there is a worker for them
-        self._ring: PoolRing | None = None
-        self._lines: dict[Rank, deque[JobTasks]] = {}
-        self._ranks: list[Rank] = []  # the lowest first
-        # Of the whole only:
-        self.parts: dict[tuple[str | None, str | None], FlowWork] = {}
-        self.jobs = 0
-        self.used_at = 0.0
-        self.load = 0  # the weights of all leases
-        self.pace_s: float | None = None  # of one task, whatever its job
+    def __post_init__(self, part_of: FlowWork | None) -> None:
+        self.whole = part_of or self
 
     # --- workers ---
 

@@ -6,8 +6,7 @@ from typing import Any
 import pytest
 
 from holon_actors.testing import Tape
-from holon_actors.testing._choices.sources import LenientChoices, ScheduledChoices
-from holon_actors.testing._choices.stepped import SteppedChoices
+from holon_actors.testing._choices.sources import LenientChoices, ScheduledChoices, SteppedChoices
 from holon_actors.testing._choices.tape import Draw, SeededChoices, Stream
 from holon_actors.testing.simulation import _StreamRandom
 
