@@ -605,3 +605,31 @@ async def test_a_key_waits_for_a_thread_that_has_timed_out(
         await until(lambda: len(written) == 3)
     assert written == ([3, 1, 2] if returns else [3, 2, 1])
     assert ("beside later messages with its key" in caplog.text) is not returns
+
+
+async def test_a_drain_waits_for_a_thread_that_holds_a_key(monkeypatch, caplog):
+    monkeypatch.setattr("holon_actors.integrations.consuming.liveness.STUCK_S", 10 * HOUR_S)
+    clock, has_started, may_return = LoopClock(), threading.Event(), threading.Event()
+
+    def write(version: int) -> None:
+        has_started.set()
+        may_return.wait()
+
+    async def flush(source):
+        flushed.append(may_return.is_set())
+
+    flushed, broker = [], Broker(b"1")
+    broker.new[0].key = b"account"
+    monkeypatch.setattr(ScriptedSource, "flush", flush)
+    async with ScriptedConsumer(broker, write, timeout=HOUR_S) as consumer:
+        try:
+            await until(has_started.is_set)
+            clock.skip(HOUR_S)
+            await until(lambda: broker.settled)
+            draining = asyncio.ensure_future(consumer.drain(HOUR_S))
+            await until(lambda: not consumer._session.intake.sources)
+        finally:
+            may_return.set()
+        assert await draining == 0
+    assert flushed[0]
+    assert "beside later messages" not in caplog.text

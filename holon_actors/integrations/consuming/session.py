@@ -604,9 +604,10 @@ class Session:
         def free() -> None:
             timer.cancel()
             message.on_last_run = None
-            if message.late_runs and not self._is_closed:
+            if message.late_runs:
                 _logger.warning(_STILL_RUNS, self.source.name, message.place)
             self.intake.free_key(message)
+            self._changed.set()
             self._start_next()
 
         timer = asyncio.get_running_loop().call_later(self._settings.timeout, free)
@@ -633,12 +634,13 @@ class Session:
             if _is_of(message, sources):
                 self._give_up(message)
 
-        def left() -> list[Message]:
-            return [each for each in (*self._running, *self.outbox) if _is_of(each, sources)]
+        def left(*others: Message) -> list[Message]:
+            in_flight = (*self._running, *self.outbox, *others)
+            return [each for each in in_flight if _is_of(each, sources)]
 
         ends = self._clock() + timeout
-        while left() and not self.outbox.has_ended and (rest_s := ends - self._clock()) > 0:
-            await self.wait_for_change(rest_s)
+        while left(*self.intake.held) and not self.outbox.has_ended and self._clock() < ends:
+            await self.wait_for_change(ends - self._clock())
         given_up = [message for message in tuple(self._running) if _is_of(message, sources)]
         for message in given_up:
             self._give_up(message)
