@@ -130,7 +130,7 @@ def _caught(error: BaseException, served: Flow[Any, Any], batch: Batch) -> Excep
 
 def _kept(result: Any, given: Any) -> Any:
     """Return a copy of a result, as the flow may refill a part of it for its next input."""
-    return result if result is given else snapshot(result)
+    return result if result is given else snapshot(result, is_result=True)
 
 
 def _each_sync(served: Flow[Any, Any], apply: Apply | None, external: bool) -> Apply:

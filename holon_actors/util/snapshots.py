@@ -12,21 +12,26 @@ from typing import Any
 
 _IMMUTABLE = frozenset({int, float, str, bytes, bool, type(None)})
 _CONTAINERS = (tuple, list, dict, deque, ChainMap, SimpleNamespace)
-_TABLE_MIN = 1000  # items of a table that a dataclass refers to outside of its fields; not copied
-
-Copies = dict[int, Any]  # by the id of the original, as `copy.deepcopy` has them
+_TABLE_MIN = 1000  # items of a container that is no field, from which it counts as a constant table
 
 
-def snapshot(item: Any) -> Any:
+class Copies(dict[int, Any]):
+    """By the id of the original, as `copy.deepcopy` has them."""
+
+    skips_private_tables = False
+
+
+def snapshot(item: Any, *, is_result: bool = False) -> Any:
     """Return an item as it is now. One that cannot be copied is returned itself, and the code that
-    encodes it names the reason.
+    encodes it names the reason. The private tables of a model are copied unless it `is_result`.
     """
     if (kind := type(item)) in _IMMUTABLE:
         return item
     if kind is dict and _is_flat(item):
         return item.copy()
+    (copies := Copies()).skips_private_tables = is_result
     try:
-        return _copied(item, {})
+        return _copied(item, copies)
     except Exception:  # noqa: BLE001  # too deep, or whatever the class of the item raises
         return item
 
@@ -89,14 +94,20 @@ def _slots_of(cls: Any) -> list[str] | None:
 
 
 def _copied_record(value: Any, copies: Copies) -> Any:
-    made = copies[id(value)] = copy.copy(value)
+    cls, fields = value.__class__, getattr(value, "__dataclass_fields__", None)
+    if cls.__new__ is object.__new__ and not hasattr(cls, "__slots__"):
+        made = copies[id(value)] = object.__new__(cls)  # a `__getstate__` may drop attributes
+        vars(made).update(vars(value))
+    else:
+        made = copies[id(value)] = copy.copy(value)
     for holder in ("__dict__", "__pydantic_extra__", "__pydantic_private__"):
         attributes = getattr(made, holder, None) or {}
+        is_private = holder == "__pydantic_private__" and copies.skips_private_tables
         for name, each in attributes.items():
             is_large = isinstance(each, list | dict | set) and len(each) >= _TABLE_MIN
-            if not is_large or name in getattr(made, "__dataclass_fields__", (name,)):
+            if not (is_large and (is_private or (fields and name not in fields))):
                 attributes[name] = _copied(each, copies)
-    for name in _slots_of(value.__class__) or ():
+    for name in _slots_of(cls) or ():
         if hasattr(made, name):
             object.__setattr__(made, name, _copied(getattr(made, name), copies))
     return made

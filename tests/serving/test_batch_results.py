@@ -1,5 +1,7 @@
 """The results of a batch are kept until its last input has run."""
 
+import pickle
+import threading
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -75,3 +77,29 @@ def test_an_object_that_a_result_has_twice_stays_one_object():
     start = made["start"]
     assert start is not node
     assert (start.links, made["distances"], made["seen"]) == ([start], {start: 0}, {start})
+
+
+@dataclass
+class Guarded:
+    value: int
+
+    def __post_init__(self):
+        self.lock = threading.Lock()
+
+    def __getstate__(self):
+        state = dict(vars(self))
+        del state["lock"]
+        return state
+
+
+def test_the_copy_of_a_result_is_pickled_like_the_result():
+    assert pickle.loads(pickle.dumps(snapshot(Guarded(1)))) == Guarded(1)
+
+
+def test_a_private_table_is_copied_for_an_input_but_not_for_a_result():
+    class Scored(BaseModel):
+        _table: list[int] = [0] * 1000
+
+    scored = Scored()
+    assert snapshot(scored, is_result=True)._table is scored._table
+    assert snapshot(scored)._table is not scored._table
