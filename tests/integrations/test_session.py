@@ -578,6 +578,8 @@ async def test_a_key_waits_for_a_thread_that_has_timed_out(
     monkeypatch, caplog, idempotent, returns
 ):
     monkeypatch.setattr("holon_actors.integrations.consuming.liveness.STUCK_S", 10 * HOUR_S)
+    # Records are also submitted after a skip, so the engine needs the clock that the test moves.
+    monkeypatch.setattr("holon_actors.actors.kernel._dispatcher._clock_of", lambda loop: loop.time)
     clock, has_started, may_return, written = LoopClock(), threading.Event(), threading.Event(), []
 
     @flow(idempotent=idempotent)
@@ -596,13 +598,14 @@ async def test_a_key_waits_for_a_thread_that_has_timed_out(
             clock.skip(HOUR_S)
             await until(lambda: broker.settled)
             broker.new = [Message("s", "2", b"3", None, b"other")]
-            await until(lambda: 3 in written)
+            await until(lambda: len(broker.settled) == 2)
             if not returns:
                 clock.skip(HOUR_S)
                 await until(lambda: 2 in written)
         finally:
             may_return.set()
-        await until(lambda: len(written) == 3)
+        await until(lambda: len(written) == len(broker.settled) == 3)
+    assert [each.reason for each in broker.settled[1:]] == [None, None]
     assert written == ([3, 1, 2] if returns else [3, 2, 1])
     assert ("beside later messages with its key" in caplog.text) is not returns
 
