@@ -3,7 +3,7 @@
 For short flows the engine's work for an execution takes longer than the flow. A batch of inputs
 shares it. Each input is still bound and checked as if it had come alone, it runs in its own copy of
 the context variables, and an error belongs to its input. Inputs run concurrently only to fill the
-batches of a flow that has `flows.batch` in it.
+batches of a flow that has `flows.batch` in it. Results are copied, as the flow may refill them.
 """
 
 from __future__ import annotations
@@ -128,11 +128,6 @@ def _caught(error: BaseException, served: Flow[Any, Any], batch: Batch) -> Excep
     return reported
 
 
-def _kept(result: Any, given: Any) -> Any:
-    """Return a copy of a result, as the flow may refill a part of it for its next input."""
-    return result if result is given else snapshot(result, is_result=True)
-
-
 def _each_sync(served: Flow[Any, Any], apply: Apply | None, external: bool) -> Apply:
     def one(value: Any, results: list[Any], batch: Batch) -> Exception | None:
         try:
@@ -140,7 +135,7 @@ def _each_sync(served: Flow[Any, Any], apply: Apply | None, external: bool) -> A
         except Exception as error:  # noqa: BLE001  # also whatever a validator of the user's raises
             return error
         try:
-            results.append(_kept((apply or served.apply)(valid), valid))
+            results.append(snapshot((apply or served.apply)(valid), is_result=True))
         except BaseException as error:  # noqa: BLE001  # the flow's own
             return _caught(error, served, batch)
         return None
@@ -173,7 +168,7 @@ def _each_async(served: Flow[Any, Any], apply: Apply | None, external: bool, wid
         except Exception as error:  # noqa: BLE001  # also whatever a validator of the user's raises
             return Part([], error)
         try:
-            return Part([_kept(await (apply or served.apply)(valid), valid)])
+            return Part([snapshot(await (apply or served.apply)(valid), is_result=True)])
         except BaseException as error:  # noqa: BLE001  # the flow's own
             return Part([], _caught(error, served, batch))
 

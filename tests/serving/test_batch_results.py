@@ -103,3 +103,18 @@ def test_a_private_table_is_copied_for_an_input_but_not_for_a_result():
     scored = Scored()
     assert snapshot(scored, is_result=True)._table is scored._table
     assert snapshot(scored)._table is not scored._table
+
+
+async def test_a_flow_may_put_its_buffer_into_its_input_and_return_that():
+    buffer = bytearray(1)
+
+    @flow
+    def enrich(row):
+        buffer[0], row["data"] = row["number"], buffer
+        return row
+
+    async with Engine() as engine:
+        wrapper = each(enrich, engine._isolations.placement_of(enrich, None), external=False)
+        rows = [{"number": 1}, {"number": 2}]
+        part = await engine.execute(wrapper, Batch(rows, clock=lambda: 0.0))
+    assert [row["data"] for row in part.results] == [b"\x01", b"\x02"]
