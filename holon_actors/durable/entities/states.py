@@ -53,7 +53,7 @@ from holon_actors.durable.entities.stored_leaves import (
     are_equal,
     has_typed_dict,
     loaded_form,
-    plain_form,
+    plain_of,
     stored_form,
     with_untouched,
 )
@@ -274,9 +274,9 @@ class EntityType:
         """Return the forms of a field, or None if validation has not changed it."""
         once, twice = _UNSET, object()
         with suppress(Exception):  # of a validator, too
-            if are_equal(plain, once := plain_form(found)):
+            if are_equal(plain, once := plain_of(found)):
                 return None
-            twice = plain_form(self._validated(name, plain_form(found)))
+            twice = plain_of(self._validated(name, plain_of(found)))
         return Forms(plain, once, twice)
 
     def _upgraded(
@@ -332,7 +332,7 @@ class EntityType:
                 found = self._validated(name, typed)
                 if (
                     found == typed
-                    or _lost(loaded_form(stored, values.load_untyped), plain_form(found)) is None
+                    or _lost(loaded_form(stored, values.load_untyped), plain_of(found)) is None
                 ):
                     return _with_dict_classes(found, typed)
         except CodecError as error:  # a class is unknown here, or has changed
@@ -340,7 +340,7 @@ class EntityType:
         try:
             plain = loaded_form(stored, values.load_untyped)
             found = self._validated(name, loaded_form(stored, values.load_untyped))
-            lost = _lost(plain, plain_form(found))
+            lost = _lost(plain, plain_of(found))
         except Exception as error:
             raise StateUnreadable(*entity, name, _reason_of(error)) from error
         if lost is not None:
@@ -412,7 +412,7 @@ class _Origins:
         if issubclass(type(typed), hinted):
             with suppress(Exception):  # of a validator, too
                 found = (check := _check_of_class(typed.__class__))(parts)
-                if _lost(plain_form(value), plain_form(found)) is None:
+                if _lost(plain_of(value), plain_of(found)) is None:
                     return _with_dict_classes(with_untouched(check, found, plain, value), value)
         return _with_dict_classes(parts, value)
 

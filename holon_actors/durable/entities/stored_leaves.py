@@ -190,7 +190,7 @@ def loaded_form(stored: Any, load: Callable[[bytes], Any]) -> Any:
     return load(stored) if type(stored) is bytes else stored
 
 
-def plain_form(value: Any) -> Any:
+def plain_of(value: Any) -> Any:
     """Return a value without its classes."""
     return loaded_form(stored_form(value, any_class=True), values.load_untyped)
 
@@ -202,9 +202,9 @@ def with_untouched(validate: Callable[[Any], Any], found: Any, before: Any, afte
     """
     once = twice = earlier = object()
     with suppress(Exception):  # of a validator; the upgrade may be what makes the value valid
-        if not are_equal(after, once := plain_form(found)):
-            twice = plain_form(validate(plain_form(found)))
-            earlier = plain_form(validate(plain_form(before)))
+        if not are_equal(after, once := plain_of(found)):
+            twice = plain_of(validate(plain_of(found)))
+            earlier = plain_of(validate(plain_of(before)))
     return _untouched_in(found, Forms(before, earlier, object()), Forms(after, once, twice), "")
 
 
@@ -220,9 +220,9 @@ def _untouched_in(found: Any, before: Forms, after: Forms, place: str) -> Any:
                 object.__setattr__(found, key, _untouched_field(found, key, *forms))
         return found
     if type(found) is type(old) is type(new) is list and len(found) == len(new):
-        items = {stored_form(plain_form(each), any_class=True) for each in found}
+        items = {stored_form(plain_of(each), any_class=True) for each in found}
         kept = (at for at, each in enumerate(new) if stored_form(each, any_class=True) in items)
-        if any(not are_equal(plain_form(found[at]), new[at]) for at in kept):  # a validator sorts
+        if any(not are_equal(plain_of(found[at]), new[at]) for at in kept):  # a validator sorts
             return found
         for at, each in enumerate(found[: len(old)]):
             found[at] = _untouched_in(each, before.part(at), after.part(at), place)
@@ -238,11 +238,11 @@ def _untouched_field(owner: Any, name: str, before: Forms, after: Forms) -> Any:
     is_validated = type(after.once) is not object  # see `Forms.part`
     if is_validated and are_equal(old, after.given) and not are_equal(old, after.once):
         if isinstance(found, Enum):
-            old = next((each for each in type(found) if are_equal(plain_form(each), old)), old)
+            old = next((each for each in type(found) if are_equal(plain_of(each), old)), old)
         takes_none, is_typed_dict = _kind_of_field(owner.__class__, name)
         has_none = takes_none and (old is None or found is None)
         if has_none or (_has_same_classes(old, found) and not is_typed_dict):
-            return found if _follows_change(plain_form(found), before, after, place) else old
+            return found if _follows_change(plain_of(found), before, after, place) else old
     return _untouched_in(found, before, after, place)
 
 
