@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import random
 import sys
 from types import FrameType
@@ -104,11 +105,13 @@ def _steps_of_a_change(services: int) -> int:
         nonlocal steps
         steps += event == "call"
 
+    gc.disable()  # the callbacks and finalizers of a collection would count
     sys.setprofile(count)
     try:
         nodes.apply(first, Offers("s", "n0", True, (Offer("more"),)), 1.0)
     finally:
         sys.setprofile(None)
+        gc.enable()
     service = nodes.service("more", None, 1.0)
     assert service is not None
     assert set(service.offers) == {"n0", "other"}
