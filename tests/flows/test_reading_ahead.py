@@ -74,3 +74,16 @@ async def test_an_object_with_an_identity_may_change_and_come_again():
 
     client = Client()
     assert await flows.map(call)(clients(client)) == [client] * 3
+
+
+async def test_refilling_that_starts_late_is_logged(caplog):
+    def rows():
+        yield from ([at] for at in range(150))
+        shared = []
+        for at in range(150):
+            shared[:] = [at]
+            yield at, shared
+
+    warn_once.cache_clear()
+    await flows.map(listed)(rows())
+    assert "yield a new object" in caplog.text

@@ -32,7 +32,7 @@ from holon_actors.typed_values.setting_checks import check_integer
 
 _EachAsync = Callable[[int, Any], Coroutine[Any, Any, Any]]
 _END = object()
-_WATCHED_ITEMS = 100  # a generator that refills its items does so from the start
+_WATCHED_ITEMS = 100  # the first ones, and then one in so many, as a check takes up to 0.3 ms
 _GROUP: Any = type(next(groupby([0]))[1])
 _REFILLED = "its input changes an item that is still needed; yield a new object for each item"
 
@@ -62,7 +62,7 @@ def _unchanged(items: Iterable[Any], label: str, are_in_use: bool) -> Iterator[A
             if not are_in_use or _mutable_parts(item) & _mutable_parts(last):
                 warn_once("%s: %s", label, _REFILLED)
         if item is not _END:
-            is_watched = at < _WATCHED_ITEMS or item is last
+            is_watched = at < _WATCHED_ITEMS or at % _WATCHED_ITEMS == 0 or item is last
             yield (last := _with_whole_group(item))
             before = content_of(last) if is_watched else None
 
