@@ -155,7 +155,8 @@ def start_for(
             context.run(current_sink.set, callers[0].get(current_sink))
     if earlier := max(caller.get(earlier_attempts, 0) for caller in callers):
         context.run(earlier_attempts.set, earlier)
-    context.run(stops.set, ())
+    # The event loop of a thread has only callers of one execution, and none of them is cancelled.
+    context.run(stops.set, tuple(each for each in context.get(stops, ()) if each.thread))
     executions = [caller.get(current_execution) for caller in callers]
     run = partial(_run, executions=executions, open_ended=open_ended)
     watched = HoldingExits(_watched(run, work))

@@ -44,6 +44,10 @@ class Stop:
             return self._is_late is not None and bool(self._is_late())
         return cancellations() > 0 if self.thread is None else self.thread == get_ident()
 
+    def in_this_thread(self) -> Stop:
+        """Return the same reason for the current thread, which runs a stage for that of this one."""
+        return Stop(lambda: self._is_due(), in_thread=True)  # noqa: PLW0108  # `__exit__` replaces it
+
     def __enter__(self) -> Self:
         stops.set((*stops.get(), self))
         return self

@@ -11,6 +11,7 @@ from typing import Any
 
 from holon_actors.flows import running
 from holon_actors.flows.job_output import current_sink
+from holon_actors.flows.stopping import Stop, raise_if_stopped
 from holon_actors.interprocess.context_parts import set_variables
 from holon_actors.runtime._worker_codec import WorkerRequest
 from holon_actors.runtime.nesting import inherited_deadline
@@ -43,6 +44,9 @@ def surrounded(
             sender = OutputSender(request.job, send)
             current_sink.set(sender)
             stack.callback(sender.close)
+            if not request.is_shielded:
+                stack.enter_context(Stop(sender.is_stopping, in_thread=True))
+                raise_if_stopped()
         if request.context is not None:
             context = pickle.loads(request.context)  # noqa: S301  # see processes.py
             stack.enter_context(context.active())

@@ -140,6 +140,7 @@ class Execution(asyncio.Future[T]):
         "has_begun",
         "host",
         "is_quick",
+        "is_abandoned",
         "is_stopping",
         "isolation",
         "lease",
@@ -209,7 +210,8 @@ class Execution(asyncio.Future[T]):
         self.started = False
         # No caller waits for the outcome any more. An attempt that has not started is dropped.
         self.withdrawn = False
-        self.is_stopping = False  # see `_cancel_after_cleanup`
+        self.is_stopping = False  # no stage starts, but the execution ends only with its flow
+        self.is_abandoned = False  # it is stopping, and nothing needs the result of its function
         self.attempts = 0  # number of starts
         self.has_begun: bool | None = None  # False: it has only waited, see `waiting_for`
         self.crashes = 0  # number of worker processes that died while they ran the flow
@@ -266,7 +268,7 @@ class Execution(asyncio.Future[T]):
         the flow's outcome if that is not the cancellation.
         """
         assert self.stop is not None
-        self.is_stopping = True
+        self.is_stopping = self.is_abandoned = True
         self.stop()
 
     def cancel(self, msg: Any | None = None) -> bool:

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.flows import FlowTimeout
 from holon_actors.flows.function_calls import thread_work
 from holon_actors.flows.stages import StageCancelled, waiting_for
-from holon_actors.flows.stopping import Stop, stops
+from holon_actors.flows.stopping import Stop, raise_if_stopped, stops
 from holon_actors.runtime.errors import EngineClosed
 from holon_actors.runtime.execution import AttemptOutcome
 from holon_actors.runtime.nesting import current_execution, held_permits
@@ -195,6 +195,7 @@ class Offloader:
         try:
             with waiting_for(limits, StageCancelled):
                 self.blocking(partial(self._acquire, limits), permits)
+            raise_if_stopped()
             return call(value)
         finally:
             self._release(permits)
@@ -210,6 +211,7 @@ class Offloader:
                 await self.awaited(partial(self._acquire, limits), permits)
             if (on_permit := self._workload.shared_runs.on_permit.pop(id(value), None)) is not None:
                 on_permit()
+            raise_if_stopped()
             return await call(value)
         finally:
             self._release(permits)
@@ -356,7 +358,8 @@ def _run_piece(piece: Callable[[], Any]) -> Any:
 
 
 def _in(scope: CancelScope, work: Call, value: Any) -> Any:
-    stops.set((Stop(lambda: scope.is_cancelled, in_thread=True),))
+    inherited = [stop.in_this_thread() for stop in stops.get() if stop.thread is not None]
+    stops.set((Stop(lambda: scope.is_cancelled, in_thread=True), *inherited))
     return work(value)
 
 

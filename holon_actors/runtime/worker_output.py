@@ -3,13 +3,14 @@
 No thread of the worker takes part, so a value arrives even if the step then holds the GIL or dies.
 Each value of the output is a message on the socket for log records. The progress is overwritten in
 a file without a name, which the engine polls, so a tight loop costs the engine nothing. The first
-byte of that file shows the worker whether it may emit.
+byte of that file shows the worker whether it may emit, and the second whether it may start a stage.
 
 Worker processes import this module, so it must stay light.
 """
 
 from __future__ import annotations
 
+import mmap
 import os
 import pickle
 import struct
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
 _OPEN = b"o"
 _BEHIND = b"b"
 _FULL = b"f"
-_PROGRESS_AT = 1
+_STOPPING_AT, _PROGRESS_AT = 1, 2
 _PROGRESS_HEAD = struct.Struct("<QII")  # the number of the request, the length, the checksum
 _PROGRESS_BYTES_MAX = 1 << 17
 _READS_MAX = 10  # of a progress that the worker overwrites at the same time
@@ -55,6 +56,9 @@ class Codec(Protocol):
 
 class RemoteSink(Protocol):
     """An `OutputSink` that also takes the values of a worker process. No method waits."""
+
+    is_stopping: bool  # no further stage or attempt may start in the step
+    on_stopping: set[Callable[[], None]]  # what is called when that becomes True
 
     @property
     def codec(self) -> Codec:
@@ -90,6 +94,10 @@ class OutputSender:
     def close(self) -> None:
         """Ignore the values of threads that outlive the request."""
         self._is_closed = True
+
+    def is_stopping(self) -> bool:
+        """Return whether no further stage may start. This takes no system call."""
+        return bool(_mapped(self._file)[_STOPPING_AT])
 
     def emit(self, value: object) -> None:
         """See `flows.emit`."""
@@ -136,6 +144,11 @@ def _has_surrogates(plain: Any) -> bool:
 
 
 @cache
+def _mapped(file: int) -> mmap.mmap:
+    return mmap.mmap(file, _PROGRESS_AT, access=mmap.ACCESS_READ)
+
+
+@cache
 def _codec_of(pickled: bytes) -> Codec:
     codec: Codec = pickle.loads(pickled)  # noqa: S301  # see processes.py
     return codec
@@ -168,7 +181,8 @@ class OutputReceiver:
         self._sink = sink
         self._retries = retries
         self._progress = b""
-        self._write_state(sink)
+        self._write_state()
+        sink.on_stopping.add(self._write_state)
         return self._number, self._file, pickle.dumps(sink.codec)
 
     def receive(self, number: int, data: bytes | None, retries: Retries, earlier: int) -> None:
@@ -178,7 +192,7 @@ class OutputReceiver:
             return
         if data is not None:
             sink.add(_serialized(data, sink, "emit"), self._retries + retries, earlier)
-            self._write_state(sink)
+            self._write_state()
         if self._timer is None:
             self._poll(sink)
 
@@ -197,13 +211,15 @@ class OutputReceiver:
 
     def _poll(self, sink: RemoteSink) -> None:
         self._timer = self._loop.call_later(_POLL_S, self._poll, sink)
-        self._write_state(sink)
+        self._write_state()
         self._read_progress(sink)
 
-    def _write_state(self, sink: RemoteSink) -> None:
+    def _write_state(self) -> None:
+        if (sink := self._sink) is None:
+            return
         is_active = self._timer is not None  # or nothing would end the worker's wait
         state = _FULL if sink.is_full else _BEHIND if is_active and sink.is_behind else _OPEN
-        if state != self._state:
+        if (state := state + bytes([sink.is_stopping])) != self._state:
             self._state = state
             os.pwrite(self._file, state, 0)
 

@@ -28,6 +28,7 @@ from holon_actors.flows.running import (
     current_step,
     earlier_attempts,
 )
+from holon_actors.flows.stopping import stops
 from holon_actors.interprocess.context_parts import packed_variables
 from holon_actors.interprocess.error_parts import unpack_error
 from holon_actors.interprocess.module_places import with_places
@@ -254,6 +255,7 @@ class WorkerSlot:
             is_served=self._engine_state.workload.calls.is_served,
             output=worker.direct_output_to(execution.context.get(current_output)),
             job=_direct_job_output(execution, worker),
+            is_shielded=isinstance(execution, ProcessCall) and not execution.context.get(stops),
             django=None if known else databases_for_workers(),
         )
         execution.stop = partial(worker.terminate, self._engine_state.kill_grace_s)

@@ -303,7 +303,7 @@ class Workload:
             return
         execution.lease = execution.stop = None
         _release_context(execution)
-        if execution.is_stopping and isinstance(error, asyncio.CancelledError):
+        if execution.is_stopping and is_stopped:
             self.counters.cancelled += 1
             execution._become("cancelled")
             self._remove(execution)

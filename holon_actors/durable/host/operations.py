@@ -665,10 +665,12 @@ class Operations:
             return
         # If it were interrupted, its outcome would be unknown after a `resume`.
         may_finish = must_finish or (call.is_left_over and call.subject.at_most_once)
-        if not may_finish and (step.can_be_cancelled or call.has_lost):
+        if may_finish:
+            step.hold_back()
+        elif step.can_be_cancelled or call.has_lost:
             step.stop()
         else:
-            step.hold_back()
+            step.stop_between_stages()
         if call.has_lost and step.is_in_thread:
             self._abandoned[call] = None
             call.leave_barriers()

@@ -287,7 +287,15 @@ class StepRun:
             elif execution.isolation != "thread" or not execution.started:
                 execution.cancel()
             else:
-                execution.is_stopping = True  # for the thread to read
+                execution.is_stopping = execution.is_abandoned = True  # for the thread to read
+
+    def stop_between_stages(self) -> None:
+        """Let the step's running functions return, and start no further stage or attempt in it."""
+        self.hold_back()
+        if self._execution is not None and self._output is not None:
+            self._execution.is_stopping = self._output.is_stopping = True
+            for notify in self._output.on_stopping:
+                notify()
 
     async def without_slot(self, wait: Awaitable[T]) -> T:
         """Let the step wait for a job, which may need its slot."""
@@ -532,7 +540,7 @@ class StepRun:
         try:
             return execution.result()
         except asyncio.CancelledError:
-            if self._is_stopped:
+            if self._is_stopped or execution.is_stopping:
                 raise
             raise ExecutionCancelled(self._step.name) from None  # by the shutdown of its engine
 

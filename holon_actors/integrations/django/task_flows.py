@@ -301,7 +301,7 @@ class _Attempt:
     def _is_abandoned(self) -> bool:
         """A thread continues after a timeout or a cancellation."""
         execution = self._execution
-        return execution is not None and (execution.withdrawn or execution.is_stopping)
+        return execution is not None and (execution.withdrawn or execution.is_abandoned)
 
     def _is_retried(self, error: BaseException) -> bool:
         body = flow_of(self._result.task, self._result.task.queue_name).body
