@@ -45,7 +45,7 @@ class Stop:
         return cancellations() > 0 if self.thread is None else self.thread == get_ident()
 
     def in_this_thread(self) -> Stop:
-        """Return the same reason for the current thread, which runs a stage for that of this one."""
+        """Return the same reason for the current thread, to which a stage was offloaded."""
         return Stop(lambda: self._is_due(), in_thread=True)  # noqa: PLW0108  # `__exit__` replaces it
 
     def __enter__(self) -> Self:
