@@ -12,7 +12,7 @@ from contextvars import Context as VariableContext
 from contextvars import ContextVar
 from dataclasses import replace
 from functools import partial
-from threading import Lock
+from threading import Lock, get_ident
 from typing import Any, Generic, TypeVar
 from weakref import WeakKeyDictionary
 
@@ -31,8 +31,9 @@ from holon_actors.flows.running import (
     earlier_attempts,
     shared_step,
 )
-from holon_actors.flows.stopping import DirectCall, stops
+from holon_actors.flows.stopping import Check, DirectCall, stops
 from holon_actors.trace_context import current_trace
+from holon_actors.util.asyncio_private import retrieve_exception
 
 S = TypeVar("S")
 _UNSET: Any = object()
@@ -90,15 +91,16 @@ class SharedRun:
 
     def __init__(self, task: asyncio.Task[Any], abandoned: Callable[[], None]) -> None:
         self._task = task
-        self._task.add_done_callback(_mark_as_retrieved)
+        self._task.add_done_callback(retrieve_exception)  # there may be no caller left
         self._abandoned = abandoned
         self._waiting = 0
         self._error: SharedError | None = None  # once the first caller has taken the error itself
 
-    async def wait(self, on_leave: Callable[[], object] = lambda: None) -> Any:
+    async def wait(self, on_leave: Check = bool, does_own_work: Check = bool) -> Any:
         """Wait for the run. Returns its result or raises its error. On an engine the caller holds
         no slot meanwhile, as the run has one of its own. `on_leave` is called as soon as the
-        wait ends, before the caller waits for its slot again.
+        wait ends, before the caller waits for its slot again. The cleanup of a cancelled job waits
+        for a run that goes on only if that `does_own_work`, which no other caller has asked for.
         """
         execution = current_execution.get()
         if execution is None:
@@ -106,10 +108,11 @@ class SharedRun:
         try:
             return await execution.host.shared_runs.wait(execution, self._wait(on_leave))
         finally:
-            if not self._task.done() and execution.host.loop is self._task.get_loop():
+            goes_on = not self._task.done() and execution.host.loop is self._task.get_loop()
+            if goes_on and (not execution.is_stopping or does_own_work()):
                 self._task.add_done_callback(execution.host.input_users.hold(execution))
 
-    async def _wait(self, on_leave: Callable[[], object]) -> Any:
+    async def _wait(self, on_leave: Check) -> Any:
         self._waiting += 1
         try:
             await asyncio.wait([self._task])
@@ -132,11 +135,6 @@ class SharedRun:
         raise error
 
 
-def _mark_as_retrieved(task: asyncio.Task[Any]) -> None:
-    if not task.cancelled():
-        task.exception()  # there may be no caller left
-
-
 def start_for(
     callers: Sequence[VariableContext],
     work: Callable[[], Coroutine[Any, Any, Any]],
@@ -156,7 +154,7 @@ def start_for(
     if earlier := max(caller.get(earlier_attempts, 0) for caller in callers):
         context.run(earlier_attempts.set, earlier)
     # The event loop of a thread has only callers of one execution, and none of them is cancelled.
-    context.run(stops.set, tuple(each for each in context.get(stops, ()) if each.thread))
+    context.run(stops.set, tuple(each for each in stops.get() if each.thread == get_ident()))
     executions = [caller.get(current_execution) for caller in callers]
     run = partial(_run, executions=executions, open_ended=open_ended)
     watched = HoldingExits(_watched(run, work))

@@ -8,6 +8,7 @@ A direct call can be cancelled by any code, so it gets its `Stop` when that happ
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
@@ -30,13 +31,14 @@ class Stop:
     It also applies while `is_late`: a sync stage has kept the event loop from running a timer.
     """
 
-    __slots__ = ("_is_due", "_is_late", "thread")
+    __slots__ = ("_handled", "_is_due", "_is_late", "thread")
 
     def __init__(
         self, is_due: Check, is_late: Check | None = None, *, in_thread: bool = False
     ) -> None:
         self._is_due, self._is_late = is_due, is_late
         self.thread = get_ident() if in_thread else None
+        self._handled = sys.exception() if in_thread else None
 
     def applies(self) -> bool:
         """Return whether the running code has to stop."""
@@ -44,9 +46,19 @@ class Stop:
             return self._is_late is not None and bool(self._is_late())
         return cancellations() > 0 if self.thread is None else self.thread == get_ident()
 
-    def in_this_thread(self) -> Stop:
-        """Return the same reason for the current thread, to which a stage was offloaded."""
-        return Stop(lambda: self._is_due(), in_thread=True)  # noqa: PLW0108  # `__exit__` replaces it
+    def is_due(self) -> bool:
+        """Return whether the reason holds, whatever code it applies to."""
+        return bool(self._is_due())
+
+    def spares_new_call(self) -> bool:
+        """Return whether a flow that the user's function calls now counts as its cleanup: it has to
+        stop already, or it handles an error in a thread, where nothing else would interrupt that.
+        """
+        error = sys.exception() if self.thread else None
+        if error is None or error is self._handled or error.__traceback__ is None:
+            return self.applies()
+        module = error.__traceback__.tb_frame.f_globals.get("__name__", "")
+        return self.applies() or not module.startswith("holon_actors.")  # such as `fallback`
 
     def __enter__(self) -> Self:
         stops.set((*stops.get(), self))
@@ -102,9 +114,9 @@ class DirectCall:
 
 
 @contextmanager
-def without_due_stops() -> Iterator[None]:
-    """Ignore the stops that apply already, within a block."""
-    token = stops.set(tuple(stop for stop in stops.get() if not stop.applies()))
+def as_cleanup() -> Iterator[None]:
+    """Ignore the stops that spare a new call, within a block."""
+    token = stops.set(tuple(stop for stop in stops.get() if not stop.spares_new_call()))
     try:
         yield
     finally:

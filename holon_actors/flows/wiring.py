@@ -15,7 +15,7 @@ from holon_actors.flows.errors import add_note, failure_path, set_failure_path
 from holon_actors.flows.function_calls import FunctionCalls, running_function
 from holon_actors.flows.probe import active_probe
 from holon_actors.flows.stages import summary_of
-from holon_actors.flows.stopping import DirectCall, raise_if_stopped, stops, without_due_stops
+from holon_actors.flows.stopping import DirectCall, as_cleanup, raise_if_stopped, stops
 
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
@@ -223,14 +223,14 @@ def rooted(call: Any, flow: Flow[Any, Any]) -> Any:
 def _is_cleanup() -> bool:
     """Return whether a function calls a flow although it has to stop, as its cleanup may."""
     is_called_by_engine = isinstance(running_function.get(), FunctionCalls)
-    return not is_called_by_engine and any(stop.applies() for stop in stops.get())
+    return not is_called_by_engine and any(stop.spares_new_call() for stop in stops.get())
 
 
 def _rooted_sync(call: SyncCall, flow: Flow[Any, Any]) -> SyncCall:
     def root(value: Any) -> Any:
         try:
             if stops.get() and _is_cleanup():
-                with without_due_stops():
+                with as_cleanup():
                     return call(value)
             return call(value)
         except Exception as error:
@@ -246,7 +246,7 @@ def _rooted_async(call: AsyncCall, flow: Flow[Any, Any]) -> AsyncCall:
     async def root(value: Any) -> Any:
         try:
             if stops.get() and _is_cleanup():
-                with without_due_stops():
+                with as_cleanup():
                     return await call(value)
             if not has_parts or isinstance(running_function.get(), FunctionCalls):
                 return await call(value)  # an engine has its own stops

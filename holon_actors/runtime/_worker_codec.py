@@ -44,7 +44,6 @@ class WorkerRequest(NamedTuple):
     is_served: bool = False  # the engine is that of a server; see `_worker_signals`
     job: tuple[int, int, bytes] | None = None  # see `OutputReceiver.direct_to`
     django: dict[str, Any] | None = None  # with `flow`: see `databases_for_workers`
-    is_shielded: bool = False  # a stage within `shield`, which goes on when its step is stopping
 
 
 class FlowWithResources(NamedTuple):

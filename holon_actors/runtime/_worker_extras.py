@@ -44,9 +44,8 @@ def surrounded(
             sender = OutputSender(request.job, send)
             current_sink.set(sender)
             stack.callback(sender.close)
-            if not request.is_shielded:
-                stack.enter_context(Stop(sender.is_stopping, in_thread=True))
-                raise_if_stopped()
+            stack.enter_context(Stop(sender.is_stopping, in_thread=True))
+            raise_if_stopped()
         if request.context is not None:
             context = pickle.loads(request.context)  # noqa: S301  # see processes.py
             stack.enter_context(context.active())

@@ -341,7 +341,8 @@ class _Branches:
             self._results[position] = value
         elif self._failure is None or position < self._failure[0]:
             self._failure = position, value
-            self.cancel_after(position)
+            if not isinstance(value, StageCancelled):  # the others stop between stages too
+                self.cancel_after(position)
 
     def cancel_after(self, position: int) -> None:
         for later in [each for each in self._running if each > position]:
@@ -358,7 +359,7 @@ def _run_piece(piece: Callable[[], Any]) -> Any:
 
 
 def _in(scope: CancelScope, work: Call, value: Any) -> Any:
-    inherited = [stop.in_this_thread() for stop in stops.get() if stop.thread is not None]
+    inherited = [Stop(stop.is_due, in_thread=True) for stop in stops.get() if stop.thread]
     stops.set((Stop(lambda: scope.is_cancelled, in_thread=True), *inherited))
     return work(value)
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.flows.generators import read_to_end
 from holon_actors.flows.probe import active_probe
 from holon_actors.flows.stages import summary_of
+from holon_actors.flows.stopping import stops
 from holon_actors.flows.wiring import compile_traced
 from holon_actors.runtime.errors import WorkerCrashed
 from holon_actors.runtime.trace import SpanRecorder, Trace
@@ -76,6 +77,12 @@ class ProcessCall:
         recorder = active_probe.get()
         if isinstance(recorder, SpanRecorder):
             self.trace, self._graft = recorder.branch()
+
+    @property
+    def is_stopping(self) -> bool:
+        """True if the thread that waits for the stage may start no further one."""
+        stopping = (stop.is_due() for stop in self.context.get(stops, ()) if stop.thread)
+        return self.context.copy().run(any, stopping)
 
     def withdraw(self) -> None:
         """End the call, and its process if the call has reached it."""

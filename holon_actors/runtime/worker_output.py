@@ -57,8 +57,7 @@ class Codec(Protocol):
 class RemoteSink(Protocol):
     """An `OutputSink` that also takes the values of a worker process. No method waits."""
 
-    is_stopping: bool  # no further stage or attempt may start in the step
-    on_stopping: set[Callable[[], None]]  # what is called when that becomes True
+    on_stopping: set[Callable[[], None]]  # called when the step may start no further stage
 
     @property
     def codec(self) -> Codec:
@@ -166,6 +165,7 @@ class OutputReceiver:
         self._number = 0
         self._sink: RemoteSink | None = None
         self._retries: Retries = ()  # around the request
+        self._is_stopping: Callable[[], bool] = bool
         self._state = b""
         self._progress = b""
         self._timer: asyncio.TimerHandle | None = None  # once the request has sent something
@@ -174,12 +174,14 @@ class OutputReceiver:
         """Return the descriptor that the process has to inherit."""
         return self._file
 
-    def direct_to(self, sink: RemoteSink, retries: Retries) -> tuple[int, int, bytes]:
+    def direct_to(
+        self, sink: RemoteSink, retries: Retries, is_stopping: Callable[[], bool]
+    ) -> tuple[int, int, bytes]:
         """Pass the values of the next request to a sink. Returns the request's field `job`."""
         self.finish()
         self._number += 1
         self._sink = sink
-        self._retries = retries
+        self._retries, self._is_stopping = retries, is_stopping
         self._progress = b""
         self._write_state()
         sink.on_stopping.add(self._write_state)
@@ -198,7 +200,7 @@ class OutputReceiver:
 
     def finish(self) -> None:
         """Take the last progress of the request, after all its messages."""
-        sink, self._sink = self._sink, None
+        sink, self._sink, self._is_stopping = self._sink, None, bool
         timer, self._timer = self._timer, None
         if timer is not None and sink is not None:
             timer.cancel()
@@ -219,7 +221,7 @@ class OutputReceiver:
             return
         is_active = self._timer is not None  # or nothing would end the worker's wait
         state = _FULL if sink.is_full else _BEHIND if is_active and sink.is_behind else _OPEN
-        if (state := state + bytes([sink.is_stopping])) != self._state:
+        if (state := state + bytes([self._is_stopping()])) != self._state:
             self._state = state
             os.pwrite(self._file, state, 0)
 

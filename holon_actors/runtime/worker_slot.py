@@ -28,7 +28,6 @@ from holon_actors.flows.running import (
     current_step,
     earlier_attempts,
 )
-from holon_actors.flows.stopping import stops
 from holon_actors.interprocess.context_parts import packed_variables
 from holon_actors.interprocess.error_parts import unpack_error
 from holon_actors.interprocess.module_places import with_places
@@ -255,7 +254,6 @@ class WorkerSlot:
             is_served=self._engine_state.workload.calls.is_served,
             output=worker.direct_output_to(execution.context.get(current_output)),
             job=_direct_job_output(execution, worker),
-            is_shielded=isinstance(execution, ProcessCall) and not execution.context.get(stops),
             django=None if known else databases_for_workers(),
         )
         execution.stop = partial(worker.terminate, self._engine_state.kill_grace_s)
@@ -458,7 +456,9 @@ def _direct_job_output(execution: Call, worker: WorkerProcess) -> tuple[int, int
     sink: Any = execution.context.get(current_sink)
     retries = execution.context.get(current_retries, ())
     # The sink of a durable function, or of this process if it is a worker, is no `RemoteSink`.
-    return worker.job_output.direct_to(sink, retries) if hasattr(sink, "codec") else None
+    if not hasattr(sink, "codec"):
+        return None
+    return worker.job_output.direct_to(sink, retries, lambda: execution.is_stopping)
 
 
 def _result(flow: str, reply: WorkerReply) -> AttemptOutcome:

@@ -68,6 +68,8 @@ STEPS = {
         one=isolated(flow(check) | pay, where), two=len
     ).memoize(),
     "direct call": lambda where: isolated(check_and_pay, where),
+    "batch": lambda _: flows.batch(flows.map(flow(check) | pay), 1, 0.001),
+    "debounce": lambda _: flows.debounce(flow(check) | pay, 0.001),
     "async in a thread": lambda where: isolated(
         (isolated(check, where) | pay_async).memoize(), "thread"
     ),
@@ -89,7 +91,7 @@ def job_of(step, cancelled):
 
 async def cancel_in_first_stage(engine, order, directory, cancelled):
     job = await engine.submit(order, str(directory))
-    await until(lambda: events(directory))
+    await until(lambda: "start" in events(directory))
     cancelling = job.cancel()
     await until(lambda: cancelled)
     note(directory, "go")
@@ -124,3 +126,79 @@ async def test_the_stages_within_a_shield_all_run(isolation, tmp_path):
     async with DurableEngine(":memory:", [order]) as engine:
         await cancel_in_first_stage(engine, order, tmp_path, cancelled)
     assert events(tmp_path) == ["start", "go", "return", "pay", "undo"]
+
+
+@pytest.mark.parametrize("isolation", ["thread", IN_PROCESS])
+async def test_a_stopped_branch_lets_the_function_of_its_sibling_return(isolation, tmp_path):
+    def outlast(directory):
+        note(directory, "second")
+        for _ in range(10):  # the first branch stops meanwhile
+            while "return" not in events(directory):
+                time.sleep(0.005)
+            time.sleep(0.005)
+        note(directory, "outlasted")
+
+    def check_later(directory):
+        while "second" not in events(directory):
+            time.sleep(0.005)
+        return check(directory)
+
+    first, second = isolated(flow(check_later) | pay, isolation), isolated(outlast, isolation)
+    order = job_of(flows.parallel(one=first, two=second).memoize(), cancelled := [])
+    async with DurableEngine(":memory:", [order]) as engine:
+        await cancel_in_first_stage(engine, order, tmp_path, cancelled)
+    assert events(tmp_path) == ["second", "start", "go", "return", "outlasted", "undo"]
+
+
+@pytest.mark.parametrize("isolation", ["thread", IN_PROCESS])
+async def test_cleanup_that_a_function_has_begun_runs_all_its_stages(isolation, tmp_path):
+    def rolls_back(directory: str) -> str:
+        try:
+            raise ConnectionError
+        except ConnectionError:
+            return check_and_pay(directory)
+
+    order = job_of(isolated(rolls_back, isolation), cancelled := [])
+    async with DurableEngine(":memory:", [order]) as engine:
+        await cancel_in_first_stage(engine, order, tmp_path, cancelled)
+    assert events(tmp_path) == ["start", "go", "return", "pay", "undo"]
+
+
+async def test_the_second_flow_of_a_fallback_is_no_cleanup(tmp_path):
+    order = job_of(flows.fallback(int, check_and_pay).memoize(), cancelled := [])
+    async with DurableEngine(":memory:", [order]) as engine:
+        await cancel_in_first_stage(engine, order, tmp_path, cancelled)
+    assert events(tmp_path) == ["start", "go", "return", "undo"]
+
+
+async def test_a_step_that_must_not_repeat_finishes_when_its_sibling_fails(tmp_path):
+    has_failed, cancelled = [], []
+    charge = job_of(flow(check_and_pay, idempotent=False), cancelled)
+
+    async def fails_once(directory: str) -> None:
+        await until(lambda: events(directory))
+        if not has_failed:
+            has_failed.append(True)
+            raise ConnectionError
+
+    order = flow(flows.parallel(one=charge, two=fails_once), name="both")
+    async with DurableEngine(":memory:", [order]) as engine:
+        job = await engine.submit(order, str(tmp_path))
+        await until(lambda: cancelled)
+        note(tmp_path, "go")
+        with pytest.raises(ConnectionError):
+            await job
+    assert events(tmp_path) == ["start", "go", "return", "pay", "undo"]
+
+
+async def test_a_cancelled_job_does_not_wait_for_a_batch_that_lacks_its_input():
+    sent = flows.batch(lambda numbers: numbers, 3, "1h")
+    waiting = flow(flows.tap(lambda _: None) | sent, name="waiting")
+    async with DurableEngine(":memory:", [waiting]) as engine:
+        first, second = [await engine.submit(waiting, number) for number in range(2)]
+        states = sent.body._states._states
+        await until(lambda: any(len(each.open.inputs) == 2 for each in states.values()))
+        for job in (first, second):
+            await job.cancel()
+            with pytest.raises(JobCancelled):
+                await job

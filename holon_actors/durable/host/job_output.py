@@ -202,14 +202,13 @@ class StepOutput:
     those of the next attempt.
     """
 
-    __slots__ = ("_attempt", "_job", "_shown", "call", "is_stopping", "on_stopping")
+    __slots__ = ("_attempt", "_job", "_shown", "call", "on_stopping")
 
     codec = OutputCodec
 
     def __init__(self, job: JobOutput, call: JobCall, attempt: int) -> None:
         self._job = job
         self.call: JobCall | None = call  # None once the attempt has finished
-        self.is_stopping = False
         self.on_stopping: set[Callable[[], None]] = set()
         self._attempt = attempt
         self._shown: _ShownValues | None = None

@@ -669,6 +669,8 @@ class Operations:
             step.hold_back()
         elif step.can_be_cancelled or call.has_lost:
             step.stop()
+        elif call.subject.at_most_once and not self._journal.head.stopping:
+            step.hold_back()  # as above
         else:
             step.stop_between_stages()
         if call.has_lost and step.is_in_thread:

@@ -26,7 +26,9 @@ from holon_actors.durable.replay import JobCall, Limit, Pause, Permit, Step, pau
 from holon_actors.durable.rows import Head, JobRecord, life_cycle
 from holon_actors.flows import active_probe
 from holon_actors.flows._body import AsyncCall, Wiring
+from holon_actors.flows.combinators.timing import TimeoutBody
 from holon_actors.flows.job_output import current_sink
+from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.running import StepInfo, current_step
 from holon_actors.runtime.errors import (
     EngineClosed,
@@ -293,7 +295,7 @@ class StepRun:
         """Let the step's running functions return, and start no further stage or attempt in it."""
         self.hold_back()
         if self._execution is not None and self._output is not None:
-            self._execution.is_stopping = self._output.is_stopping = True
+            self._execution.is_stopping = True
             for notify in self._output.on_stopping:
                 notify()
 
@@ -460,7 +462,21 @@ class StepRun:
                 raise
         if self._is_stopped and execution.isolation == "process":
             await execution.host.wait_for_process(execution)
+        if self.call.is_withdrawn and not self.call.has_lost:
+            await self._wait_for_stages(execution)
         return self._result_of(execution)
+
+    async def _wait_for_stages(self, execution: Execution[Any]) -> None:
+        """Wait for the threads and the batch that a cancelled async step has left running. A thread
+        that has lost to a timeout within the step may never end.
+        """
+        bodies = [stage.body for stage in stages_of(self._step.flow)]
+        limits = [body.limit_s for body in bodies if isinstance(body, TimeoutBody)]
+        have_ended = asyncio.Event()
+        execution.host.input_users.when_unused(execution, have_ended.set)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(max(limits, default=None)):
+                await have_ended.wait()
 
     # --- for both ---
 

@@ -289,6 +289,7 @@ class _Batch:
     def __init__(self, ready: Event) -> None:
         # By the caller's `start_waiting`, each with the caller's variables.
         self.inputs: dict[Callable[[], bool], tuple[Any, Context]] = {}
+        self.tickets: list[Callable[[], bool]] = []  # of the inputs that the flow has got
         self.is_due = False  # its delay is over
         self.running_max = inf  # unless it is full, it starts only while fewer batches run
         self.ready = ready
@@ -418,7 +419,8 @@ class BatchBody(PacedBody):
                 batches.lift_limit(batch)
             assert batch.run is not None
             # If a caller is cancelled before the flow starts, its input is left out.
-            results = await batch.run.wait(partial(batch.inputs.pop, ticket))
+            leave = partial(batch.inputs.pop, ticket)
+            results = await batch.run.wait(leave, lambda: ticket in batch.tickets)
             if ticket not in results:
                 raise asyncio.CancelledError
             return results[ticket]
