@@ -299,6 +299,17 @@ class _Batch:
         self.tickets = [may_go_on for may_go_on in self.inputs if may_go_on()]
         into[:] = (self.inputs[ticket][0] for ticket in self.tickets)
 
+    async def result_for(self, ticket: Callable[[], bool]) -> Any:
+        """Wait for a result. The input is left out if the caller leaves before the flow starts."""
+        from asyncio import CancelledError  # noqa: PLC0415
+
+        assert self.run is not None
+        leave = partial(self.inputs.pop, ticket)
+        results = await self.run.wait(leave, lambda: ticket in self.tickets)
+        if ticket not in results:
+            raise CancelledError
+        return results[ticket]
+
 
 class _Batches:
     """The batch that calls can join, and the number of those that have started.
@@ -417,13 +428,7 @@ class BatchBody(PacedBody):
                 batches.start(batch)
             elif limit is not None and current_execution.get() in batches.executions:
                 batches.lift_limit(batch)
-            assert batch.run is not None
-            # If a caller is cancelled before the flow starts, its input is left out.
-            leave = partial(batch.inputs.pop, ticket)
-            results = await batch.run.wait(leave, lambda: ticket in batch.tickets)
-            if ticket not in results:
-                raise asyncio.CancelledError
-            return results[ticket]
+            return await batch.result_for(ticket)
 
         return run
 
