@@ -165,12 +165,26 @@ def raise_if_replaced(error: Exception, before: int) -> None:
     from asyncio import CancelledError  # noqa: PLC0415
 
     raise_if_stopped()
+    raise_if_interrupted(error)
     if cancellations() > before:
         converted = None
         for each in _contexts(error):
             if isinstance(each, CancelledError) and each is not converted:
                 raise CancelledError from error
             converted = each.__cause__ if isinstance(each, TimeoutError) else None
+
+
+def raise_if_interrupted(error: Exception) -> None:
+    """Raise `error` again if it has replaced a Ctrl-C. That does not hold for one which the user's
+    code has converted on purpose, or which a caller is still handling.
+    """
+    for each in _contexts(error):
+        if isinstance(lost := each.__context__, KeyboardInterrupt) and lost.__traceback__:
+            from traceback import walk_stack  # noqa: PLC0415
+
+            running = [frame for frame, _ in walk_stack(None)]
+            if not each.__suppress_context__ and lost.__traceback__.tb_frame not in running:
+                raise error
 
 
 def chain(error: BaseException, cancellation: BaseException) -> BaseException:

@@ -45,7 +45,12 @@ from holon_actors.flows.retrying import (
 )
 from holon_actors.flows.shape import is_async_generator
 from holon_actors.flows.stages import NO_SETTINGS, summary_of
-from holon_actors.flows.stopping import cancellations, raise_if_replaced, raise_if_stopped
+from holon_actors.flows.stopping import (
+    cancellations,
+    raise_if_interrupted,
+    raise_if_replaced,
+    raise_if_stopped,
+)
 from holon_actors.typed_values.setting_checks import (
     check_integer,
     invalid_setting,
@@ -154,6 +159,7 @@ class RetryBody(Body):
                         if readers is not None and not readers.can_repeat(error):
                             raise
                         raise_if_stopped()
+                        raise_if_interrupted(error)
                         clock = current_clock()
                         backoff = self.next_backoff(failed, error, clock.monotonic())
                     if (wait := backoff.seconds_from(unix_time())) > 0:
@@ -340,7 +346,8 @@ class FallbackBody(Body):
             value, again = in_turn(value, wiring.label, abandons, is_complete=False)
             try:
                 return first(value)
-            except Exception:  # noqa: BLE001  any failure is what it is for
+            except Exception as error:  # noqa: BLE001  any failure is what it is for
+                raise_if_interrupted(error)
                 return other(again())
 
         return run
@@ -416,6 +423,7 @@ class HandledBody(Body):
             except FlowInputError:
                 raise
             except Exception as error:  # noqa: BLE001  any failure is what it is for
+                raise_if_interrupted(error)
                 return handle(error)
 
         return run
@@ -480,6 +488,7 @@ class ResultBody(Body):
             try:
                 return Ok(call(value))
             except Exception as error:  # noqa: BLE001  any failure is what it is for
+                raise_if_interrupted(error)
                 return Err(error)
 
         return run
