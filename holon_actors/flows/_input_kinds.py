@@ -242,6 +242,16 @@ def is_input(value: Any) -> bool:
         return False
 
 
+def is_cursor(value: Any) -> bool:
+    """Return whether a value is a sync iterator over the rows of a query, for which a `Reader` can
+    stand. The functions of psycopg2 take only its own cursors.
+    """
+    cls = value.__class__
+    if kind_of(cls) != "stream" or not hasattr(cls, "__next__") or not hasattr(cls, "fetchall"):
+        return False
+    return is_input(value) and not any("psycopg2" in each.__module__ for each in cls.__mro__)
+
+
 def is_at_start(items: Any) -> bool:
     """Return whether an iterator or a file is known to be unread."""
     if type(items) in IN_MEMORY:

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import gc
+import os
 import sys
 from collections import deque
 from collections.abc import Callable, Generator
 from contextlib import suppress
 from copy import copy
-from functools import partial
+from functools import cached_property, partial
+from io import FileIO
 from threading import RLock
-from types import GeneratorType, coroutine
-from typing import TYPE_CHECKING, Any
-from weakref import WeakSet, ref
+from types import AsyncGeneratorType, BuiltinMethodType, GeneratorType, MethodType, coroutine
+from typing import TYPE_CHECKING, Any, NamedTuple
+from weakref import WeakSet, finalize, ref
 
 from holon_actors.flows._input_classes import may_restart
 from holon_actors.flows.errors import FlowInputError
@@ -30,6 +33,19 @@ _REFILLED = (
     "the input can be read only once, and it has changed an item after an earlier reader got it;"
     " yield a new object for each item"
 )
+_INTERRUPTED = (
+    "the input can be read only once, and a reader was cancelled while it waited for an item;"
+    " pass a list"
+)
+_SIZED_EVERY = 16  # small items; those in between count as much as the last one that was measured
+_SAMPLE = 100  # of the parts on one level of an item
+
+
+class _Kept(NamedTuple):
+    item: Any
+    size: int
+    is_error: bool  # which the iterator has raised in place of an item
+    line: int | None  # the `line_num` of a CSV reader before it
 
 
 class Source:
@@ -37,8 +53,13 @@ class Source:
 
     def __init__(self, items: Any, label: str, checks: ItemChecks) -> None:
         self.items, self.label, self.checks = items, label, checks
-        self.kept: deque[tuple[Any, int]] = deque()  # with their sizes
-        self.count = self.size = 0
+        self.kept: deque[_Kept] = deque()
+        self.count = self.size = self._size_of_parts = 0
+        self._measured: dict[int, Any] = {}  # the parts of the last item that was measured, by id
+        self._has_lines = items.__class__.__module__ in ("csv", "_csv")
+        self._line = items.line_num if self._has_lines else None
+        self.error: BaseException | None = None  # the latest of the iterator itself
+        self.has_new_query = False  # a cursor has lost its rows before any was read
         self.is_limited = True
         self.end: BaseException | None = None  # what each reader gets after the last item
         self.users: WeakSet[object] = WeakSet()  # while it has any, no reader closes the iterator
@@ -57,7 +78,7 @@ class Source:
         """Return the content of the latest item, and the checksums of the buffers in it."""
         # An iterator that refills its items shows that early.
         is_watched = self.kept and (self.count <= ITEMS_MAX or self.why_lost is _REFILLED)
-        return self.checks.content_of(self.kept[-1][0]) if is_watched else None
+        return self.checks.content_of(self.kept[-1].item) if is_watched else None
 
     def advance(self, step: Callable[[Any], Any], value: Any) -> Any:
         """Run the iterator's code. If that changes the latest item, the earlier ones are lost."""
@@ -68,21 +89,46 @@ class Source:
             if before is not None and before != self.latest_content():
                 self.forget()
 
-    def keep(self, item: Any) -> None:
+    def keep(self, item: Any, *, is_error: bool = False) -> None:
         """Keep a new item."""
-        kept, size = self.kept, sys.getsizeof(item, 0)
-        if kept and kept[-1][0] is item and type(item).__hash__ is None:
+        is_small = self._size_of_parts < BYTES_MAX // ITEMS_MAX
+        if not (is_small and self.count > _SIZED_EVERY and self.count % _SIZED_EVERY):
+            self._size_of_parts = self._measure(item)
+        kept, size = self.kept, sys.getsizeof(item, 0) + self._size_of_parts
+        if kept and kept[-1].item is item and type(item).__hash__ is None:
             self.forget()
-        kept.append((item, size))
+        kept.append(_Kept(item, size, is_error, self._line))
+        self._line = self.items.line_num if self._has_lines else None
         self.count += 1
         self.size += size
         while self.is_limited and len(kept) > (ITEMS_MAX if self.size <= BYTES_MAX else 1):
-            self.size -= kept.popleft()[1]
+            self.size -= kept.popleft().size
 
-    def stop(self, error: BaseException) -> None:
-        """Note what the iterator has raised in place of an item."""
-        is_interrupted = not isinstance(error, Exception)
-        self.end = FlowInputError(self.label, None, _LOST) if is_interrupted else error
+    def _measure(self, item: Any) -> int:
+        """Estimate the bytes of an item's parts, without those that an earlier item has too."""
+        size, scale, level, seen = 0, 1, [item], dict[int, Any]()
+        for _ in range(5):
+            parts = gc.get_referents(*filter(self.checks.has_parts, level))
+            scale *= (step := len(parts) // _SAMPLE + 1)
+            new = {id(each): each for each in parts[::step] if id(each) not in seen}
+            seen |= new
+            level = [each for key, each in new.items() if key not in self._measured]
+            size += scale * sum(sys.getsizeof(each, 0) for each in level)
+        self._measured = seen
+        return size if self.count else 0
+
+    def keep_error(self, error: BaseException) -> bool:
+        """Note what the iterator has raised in place of an item. Returns whether it can go on."""
+        if isinstance(error, StopIteration | StopAsyncIteration):
+            self.end = error
+        elif isinstance(error, Exception):  # such as for a bad row, which a reader may skip
+            self.error = error
+            self.keep(error, is_error=True)
+        elif type(self.steps) in (GeneratorType, AsyncGeneratorType):
+            self.end = FlowInputError(self.label, None, _INTERRUPTED)
+        else:  # only the cancelled reader knows whether that has lost an item
+            self.keep(FlowInputError(self.label, None, _INTERRUPTED), is_error=True)
+        return self.end is None
 
     def forget(self) -> None:
         """Drop the kept items, as they have changed."""
@@ -152,11 +198,17 @@ class Reader(_View):
         source.latest = id(self)
 
     def __getattr__(self, name: str) -> Any:
-        found = getattr(self._target, name)
+        found, source = getattr(self._target, name), self._source
         if name.startswith(_READS) and name != "readable" and callable(found):
-            self._check(self._at == self._source.count)
-            self._source.owner = self
+            self._take_over()
+        if name == "line_num" and 0 < (behind := source.count - self._at) <= len(source.kept):
+            return found if (line := source.kept[-behind].line) is None else line
         return found
+
+    def _take_over(self) -> None:
+        """Become the only reader, which uses the iterator itself."""
+        self._check(self._at == self._source.count)
+        self._source.owner = self
 
     def __reduce_ex__(self, protocol: Any) -> Any:
         self._check(self._at == self._source.count)
@@ -175,8 +227,7 @@ class Reader(_View):
             return self
         with source.lock:
             if self._at and may_restart(code):
-                self._check(self._at == source.count)
-                source.owner = self
+                self._take_over()
             if source.owner is self:
                 return getattr(self._target, name)()
             if not source.count and source.end is None:
@@ -196,12 +247,26 @@ class Reader(_View):
         if self._at == source.count:
             assert source.end is not None
             raise source.end
+        item, _, is_error, _ = source.kept[self._at - source.count]
+        self._advance()
+        if is_error:
+            raise item
+        return item if is_new else source.checks.again(item)
+
+    def _advance(self) -> None:
         self._at += 1
         reader = self._parent()
         while reader is not None and reader._at < self._at:
             reader._at, reader = self._at, reader._parent()
-        item = source.kept[self._at - 1 - source.count][0]
-        return item if is_new else source.checks.again(item)
+
+    def _note(self, error: BaseException) -> None:
+        """Note an error of the iterator, which this reader gets."""
+        if not self._source.keep_error(error):
+            return
+        if isinstance(error, Exception):
+            self._advance()
+        else:  # an outer reader knows nothing of the cancellation
+            self._at += 1
 
 
 class SyncReader(Reader):
@@ -217,9 +282,35 @@ class SyncReader(Reader):
                 try:
                     source.keep(source.advance(next, source.steps))
                 except BaseException as error:
-                    source.stop(error)
+                    self._note(error)
                     raise
             return self._take(is_new=is_new)
+
+
+class CursorReader(SyncReader):
+    """The reader of a query's rows. Any method of the cursor may read them, or replace them."""
+
+    def __getattr__(self, name: str) -> Any:
+        found, source = getattr(self._target, name), self._source
+        is_method = isinstance(found, MethodType | BuiltinMethodType)
+        if not is_method or name.startswith(("keys", "_")) or source.has_new_query:
+            return found
+        if name.startswith(("execute", "callproc", "copy", "stream")):
+            source.has_new_query = not source.count and source.owner is None
+            source.owner = None if source.has_new_query else self
+        else:
+            self._take_over()
+        return found
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        if name.startswith("_"):
+            object.__setattr__(self, name, value)
+        else:
+            setattr(self._target, name, value)
+
+    def __next__(self) -> Any:
+        is_direct = self._source.has_new_query or self._source.owner is self
+        return next(self._target) if is_direct else super().__next__()
 
 
 class LazyReader(SyncReader):
@@ -250,13 +341,15 @@ class AsyncReader(Reader):
                 try:
                     source.keep(await _advanced(source))
                 except BaseException as error:
-                    source.stop(error)
+                    self._note(error)
                     raise
             return self._take(is_new=is_new)
 
 
 class FileReader(_View):
     """A file with a position of its own. The latest one of a `Turns` has the real position."""
+
+    _descriptor: int | None = None  # of its own
 
     def __init__(self, file: Any, at: int | None, lock: RLock, turns: Any = None) -> None:
         self._target, self._at, self._lock, self._turns = file, at, lock, turns and ref(turns)
@@ -268,6 +361,31 @@ class FileReader(_View):
     def __reduce_ex__(self, protocol: Any) -> Any:
         self._target.seek(self.tell())
         return copy, (self._target,)
+
+    @cached_property
+    def buffer(self) -> Any:
+        """The bytes of a text file."""
+        found = self._target.buffer
+        return found if self._at is None else FileReader(found, self._at, self._lock, self)
+
+    def fileno(self) -> int:
+        """Return a descriptor that has a position of its own too, where the system has such."""
+        shared: int = self._call(self._target.fileno)
+        if self._at is not None and self._descriptor is None:
+            self._call(self._target.flush)
+            access = os.O_RDWR if self._target.writable() else os.O_RDONLY
+            with suppress(OSError):
+                self._descriptor = os.open(f"/proc/self/fd/{shared}", access)
+                finalize(self, os.close, self._descriptor)
+                os.lseek(self._descriptor, self._at, os.SEEK_SET)
+        return shared if self._descriptor is None else self._descriptor
+
+    def seek(self, *position: int) -> Any:
+        """Move to a position."""
+        at = self._call(self._target.seek, *position)
+        if self._descriptor is not None:
+            os.lseek(self._descriptor, self.tell(), os.SEEK_SET)
+        return at
 
     def _is_last(self) -> bool:
         return self._at is None and self._turns() is None
@@ -294,6 +412,33 @@ class FileReader(_View):
         raise StopIteration
 
 
+class OutputReader(FileReader):
+    """A file that was written up to its position. Its users share that position to write more,
+    and each has its own from a `seek` until it writes again.
+    """
+
+    def seek(self, *position: int) -> Any:
+        self._at = self.tell()
+        return super().seek(*position)
+
+    def close(self) -> None:
+        self._target.flush()
+
+    def _call(self, method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+        result = super()._call(method, *args, **kwargs)
+        if getattr(method, "__name__", "").startswith("write"):
+            self._at = None
+        return result
+
+
+def rewind(file: Any, at: int) -> None:
+    """Move a file to a position. Its descriptor moves too, which a program may read from."""
+    binary = getattr(file, "buffer", file)
+    if type(binary).__module__ == "tempfile" or type(getattr(binary, "raw", None)) is FileIO:
+        file.seek(0, os.SEEK_END)  # or the next `seek` may move only within the buffer
+    file.seek(at)
+
+
 class Turns:
     """Makes one reader of a file after the other, while earlier ones may still read."""
 
@@ -307,6 +452,6 @@ class Turns:
         with self._lock, suppress(ValueError):  # the reader of a closed file gets this error itself
             with suppress(OSError):  # a text file has no position while it is iterated
                 self._latest._at = self._file.tell()
-            self._file.seek(self._at)
+            rewind(self._file, self._at)
         self._latest = FileReader(self._file, None, self._lock, self)
         return self._latest

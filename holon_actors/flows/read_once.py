@@ -28,6 +28,7 @@ from holon_actors.flows._input_kinds import (
     has_input_as_key,
     inputs_of,
     is_at_start,
+    is_cursor,
     is_flat,
     is_input,
     kind_of,
@@ -37,12 +38,15 @@ from holon_actors.flows._input_kinds import (
 from holon_actors.flows._input_search import Search, tables, warn_once
 from holon_actors.flows._input_views import (
     AsyncReader,
+    CursorReader,
     FileReader,
     LazyReader,
+    OutputReader,
     Reader,
     Source,
     SyncReader,
     Turns,
+    rewind,
 )
 from holon_actors.flows.errors import FlowInputError, add_note
 from holon_actors.flows.stages import STAGE_THREAD
@@ -58,6 +62,7 @@ _FOUND_LATE = (
 )
 _REPLACED = "the attempt has read an iterator in its input, and has put another in its place"
 _GIVEN_AWAY = "the input can be read only once, as it wraps an iterator; pass that, or a list"
+_OF_INPUT = "the input has raised this error, and can be read only once; retry what makes it"
 
 Makers = dict[int, Maker | None]
 
@@ -128,8 +133,8 @@ class Readers:
         was_read = any(source.count > at for source, at in self._starts)
         if was_read and any(each.has_other_input() for each in self._containers):
             reasons.append(_REPLACED)
-        if any(has_lost() for has_lost in self._losses):
-            reasons.append(_GIVEN_AWAY)
+        reasons += [_GIVEN_AWAY for has_lost in self._losses if has_lost()]
+        reasons += [_OF_INPUT for source, _ in self._starts if source.error is error]
         if reasons or self.used():
             add_note(error, f"not retried: {reasons[0] if reasons else _FOUND_LATE}")
             return False
@@ -158,11 +163,11 @@ class Readers:
         if id(value) in self._open:
             self._open[id(value)] = True
         elif id(value) not in self._seen:
-            if kind == "iterator":
+            if kind == "iterator" or (kind == "stream" and is_cursor(value)):
                 made, self.has_iterator = self._of_iterator(value), True
             elif kind in ("file", "upload"):
                 made = self._of_file(value) if kind == "file" else self._of_upload(value)
-            elif kind == "stream":  # a cursor, for example, may not work behind a `Reader`
+            elif kind == "stream":  # it may not work behind a `Reader`
                 made = self._share(value, filter(is_input, [value]))
             else:
                 made = self._of_object(value) if kind == "object" else self._of_cyclic(value, depth)
@@ -206,6 +211,7 @@ class Readers:
         parent = items if source.items is not items else None
         reader = SyncReader if hasattr(type(items), "__next__") else AsyncReader
         reader = LazyReader if is_lazy(type(items)) else reader
+        reader = CursorReader if is_cursor(items) else reader
 
         def make(is_last: bool) -> Any:
             is_unread = source.count == at and source.end is None and source.owner is None
@@ -227,15 +233,15 @@ class Readers:
             return None
         except (OSError, AttributeError):  # a text file has no position while it is iterated
             return self._of_iterator(file) if isinstance(file, Iterator) else None
-        if is_output:
-            return None
         lock, is_shared = RLock(), is_shared or self._together
+        if is_output:
+            return (lambda _: OutputReader(file, None, lock)) if at and self._together else None
 
         def make(is_last: bool) -> Any:
             if is_shared and not is_last:
                 return FileReader(file, at, lock)
             with suppress(ValueError):  # the reader of a closed file gets this error itself
-                file.seek(at)
+                rewind(file, at)
             return file
 
         return Turns(file, at) if self._overlap and not is_shared else make
@@ -318,6 +324,12 @@ class ItemChecks:
         cls = type(item)
         own = attributes_of(item).values() if kind_of(cls) == "object" else ()
         return contents + [each for each in own if type(each) in SCALARS], checksums
+
+    @staticmethod
+    def has_parts(value: Any) -> bool:
+        """Return whether a value is a container, or an object with data."""
+        cls: Any = type(value)
+        return kind_of(cls) in (*_CONTAINERS, "object") and not callable(value)
 
     def again(self, item: Any) -> Any:
         """Return an item for a later reader. A used iterator or file in it fails if it is read."""

@@ -7,7 +7,7 @@ import os
 import sqlite3
 import threading
 from collections.abc import Iterable, Iterator
-from contextlib import AbstractContextManager, closing
+from contextlib import AbstractContextManager, closing, nullcontext
 from itertools import groupby
 from typing import Any
 
@@ -434,13 +434,20 @@ async def test_a_file_that_callers_share_is_logged_unless_it_is_an_output(shared
     assert "share a result of type StringIO" in caplog.text
 
 
-def test_the_second_reader_of_a_cursor_with_rows_is_logged(caplog):
+def test_the_second_reader_of_an_iterator_that_is_a_context_manager_is_logged(caplog):
+    class Tokens(nullcontext):
+        def __iter__(self):
+            return self
+
+        def __next__(self):
+            raise StopIteration
+
     _input_search.warn_once.cache_clear()
     with closing(sqlite3.connect(":memory:")) as connection:
         flows.tap(id)(connection.cursor())
-        assert not caplog.messages
-        flows.tap(id)(connection.execute("SELECT 1"))
-    assert "a Cursor can be read only once" in caplog.text
+    assert not caplog.messages
+    flows.tap(id)(Tokens())
+    assert "a Tokens can be read only once" in caplog.text
 
 
 def test_branches_whose_pieces_have_one_iterator_in_them_each_get_all_items():

@@ -1,0 +1,179 @@
+"""A second reader of cursors, of iterators that raise, and of files through their descriptors."""
+
+import asyncio
+import csv
+import io
+import json
+import os
+import sqlite3
+import sys
+import tempfile
+from contextlib import closing, suppress
+
+import pytest
+
+from holon_actors import flow, flows
+from holon_actors.flows import FlowInputError
+
+
+def failing_once(function):
+    """Return a flow whose first attempt fails after it has called `function`."""
+    results = []
+
+    def attempt(value):
+        results.append(function(value))
+        if len(results) == 1:
+            raise ConnectionError
+        return results
+
+    return flow(attempt).retry(1, delay=0)
+
+
+def twice(function):
+    return flows.parallel(first=function, second=function) | (lambda both: [*both.values()])
+
+
+@pytest.fixture
+def cursor():
+    with closing(sqlite3.connect(":memory:")) as connection:
+        yield connection.execute("SELECT 1 AS n UNION SELECT 2")
+
+
+@pytest.mark.parametrize("again", [failing_once, twice])
+def test_each_reader_of_a_cursor_gets_all_rows(again, cursor):
+    named = again(lambda rows: (rows.description[0][0], list(rows)))
+    assert named(cursor) == [("n", [(1,), (2,)])] * 2
+
+
+def test_rows_that_were_fetched_are_not_missed_by_the_next_reader(cursor):
+    with pytest.raises(ConnectionError, match="not retried"):
+        failing_once(lambda rows: rows.fetchone())(cursor)
+    with pytest.raises(FlowInputError, match="can be read only once"):
+        twice(lambda rows: rows.fetchall())(cursor)
+
+
+@pytest.mark.parametrize("again", [failing_once, twice])
+def test_readers_may_run_their_own_queries_on_a_cursor(again, cursor):
+    def query(used):
+        used.row_factory = lambda _, row: row[0]
+        used.execute("SELECT 3 UNION SELECT 4")
+        return [next(used), *used.fetchall()]
+
+    assert again(query)(cursor) == [[3, 4]] * 2
+
+
+def test_an_attempt_that_has_replaced_the_rows_that_it_read_is_not_repeated(cursor):
+    with pytest.raises(ConnectionError, match="not retried"):
+        failing_once(lambda rows: [rows.execute("SELECT 3") for _ in list(rows)])(cursor)
+
+
+def test_each_reader_may_skip_the_items_for_which_an_iterator_raises():
+    def tolerant(rows):
+        found = []
+        for _ in range(4):
+            with suppress(ValueError):
+                found.append(next(rows, "end"))
+        return found
+
+    assert failing_once(tolerant)(map(json.loads, "1x2")) == [[1, 2, "end"]] * 2
+
+
+def test_an_error_of_the_input_itself_is_not_retried():
+    def pages():
+        yield 1
+        raise ConnectionError
+
+    inserted = []
+    with pytest.raises(ConnectionError, match="retry what makes it"):
+        flow(lambda rows: inserted.extend(rows)).retry(3, delay=0)(pages())
+    assert inserted == [1]
+
+
+async def test_only_the_reader_that_has_cancelled_a_wait_for_an_item_goes_on():
+    class Tokens(asyncio.Queue):
+        def __aiter__(self):
+            return self
+
+        async def __anext__(self):
+            return await self.get()
+
+    async def with_heartbeat(given):
+        waiting = asyncio.ensure_future(anext(given))
+        await asyncio.sleep(0)
+        waiting.cancel()
+        await asyncio.wait([waiting])
+        tokens.put_nowait("token")
+        return await anext(given)
+
+    async def first(given):
+        return await anext(given)
+
+    tokens = Tokens()
+    assert await flow(with_heartbeat, retries=1)(tokens) == "token"
+    with pytest.raises(FlowInputError, match="cancelled while it waited"):
+        await (flows.tap(with_heartbeat) | first)(tokens)
+
+
+def test_the_limit_of_kept_bytes_counts_the_parts_of_items_but_not_a_table_that_they_share():
+    count, table = failing_once(lambda rows: sum(1 for _ in rows)), bytes(40 << 20)
+    assert count({"id": at, "table": table} for at in range(400)) == [400, 400]
+    with pytest.raises(ConnectionError, match="32 MiB"):
+        failing_once(all)({"id": at, "pages": [bytes(100_000)]} for at in range(400))
+
+
+@pytest.mark.parametrize("reader", [csv.reader, csv.DictReader])
+def test_each_reader_of_a_csv_file_has_its_own_line_number(reader):
+    def numbers(rows):
+        return [rows.line_num for _ in rows]
+
+    lines = ["a\n", '"two\n', 'lines"\n', "b\n"]
+    assert failing_once(numbers)(reader(lines)) == [numbers(reader(lines))] * 2
+
+
+@pytest.fixture
+def text_file(tmp_path):
+    (tmp_path / "rows").write_text("a\nb\n")
+    with (tmp_path / "rows").open() as file:
+        yield file
+
+
+def test_a_descriptor_is_rewound_with_its_file(text_file):
+    read = flows.tap(lambda file: file.buffer.read(1)) | (lambda file: os.read(file.fileno(), 9))
+    assert read(text_file) == b"a\nb\n"
+
+
+def test_each_branch_reads_all_bytes_of_a_text_file(text_file):
+    assert twice(lambda file: file.buffer.read())(text_file) == [b"a\nb\n"] * 2
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="it needs /proc")
+async def test_each_branch_has_a_descriptor_with_its_own_position(text_file):
+    async def read(file):
+        start = os.read(file.fileno(), 2)
+        await asyncio.sleep(0)
+        rest = os.read(file.fileno(), 9)
+        file.seek(0)
+        return start + rest + os.read(file.fileno(), 1)
+
+    assert await twice(read)(text_file) == [b"a\nb\na"] * 2
+
+
+@pytest.mark.parametrize("opened", [io.BytesIO, tempfile.TemporaryFile])
+async def test_branches_append_to_a_written_file_or_read_it_from_their_own_position(opened):
+    async def append(file):
+        for part in (b"b", b"c"):
+            file.write(part)
+            await asyncio.sleep(0)
+
+    async def send(file):
+        file.seek(0)
+        sent = b""
+        while chunk := file.read(2):
+            sent += chunk
+            await asyncio.sleep(0)
+        return sent
+
+    with opened() as report:
+        report.write(b"a")
+        await twice(append)(report)
+        assert await twice(send)(report) == [b"abbcc"] * 2
