@@ -294,7 +294,10 @@ def _spends_key(call: Call, code: Code) -> bool:
     """Return whether a call that has ended so keeps the next one with its key from running."""
     if call.execution is None or call.was_withdrawn or code is Code.INVALID_INPUT:
         return False
-    return call.stores_failure or code not in (Code.FAILED, Code.REJECTED, Code.TIMED_OUT)
+    has_run = call.execution.status == "succeeded"  # and its result could not be converted
+    return (
+        call.stores_failure or has_run or code not in (Code.FAILED, Code.REJECTED, Code.TIMED_OUT)
+    )
 
 
 def key_of_caller(key: str, caller: str | None) -> str:

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from typing import Any
 
 import pytest
+from pydantic import BaseModel, computed_field
 
 from holon_actors import ConfigError, Engine, flow
 from holon_actors.actors import Backoff, OneForOne
@@ -636,3 +637,23 @@ async def test_a_drain_waits_for_a_thread_that_holds_a_key(monkeypatch, caplog):
         assert await draining == 0
     assert flushed[0]
     assert "beside later messages" not in caplog.text
+
+
+@pytest.mark.parametrize("output", ["out", None])
+@virtual
+async def test_a_key_does_not_repeat_a_flow_whose_result_cannot_be_converted(output):
+    class Invoice(BaseModel):
+        @computed_field
+        def average(self) -> float:
+            raise ZeroDivisionError
+
+    def charge(order: int):
+        ran.append(order)
+        return Invoice()
+
+    ran, broker = [], Broker(b"1")
+    broker.new[0].headers = {"idempotency-key": "a"}
+    charged = flow(charge, isolation="inline")
+    async with ScriptedConsumer(broker, charged, output=output, max_attempts=3) as consumer:
+        await until(lambda: broker.settled)
+    assert (ran, consumer.counts["dead"]) == ([1], int(output is not None))

@@ -8,7 +8,7 @@ from inspect import isasyncgen, isgenerator
 from itertools import islice
 from typing import Any, Literal
 
-from holon_actors.errors import ConfigError, ResultNotJson
+from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.flows import flow as make_flow
 from holon_actors.flows._input_search import warn_once
@@ -169,7 +169,7 @@ class ConsumerSettings:
         """Return a result without its classes, which a store of results would reject."""
         try:
             return self.results.values(result)
-        except (ResultNotJson, ValueError):
+        except Exception:
             if self.has_output:
                 raise
             return None
