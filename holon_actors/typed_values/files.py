@@ -14,6 +14,7 @@ import weakref
 from contextlib import suppress
 from pathlib import Path
 from typing import IO, Any
+from zlib import crc32
 
 from holon_actors.errors import ConfigError
 
@@ -133,7 +134,7 @@ class FileResponse:
     A missing file is a 500. Under an idempotency key, the whole content is stored.
     """
 
-    _inode: int | None = None  # of the file that the original of a copy has held
+    _identity: tuple[int, ...] | None = None  # of the file that the original of a copy has held
     _written: tuple[int, int] = (0, 0)  # its size and time of change, when this object was made
 
     def __init__(
@@ -173,7 +174,7 @@ class FileResponse:
         """Open the file. Readers of a deleted one share their position. Raises `OSError`."""
         assert self.path is not None
         if self._held is None:
-            if self._inode is not None:
+            if self._identity is not None:
                 raise FileNotFoundError(f"{self.path} was deleted before it could be sent")
             return _open_regular(self.path)
         if self._written[0] and self._written != (now := _size_and_time(self._held)):
@@ -189,12 +190,13 @@ class FileResponse:
     def __reduce__(self) -> tuple[Any, ...]:
         is_deleted = self._held is not None and not _is_at(self._held, self.path)
         source = self.read() if self.path is None or is_deleted else self.path
-        inode = os.fstat(self._held.fileno()).st_ino if self._held else self._inode
-        return FileResponse, (source, self.content_type, self.filename), {"_inode": inode}
+        held = self._held
+        identity = _identity_of(held, _size_and_time(held)[0]) if held else self._identity
+        return FileResponse, (source, self.content_type, self.filename), {"_identity": identity}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
-        self._inode = state["_inode"]
-        if self._held and self._inode not in (None, os.fstat(self._held.fileno()).st_ino):
+        known = self._identity = state.get("_identity")
+        if self._held and known and known != _identity_of(self._held, known[0]):
             self._held = None
 
     def __repr__(self) -> str:
@@ -214,6 +216,15 @@ class FileResponse:
 def _size_and_time(file: IO[bytes]) -> tuple[int, int]:
     found = os.fstat(file.fileno())
     return found.st_size, found.st_mtime_ns
+
+
+def _identity_of(file: IO[bytes], size: int) -> tuple[int, ...]:
+    """Return what tells a file, which may have grown beyond `size`, from one that has replaced it.
+    A new file often gets the inode of the deleted one.
+    """
+    length, descriptor = min(size, 1 << 16), file.fileno()
+    ends = (crc32(os.pread(descriptor, length, at)) for at in (0, size - length))
+    return size, os.fstat(descriptor).st_ino, *ends
 
 
 def _is_at(file: IO[bytes], path: Any) -> bool:

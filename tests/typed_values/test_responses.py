@@ -23,6 +23,7 @@ from holon_actors import (
 from holon_actors.actors.remote.error_codec import describe, rebuild
 from holon_actors.errors import http_settings_of
 from holon_actors.integrations.http import Cookie, HttpServer, Response, Route
+from holon_actors.typed_values.files import FileResponse
 from holon_actors.typed_values.responses import sent_hint
 from holon_actors.typed_values.to_json import plain
 
@@ -173,3 +174,14 @@ def test_a_durable_flow_is_not_declared_to_return_a_response():
             flow(declared, durable=True)
     with pytest.raises(ConfigError, match="cannot return a Response"):
         HttpServer(flows={"/job": flow(number, durable=True) | bare})
+
+
+def test_the_copy_of_a_file_response_sends_a_file_that_has_grown_but_no_other(tmp_path):
+    (path := tmp_path / "invoice").write_text("Ada")
+    sent = pickle.dumps(FileResponse(path))
+    with path.open("a") as file:
+        file.write("!")
+    assert pickle.loads(sent).read() == b"Ada!"
+    path.write_text("Bob")  # as a new file with the inode of a deleted one
+    with pytest.raises(FileNotFoundError, match="before it could be sent"):
+        pickle.loads(sent).read()
