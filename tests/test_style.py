@@ -343,6 +343,7 @@ READERS = {
         "flows/_batch_items.py",  # of an item that comes from an earlier stage
         "durable/codec/values.py",  # of an event
         "typed_values/json_fitting.py",
+        "durable/entities/origins.py",
         "durable/entities/states.py",
     },
 }

@@ -12,6 +12,8 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from functools import cache
+from random import Random
 from typing import Any
 
 from holon_transports.errors import CodecError
@@ -26,6 +28,10 @@ _COMPARED_TURNS = 16  # for each class of messages; later ones at growing interv
 _DIFFERS = (
     "the attribute {!r} of {} is not stored, and a load would give it another value than the"
     " handlers see; make it a field, or a property, or keep a cache in an attribute of the entity"
+)
+_CHANGED = (
+    "a load changes an object in the field {!r}, so the handlers see another value than the stored"
+    " one: make `__post_init__` or `model_post_init` leave the objects in its fields as they are"
 )
 
 
@@ -46,13 +52,15 @@ class Attributes:
             for each in nested
             for own in _unhinted_containers(each)
         }
+        self._has_post_init = any(map(_has_post_init, (cls, *nested)))
         self._turns: Counter[type] = Counter()  # by the class of the message
         self._warnings: set[str] = set()
 
     @property
     def are_watched(self) -> bool:
         """True if there is something to check after a turn."""
-        return bool(self._derived or self.has_nested or self._of_classes or self._private)
+        has_attributes = self._derived or self.has_nested or self._of_classes or self._private
+        return bool(has_attributes or self._has_post_init)
 
     def note(self, state: Any) -> None:
         """Note the attributes of a state that its constructor has made."""
@@ -110,17 +118,25 @@ class Attributes:
         return {(_digest_of(owner), name, own) for (_, name), (owner, own) in found}
 
     def _warn_of_differences(self, state: Any, load: Callable[[], Any]) -> None:
-        for (cls, name), first in self._of_classes.items():
-            if _digest_of(getattr(cls, name), wire_digest) != first:
+        for (cls, name), digest in self._of_classes.items():
+            if _digest_of(getattr(cls, name), wire_digest) != digest:
                 self.warn_once(_DIFFERS.format(name, cls.__name__))
-        found, loaded = self.digests(state, self._private), self._places_in(load(), self._private)
+        first, second = load(), cache(load)
+        for name in self._fields if self._has_post_init else ():
+            if len({_digest_of(getattr(each, name, None)) for each in (state, first)}) > 1:
+                self.warn_once(_CHANGED.format(name))
+        for name in self._derived | self._private:
+            own, made = (_numbers_of(getattr(each, name, None)) for each in (state, first))
+            if own != made and made == _numbers_of(getattr(second(), name, None)):  # it has a seed
+                self.warn_once(_DIFFERS.format(name, type(state).__name__))
+        found, loaded = self.digests(state, self._private), self._places_in(first, self._private)
         differing = {
             name: type(owner).__name__
             for (_, name), (owner, own) in found.items()
             if (_digest_of(owner), name, own) not in loaded
         }
         # One that is derived from the time, for example, differs between any two loads.
-        varying = loaded ^ self._places_in(load(), self._private) if differing else set()
+        varying = loaded ^ self._places_in(second(), self._private) if differing else set()
         for name in sorted(differing.keys() - {name for _, name, _ in varying}):
             self.warn_once(_DIFFERS.format(name, differing[name]))
 
@@ -150,6 +166,17 @@ def _digest_of(value: Any, digest: Callable[[Any], bytes] = value_digest) -> byt
     with suppress(CodecError):
         return digest(value)
     return None
+
+
+def _has_post_init(cls: type) -> bool:
+    return hasattr(cls, "__post_init__") or bool(getattr(cls, "__pydantic_post_init__", None))
+
+
+def _numbers_of(value: Any) -> object:
+    """Return what decides the next numbers of a random generator, or None for another value."""
+    if type(value) is Random:
+        return value.getstate()
+    return str(value.bit_generator.state) if hasattr(type(value), "bit_generator") else None
 
 
 def _unhinted_containers(cls: type) -> set[str]:

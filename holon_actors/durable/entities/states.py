@@ -8,7 +8,8 @@ is read as hidden too.
 
 If the state refers to an object more than once, three further items come first: the name of the
 first field, "shared/1", and the paths of such objects. Earlier releases drop them, as the field's
-own items follow under the same name.
+own items follow under the same name. After these, "unset/1" is followed in the same way by the
+names of the fields that a model has not set, with spaces between them.
 
 A field is validated only if its hint or an upgrade has changed it, so the code that wrote a
 state can read it. A stored field is never dropped: an unknown one at the top is written back as it
@@ -19,8 +20,8 @@ from __future__ import annotations
 
 import dataclasses
 import re
-from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections import Counter, deque
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from enum import Enum
 from functools import cache, partial
@@ -41,10 +42,11 @@ from holon_actors.durable.codec import (
     values,
 )
 from holon_actors.durable.entities import shared_objects
-from holon_actors.durable.entities.attributes import Attributes, attributes_of
+from holon_actors.durable.entities.attributes import Attributes
 from holon_actors.durable.entities.entity import Entity
+from holon_actors.durable.entities.origins import Origins, lost_field, parts_of, with_dict_classes
 from holon_actors.durable.entities.refs import allow_reply
-from holon_actors.durable.entities.shared_objects import DICTS, objects_in, public_attributes
+from holon_actors.durable.entities.shared_objects import objects_in, public_attributes
 from holon_actors.durable.entities.stored_leaves import (
     INLINE,
     Forms,
@@ -73,7 +75,7 @@ STATE_BYTES_MAX = 1024 * 1024
 
 # Modules and addresses in the text of a hint, which change without the hint changing.
 _INCIDENTAL = re.compile(r"(?<![\w.])[A-Za-z_][\w.<>]*\.(?=\w)| at 0x[0-9a-f]+")
-_SHARED = "shared/1"
+_SHARED, _NOT_SET = "shared/1", "unset/1"
 _COPIES = (
     "the state refers to an object twice, and is loaded with two copies, so a change to one misses"
     " the other: store it once and refer to it by a key"
@@ -81,6 +83,10 @@ _COPIES = (
 _TWICE = (
     "a validator of the field {!r} changes a value each time, and may change stored values again:"
     " they have a new hint, or a new place. Make it leave its own results as they are"
+)
+_BASE_CLASS = (
+    "the upgrade has returned new dicts in the field {!r}, so objects of {} may have become their"
+    " base class: change or copy the stored dicts, or return objects"
 )
 _UNSET = object()
 _NO_HINT = 0  # the checksum of a field that its next reader has to validate
@@ -183,12 +189,17 @@ class EntityType:
             raise type(error)(f"the state of entity {self.name}, field {name}: {error}") from error
         for name, field in unknown.items():
             items += () if name in extra else (name, *field)
+        if unset := self._hints.keys() - getattr(state, "__pydantic_fields_set__", self._hints):
+            items[:0] = items[0], _NOT_SET, " ".join(sorted(unset))
         data = pack(*items)
         if len(data) > max_bytes:
             raise values.ValueTooLarge(
                 f"the state of entity {self.name} has {len(data):,} bytes, and the limit is 1 MB"
             )
-        objects = objects_in([*fields.values()]) if fields else {}
+        return self._with_shared_paths(data, items, fields) if fields else data
+
+    def _with_shared_paths(self, data: bytes, items: list[Any], fields: dict[str, Any]) -> bytes:
+        objects = objects_in([*fields.values()])
         self.attributes.has_nested |= bool(objects and public_attributes(objects))
         if objects and (shared := shared_objects.shared_paths(fields, objects)):
             with suppress(values.ValueTooLarge):
@@ -206,7 +217,8 @@ class EntityType:
             reason = f"it has version {version}, and this code has version {self.version}"
             raise StateUnreadable(*entity, None, reason)
         try:
-            old, shared = _contents_of(data)
+            old, notes = _contents_of(data)
+            shared, unset = notes.get(_SHARED), set(notes.get(_NOT_SET, "").split())
             fields, given, leaves = old, dict[str, Any](), StoredLeaves()
             if version < self.version:
                 fields, given = self._upgraded(entity, fields, version, leaves)
@@ -223,6 +235,7 @@ class EntityType:
             value = self._field(entity, name, checksum, stored, is_upgraded=fields is not old)
             if has_replaced_classes and checksum == _NO_HINT:
                 self._check_classes_known(entity, name, value, stored)
+                self._report(entity, _lost_subclass(name, old, stored, value), exact=exact)
             if abs(checksum) not in self._valid_for[name]:
                 is_changed = checksum == _NO_HINT and name in given
                 plain = given[name] if is_changed else loaded_form(stored, values.load_untyped)
@@ -235,29 +248,32 @@ class EntityType:
                 both = (loaded_form(each, values.load_untyped) for each in (old[name][1], stored))
                 value = with_untouched(partial(self._validated, name), value, *both)
             known[name] = value
+            unset -= {name} if checksum == _NO_HINT else set()
         for name, (_, stored) in tuple(fields.items()) if has_extra else ():
             with suppress(CodecError):  # it stays unknown
                 known[name] = loaded_form(stored, values.load_exact)
                 del fields[name]
         if shared and not _join_all(known, shared, names):
             self._report(entity, _COPIES, exact=exact)
-        return Loaded(self._state_with(entity, known), fields)
+        return Loaded(self._state_with(entity, known, unset), fields)
 
-    def _state_with(self, entity: Name, known: dict[str, Any]) -> Any:
+    def _state_with(self, entity: Name, known: dict[str, Any], unset: set[str]) -> Any:
         extra = {name: known.pop(name) for name in [*known] if name not in self._hints}
         try:
             state = record_of(self._state_class).with_fields(known)
         except Exception as error:
             raise StateUnreadable(*entity, None, _reason_of(error)) from error
         self.attributes.note(state)
+        getattr(state, "__pydantic_fields_set__", set()).difference_update(unset)
         if extra:
             state.__pydantic_extra__.update(extra)
         return state
 
-    def _report(self, entity: Name, reason: str, *, exact: bool) -> None:
-        if exact:
+    def _report(self, entity: Name, reason: str | None, *, exact: bool) -> None:
+        if reason and exact:
             raise StateUnreadable(*entity, None, reason)
-        self.attributes.warn_once(reason)
+        if reason:
+            self.attributes.warn_once(reason)
 
     def _restorer(
         self, name: str, plain: Any, leaves: StoredLeaves | None, old: Fields
@@ -290,7 +306,7 @@ class EntityType:
         }
         before = {name: stored_form(value) for name, value in state.items()}
         given = dict(state)
-        origins = _Origins()
+        origins = Origins()
         for name, (_, stored) in fields.items():
             leaves.add(given[name], (name,))
             with suppress(CodecError):  # a class is unknown here, or has changed
@@ -314,7 +330,8 @@ class EntityType:
             if old in before and type(new) is type(before[old]) and new == before[old]:
                 upgraded[name] = fields[old]
             else:
-                typed = origins.with_classes(value, tuple(self._classes.get(name, ())))
+                place = origins.origin_of(given.get(name))
+                typed = origins.with_classes(value, tuple(self._classes.get(name, ())), place)
                 upgraded[name] = _NO_HINT, stored_form(typed, any_class=True)
         return upgraded, state
 
@@ -332,15 +349,15 @@ class EntityType:
                 found = self._validated(name, typed)
                 if (
                     found == typed
-                    or _lost(loaded_form(stored, values.load_untyped), plain_of(found)) is None
+                    or lost_field(loaded_form(stored, values.load_untyped), plain_of(found)) is None
                 ):
-                    return _with_dict_classes(found, typed)
+                    return with_dict_classes(found, typed)
         except CodecError as error:  # a class is unknown here, or has changed
             failure = error
         try:
             plain = loaded_form(stored, values.load_untyped)
             found = self._validated(name, loaded_form(stored, values.load_untyped))
-            lost = _lost(plain, plain_of(found))
+            lost = lost_field(plain, plain_of(found))
         except Exception as error:
             raise StateUnreadable(*entity, name, _reason_of(error)) from error
         if lost is not None:
@@ -353,15 +370,13 @@ class EntityType:
             is_member = isinstance(failure, UnknownEnumMember)
             if is_member or (is_same and _has_fewer_classes(found, stored)):
                 raise StateUnreadable(*entity, name, str(failure)) from failure
-        return _with_dict_classes(found, plain)
+        return with_dict_classes(found, plain)
 
     def _check_classes_known(self, entity: Name, name: str, found: Any, stored: Any) -> None:
         """Raise if validation has had to choose a class for a dict that an upgrade has returned."""
-        given = None
-        with suppress(CodecError):
-            given = loaded_form(stored, values.load_exact)
+        made, given = _classes_in(found), _stored_classes(stored)
         for pair in _alike_classes(self._hints[name]):
-            if _count_of(pair, found) > _count_of(pair, given):
+            if sum(made[cls] - given[cls] for cls in pair) > 0:
                 reason = (
                     f"{pair[0].__name__} and {pair[1].__name__} have the same fields, and the"
                     " upgrade has returned a dict whose class is unknown: change the stored dict"
@@ -375,77 +390,16 @@ class EntityType:
         return self._checks[name](value)
 
 
-class _Origins:
-    """Finds the stored classes of the dicts and lists that an upgrade has got, by identity."""
-
-    def __init__(self) -> None:
-        # Each value itself, so that no other gets its id; an unchanged copy; and its typed form.
-        self._by_id: dict[int, tuple[Any, Any, Any]] = {}
-
-    def add(self, given: Any, plain: Any, typed: Any) -> None:
-        """Note a value and all its parts."""
-        if parts := _parts_of(given):
-            self._by_id[id(given)] = given, plain, typed
-            plain_parts, typed_parts = _parts_of(plain), _parts_of(typed, parts)
-            for key in parts.keys() & plain_parts.keys() & typed_parts.keys():
-                self.add(parts[key], plain_parts[key], typed_parts[key])
-        elif type(given) is dict:  # an object without fields
-            self._by_id[id(given)] = given, plain, typed
-
-    def with_classes(self, value: Any, hinted: tuple[type, ...]) -> Any:
-        """Return an upgraded value in which untouched parts have their stored classes. A changed
-        object keeps its class if it is one of `hinted`, and still valid for it.
-        """
-        _, plain, typed = self._by_id.get(id(value), (None, None, None))
-        if plain is not None and _is_same(value, plain):
-            return typed
-        parts = {key: self.with_classes(part, hinted) for key, part in _parts_of(value).items()}
-        if not parts:
-            return value
-        before = _parts_of(plain)
-        if isinstance(value, dict) or len(value) >= len(before):  # or positions have shifted
-            for key, part in _parts_of(typed, before).items():
-                if isinstance(part, Enum) and _is_same(parts.get(key, ()), before.get(key)):
-                    parts[key] = part
-        if not isinstance(value, dict):
-            return type(value)(parts.values())
-        if issubclass(type(typed), hinted):
-            with suppress(Exception):  # of a validator, too
-                found = (check := _check_of_class(typed.__class__))(parts)
-                if _lost(plain_of(value), plain_of(found)) is None:
-                    return _with_dict_classes(with_untouched(check, found, plain, value), value)
-        return _with_dict_classes(parts, value)
-
-
-@cache
-def _check_of_class(cls: Any) -> Callable[[Any], Any]:
-    return check_of(cls, keep_undeclared=True, by_name=True)
-
-
-def _parts_of(value: Any, fields: Iterable[Any] = ()) -> dict[Any, Any]:
-    """Return the items of a dict, a list or a tuple, or else those `fields` that it has."""
-    if type(value) in DICTS:
-        return dict(value)
-    if type(value) in (list, tuple):
-        return dict(enumerate(value))
-    return {key: getattr(value, key) for key in fields if type(key) is str and hasattr(value, key)}
-
-
-def _is_same(value: Any, other: Any) -> bool:
-    first, second = stored_form(value, any_class=True), stored_form(other, any_class=True)
-    return type(first) is type(second) and first == second
-
-
 def _is_hidden(checksum: float) -> bool:
     return type(checksum) is float or checksum < 0
 
 
-def _contents_of(data: bytes) -> tuple[Fields, bytes]:
-    """Return the fields of a stored state, and the paths of its shared objects if it has any."""
+def _contents_of(data: bytes) -> tuple[Fields, dict[str, Any]]:
+    """Return the fields of a stored state, and the items before them by their format."""
     try:
         items = unpack(data)
         fields = dict(zip(items[::3], zip(items[1::3], items[2::3], strict=True), strict=True))
-        return fields, items[2] if items and items[1] == _SHARED else b""
+        return fields, dict(zip(items[1:6:3], items[2:6:3], strict=True))
     except ConfigError as error:
         raise CodecError(str(error)) from error
     except (ValueError, TypeError) as error:
@@ -486,25 +440,6 @@ def _has_fewer_classes(value: Any, stored: bytes) -> bool:
     return values.classes_defined(data) < values.classes_defined(stored)
 
 
-def _with_dict_classes(found: Any, stored: Any) -> Any:
-    """Return a validated value with the `defaultdict` objects and the like of the stored one, which
-    a hint `dict[...]` turns into dicts.
-    """
-    if type(found) is list and type(stored) is list and len(found) == len(stored):
-        return [*map(_with_dict_classes, found, stored)]
-    if type(stored) is dict and type(found) not in DICTS:
-        for name in stored.keys() & attributes_of(found).keys():
-            vars(found)[name] = _with_dict_classes(vars(found)[name], stored[name])
-    if type(found) not in DICTS or type(stored) not in DICTS:
-        return found
-    items = {key: _with_dict_classes(item, stored.get(key)) for key, item in found.items()}
-    kept = (stored if type(found) is dict else found).copy()
-    kept.clear()
-    for key, item in items.items():  # the `update` of a `Counter` would add
-        kept[key] = item
-    return kept
-
-
 def _guessed_classes(hint: Any, found: Any, stored: Any) -> str | None:
     """Return the names of two classes of a union that have the same fields, if `found` has one of
     them. It was validated without its stored classes, so that one may be the wrong one.
@@ -522,17 +457,34 @@ def _has_classes(stored: Any) -> bool:
     return type(stored) is bytes and bool(values.classes_defined(stored))
 
 
-def _count_of(classes: tuple[type, ...], value: Any) -> int:
-    """Return the number of objects of these classes in a value, at any depth."""
-    if isinstance(value, list | tuple | set | frozenset | deque):
-        parts = [*value]
-    elif isinstance(value, dict):
-        parts = [*value, *value.values()]
-    else:
-        cls: Any = type(value)
-        fields = getattr(cls, "model_fields", None) or getattr(cls, "__dataclass_fields__", ())
-        parts = [*_parts_of(value, fields).values()]
-    return (type(value) in classes) + sum(_count_of(classes, part) for part in parts)
+def _classes_in(value: Any) -> Counter[type]:
+    """Return the number of objects of each class in a value, at any depth."""
+    parts = [value]
+    for each in parts:
+        if isinstance(each, list | tuple | set | frozenset | deque | dict):
+            parts += [*each, *each.values()] if isinstance(each, dict) else each
+        else:
+            cls: Any = type(each)
+            fields = getattr(cls, "model_fields", None) or getattr(cls, "__dataclass_fields__", ())
+            parts += parts_of(each, fields).values()
+    return Counter(map(type, parts))
+
+
+def _stored_classes(stored: Any) -> Counter[type]:
+    with suppress(CodecError):  # a class is unknown here, or has changed
+        return _classes_in(loaded_form(stored, values.load_exact))
+    return Counter()
+
+
+def _lost_subclass(name: str, old: Fields, upgraded: Any, found: Any) -> str | None:
+    """Return a warning if an upgrade has removed objects of a class from a field, and validation
+    has made others of its base class from dicts.
+    """
+    made = (classes := _classes_in(found)) - _stored_classes(upgraded)
+    bases = tuple(each for each in made if each in hinted_classes([each]))
+    removed = _stored_classes(old[name][1]) - classes if bases and name in old else ()
+    lost = next((cls for cls in removed if issubclass(cls, bases) and cls not in made), None)
+    return None if lost is None else _BASE_CLASS.format(name, lost.__name__)
 
 
 def _alike_classes(hint: Any) -> Iterator[tuple[type, type]]:
@@ -547,26 +499,6 @@ def _alike_classes(hint: Any) -> Iterator[tuple[type, type]]:
             first = by_fields.setdefault(fields, cls)
             if first is not cls:
                 yield first, cls
-
-
-def _lost(stored: Any, kept: Any) -> str | None:
-    """Return the path of a field that `stored` has and `kept` lacks, or None."""
-    if isinstance(stored, dict) and isinstance(kept, dict):
-        if len(stored) == len(kept) and stored.keys() != kept.keys():
-            is_converted = {*map(type, stored)} != {*map(type, kept)}  # such as "1" to 1
-            if is_converted:
-                kept = dict(zip(stored, kept.values(), strict=True))
-        for key, value in stored.items():
-            found = "" if key not in kept else _lost(value, kept[key])
-            if found is not None:
-                return f".{key}{found}"
-    elif isinstance(stored, list | tuple) and isinstance(kept, list | tuple):
-        for at, pair in enumerate(zip(stored, kept, strict=False)):
-            if (found := _lost(*pair)) is not None:
-                return f"[{at}]{found}"
-        if len(kept) < len(stored):
-            return f"[{len(kept)}]"
-    return None
 
 
 def _reason_of(error: Exception) -> str:

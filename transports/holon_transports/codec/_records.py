@@ -141,10 +141,14 @@ class Record:
         """
         return {}
 
+    def stored_attributes(self, value: Any) -> dict[str, Any]:
+        """Return what is stored of a value beside its fields."""
+        notes = self._notes(value)
+        return {**notes.get(_HIDDEN, {}), **next(iter(notes.get(_DERIVED, ())), {})}
+
     def given_attributes(self, value: Any) -> dict[str, Any]:
         """Return the other stored attributes that the constructor neither derives nor generates."""
-        notes = self._notes(value)
-        stored = notes.get(_HIDDEN, {}) | next(iter(notes.get(_DERIVED, ())), {})
+        stored = self.stored_attributes(value)
         made = [self._derived_again(value) for _ in range(2)] if stored else ()
         again = {name: [getattr(each, name, _ABSENT) for each in made] for name in stored}
         steady = {name: one for name, (one, other) in again.items() if _is_alike(one, other)}
@@ -269,7 +273,7 @@ class _Dataclass(Record):
         if self._is_plain and self._takes_fields and len(values) == len(self.fields):
             return self.cls(**values)
         # The constructor runs for the attributes that it derives from the fields.
-        before = {name: item.copy() for name, item in values.items() if type(item) in _CONTAINERS}
+        before = _copied_containers(values)
         made = None
         if self._takes_fields:
             given = {name: values[name] for name in self._arguments & values.keys()}
@@ -281,9 +285,8 @@ class _Dataclass(Record):
         if made is None:
             made = self._with_defaults(values)
         hidden = {n: item for n, item in notes.get(_HIDDEN, {}).items() if n in self._hidden}
-        for name, item in (values | hidden).items():
-            has_changed = name in before and not _has_same_items(before[name], item)
-            object.__setattr__(made, name, before[name] if has_changed else item)
+        for name, item in (values | _changed(before, values) | hidden).items():
+            object.__setattr__(made, name, item)
         for derived in notes.get(_DERIVED, ()):
             self._set_derived(made, derived)
         return made
@@ -366,6 +369,15 @@ def _is_alike(one: Any, other: Any, left: int = _DATA_DEPTH_MAX) -> bool:
         return True
 
 
+def _copied_containers(values: dict[str, Any]) -> dict[str, Any]:
+    return {name: item.copy() for name, item in values.items() if type(item) in _CONTAINERS}
+
+
+def _changed(before: dict[str, Any], values: dict[str, Any]) -> dict[str, Any]:
+    """Return the copies of those containers that have changed since."""
+    return {name: item for name, item in before.items() if not _has_same_items(item, values[name])}
+
+
 def _has_same_items(before: Any, after: Any) -> bool:
     if type(before) is set:
         return bool(before == after)
@@ -436,8 +448,9 @@ class _Model(Record):
         }
 
     def _made(self, values: dict[str, Any], notes: dict[str, Any], checked: bool) -> Any:
+        before = _copied_containers(values) if self.cls.__pydantic_post_init__ else {}
         made = self.cls.model_construct(**values)
-        vars(made).update(values)  # `model_post_init` may have changed them
+        vars(made).update(values, **_changed(before, values))  # by `model_post_init`
         made.model_fields_set.difference_update(notes.get(_UNSET, ()))
         if made.model_extra is not None:
             made.model_extra.update(notes.get(_EXTRA, {}))

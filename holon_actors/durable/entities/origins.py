@@ -1,0 +1,166 @@
+"""Gives the dicts that an upgrade returns the classes and the attributes of the stored objects."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from functools import cache
+from typing import Any
+
+from holon_transports.codec.stored import record_of
+
+from holon_actors.durable.entities.attributes import attributes_of
+from holon_actors.durable.entities.shared_objects import DICTS
+from holon_actors.durable.entities.stored_leaves import (
+    are_equal,
+    plain_of,
+    stored_form,
+    with_untouched,
+)
+from holon_actors.typed_values.adapters import check_of
+
+Origin = tuple[Any, Any]  # a stored value without its classes and with them, or None twice
+
+
+class Origins:
+    """Finds the stored classes of the dicts and lists that an upgrade has got, by identity.
+
+    Each dict gets keys that no other has, although they are equal. A copy of it has those too.
+    """
+
+    def __init__(self) -> None:
+        # Each value itself, so that no other gets its id; an unchanged copy; and its typed form.
+        self._by_id: dict[int, tuple[Any, Any, Any]] = {}
+        self._by_key: dict[int, tuple[str, int]] = {}  # each key, and the id of its dict
+
+    def add(self, given: Any, plain: Any, typed: Any) -> None:
+        """Note a value and all its parts."""
+        if parts := parts_of(given):
+            self._by_id[id(given)] = given, plain, typed
+            if type(given) is dict and not isinstance(typed, dict):
+                given.clear()
+                given |= {self._own_key(key, given): part for key, part in parts.items()}
+            plain_parts, typed_parts = parts_of(plain), parts_of(typed, parts)
+            for key in parts.keys() & plain_parts.keys() & typed_parts.keys():
+                self.add(parts[key], plain_parts[key], typed_parts[key])
+        elif type(given) is dict:  # an object without fields
+            self._by_id[id(given)] = given, plain, typed
+
+    def _own_key(self, key: Any, owner: Any) -> Any:
+        if type(key) is str and len(key) > 1:  # Python has one object for each character
+            key = f"{key} "[:-1]
+            self._by_key[id(key)] = key, id(owner)
+        return key
+
+    def origin_of(self, value: Any) -> Origin:
+        """Return what was stored for a value, or for the dict of which it is a copy."""
+        keys = value if type(value) is dict and id(value) not in self._by_id else ()
+        owners = {self._by_key[id(key)][1] for key in keys if id(key) in self._by_key}
+        found = self._by_id.get(owners.pop() if len(owners) == 1 else id(value))
+        return (None, None) if found is None else found[1:]
+
+    def with_classes(self, value: Any, hinted: tuple[type, ...], place: Origin) -> Any:
+        """Return an upgraded value in which untouched parts have their stored classes. A changed
+        object keeps its class if it is one of `hinted`, and still valid for it. A new list or dict
+        is taken for a copy of what was stored in its `place`.
+        """
+        plain, typed = self.origin_of(value)
+        if plain is not None and _is_same(value, plain):
+            return typed
+        if plain is None and type(place[1]) is type(value):
+            plain, typed = place
+        before = parts_of(plain)
+        has_shifted = isinstance(value, list | tuple) and len(value) < len(before)
+        stored = {} if has_shifted else parts_of(typed, before)
+        parts = {}
+        for key, part in parts_of(value).items():
+            parts[key] = self.with_classes(part, hinted, (before.get(key), stored.get(key)))
+            if key in stored and _is_same(parts[key], before.get(key)):
+                parts[key] = stored[key]
+        if not parts:
+            return value
+        if not isinstance(value, dict):
+            return type(value)(parts.values())
+        if issubclass(type(typed), hinted):
+            with suppress(Exception):  # of a validator, too
+                found = (check := _check_of_class(typed.__class__))(parts)
+                if lost_field(plain_of(value), plain_of(found)) is None:
+                    found = with_untouched(check, found, plain, value)
+                    _keep_attributes(found, typed, plain, value)
+                    return with_dict_classes(found, value)
+        return with_dict_classes(parts, value)
+
+
+def _keep_attributes(found: Any, stored: Any, before: Any, after: Any) -> None:
+    """Give a changed object what was stored beside its fields, unless validation derives that."""
+    derived = None
+    with suppress(Exception):  # of a validator; the upgrade may be what makes the value valid
+        derived = _check_of_class(stored.__class__)(plain_of(before))
+    for name, item in record_of(stored.__class__).stored_attributes(stored).items():
+        if name in after or (hasattr(derived, name) and are_equal(getattr(derived, name), item)):
+            continue
+        if (private := getattr(found, "__pydantic_private__", None)) is None:
+            object.__setattr__(found, name, item)
+        else:
+            private[name] = item
+    for name in before.keys() - getattr(stored, "model_fields_set", before):
+        if name in after and _is_same(after[name], before[name]):
+            found.model_fields_set.discard(name)
+
+
+@cache
+def _check_of_class(cls: Any) -> Callable[[Any], Any]:
+    return check_of(cls, keep_undeclared=True, by_name=True)
+
+
+def parts_of(value: Any, fields: Iterable[Any] = ()) -> dict[Any, Any]:
+    """Return the items of a dict, a list or a tuple, or else those `fields` that it has."""
+    if type(value) in DICTS:
+        return dict(value)
+    if type(value) in (list, tuple):
+        return dict(enumerate(value))
+    return {key: getattr(value, key) for key in fields if type(key) is str and hasattr(value, key)}
+
+
+def _is_same(value: Any, other: Any) -> bool:
+    first, second = stored_form(value, any_class=True), stored_form(other, any_class=True)
+    return type(first) is type(second) and first == second
+
+
+def with_dict_classes(found: Any, stored: Any) -> Any:
+    """Return a validated value with the `defaultdict` objects and the like of the stored one, which
+    a hint `dict[...]` turns into dicts.
+    """
+    if type(found) is list and type(stored) is list and len(found) == len(stored):
+        return [*map(with_dict_classes, found, stored)]
+    if type(stored) is dict and type(found) not in DICTS:
+        for name in stored.keys() & attributes_of(found).keys():
+            vars(found)[name] = with_dict_classes(vars(found)[name], stored[name])
+    if type(found) not in DICTS or type(stored) not in DICTS:
+        return found
+    items = {key: with_dict_classes(item, stored.get(key)) for key, item in found.items()}
+    kept = (stored if type(found) is dict else found).copy()
+    kept.clear()
+    for key, item in items.items():  # the `update` of a `Counter` would add
+        kept[key] = item
+    return kept
+
+
+def lost_field(stored: Any, kept: Any) -> str | None:
+    """Return the path of a field that `stored` has and `kept` lacks, or None."""
+    if isinstance(stored, dict) and isinstance(kept, dict):
+        if len(stored) == len(kept) and stored.keys() != kept.keys():
+            is_converted = {*map(type, stored)} != {*map(type, kept)}  # such as "1" to 1
+            if is_converted:
+                kept = dict(zip(stored, kept.values(), strict=True))
+        for key, value in stored.items():
+            found = "" if key not in kept else lost_field(value, kept[key])
+            if found is not None:
+                return f".{key}{found}"
+    elif isinstance(stored, list | tuple) and isinstance(kept, list | tuple):
+        for at, pair in enumerate(zip(stored, kept, strict=False)):
+            if (found := lost_field(*pair)) is not None:
+                return f"[{at}]{found}"
+        if len(kept) < len(stored):
+            return f"[{len(kept)}]"
+    return None
