@@ -135,6 +135,18 @@ class Body:
         return type(self), tuple(getattr(self, f.name) for f in fields(self) if f.init)
 
 
+@dataclass(frozen=True, eq=False, repr=False)
+class WrappingBody(Body):
+    """A combinator with one part."""
+
+    flow: Flow[Any, Any]
+
+    @property
+    def parts(self) -> tuple[Part, ...]:
+        """The one flow."""
+        return (Part("", self.flow),)
+
+
 def lift(call: SyncCall) -> AsyncCall:
     """Return a synchronous callable as an awaitable one."""
 

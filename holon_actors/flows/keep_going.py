@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from inspect import isasyncgen, isgenerator
 from typing import Any, ClassVar
 
-from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
+from holon_actors.flows._body import AsyncCall, SyncCall, Wiring, WrappingBody
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.flow import AnyFlow, build
@@ -25,16 +25,10 @@ _MESSAGE_CHARS = 1_000
 
 
 @dataclass(frozen=True, eq=False, repr=False)
-class KeepGoingBody(Body):
+class KeepGoingBody(WrappingBody):
     """Validates the input itself, so that an invalid item fails alone."""
 
     kind: ClassVar[str] = "keep_going"
-    flow: AnyFlow
-
-    @property
-    def parts(self) -> tuple[Part, ...]:
-        """The flow that runs on the item."""
-        return (Part("", self.flow),)
 
     @property
     def is_async(self) -> bool:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, ClassVar, overload
 
-from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
+from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring, WrappingBody
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
 from holon_actors.flows.combinators.streams import without_items
@@ -65,17 +65,11 @@ def constant(value: A) -> SyncFlow[object, A]:
 
 
 @dataclass(frozen=True, eq=False, repr=False)
-class TapBody(Body):
+class TapBody(WrappingBody):
     """Runs a flow for its side effect and returns the input."""
 
     kind: ClassVar[str] = "tap"
     entry: ClassVar[int | None] = 0
-    flow: Flow[Any, Any]
-
-    @property
-    def parts(self) -> tuple[Part, ...]:
-        """The flow that runs for its side effect."""
-        return (Part("", self.flow),)
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         label, abandons = wiring.label, summary_of(self.flow).abandons
@@ -193,18 +187,12 @@ def validate(predicate: Callable[..., Any], message: str) -> Any:
 
 
 @dataclass(frozen=True, eq=False, repr=False)
-class MergeBody(Body):
+class MergeBody(WrappingBody):
     """Passes several results to the parameters of one flow."""
 
     kind: ClassVar[str] = "merge"
     entry: ClassVar[int | None] = 0
     outcome: ClassVar[int | None] = 0
-    flow: Flow[Any, Any]
-
-    @property
-    def parts(self) -> tuple[Part, ...]:
-        """The flow that receives the results."""
-        return (Part("", self.flow),)
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         return wiring.calls[0]

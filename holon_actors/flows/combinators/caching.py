@@ -13,7 +13,7 @@ from functools import cached_property, partial
 from threading import Lock, get_ident
 from typing import TYPE_CHECKING, Any, ClassVar, overload
 
-from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
+from holon_actors.flows._body import AsyncCall, SyncCall, Wiring, WrappingBody
 from holon_actors.flows._cache import MISSING, Cache, is_for_one_caller, key_of
 from holon_actors.flows.clock import current_clock
 from holon_actors.flows.combinators._types import (
@@ -29,7 +29,7 @@ from holon_actors.flows.combinators.sharing import ResultStore, StoredBody
 from holon_actors.flows.decorator import Several, to_flow
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import FlowInputError
-from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, SyncFlow, SyncFunction, build
+from holon_actors.flows.flow import AsyncFlow, AsyncFunction, SyncFlow, SyncFunction, build
 from holon_actors.flows.inputs import Parameters, bind_input, read_parameters
 from holon_actors.flows.read_once import readers_of
 from holon_actors.flows.resources import OVERRIDES
@@ -72,13 +72,12 @@ def _has_given_up() -> bool:
 
 
 @dataclass(frozen=True, eq=False, repr=False)
-class MemoizeBody(Body):
+class MemoizeBody(WrappingBody):
     """A flow whose results are cached. The cache belongs to this flow value alone."""
 
     kind: ClassVar[str] = "memoize"
     entry: ClassVar[int | None] = 0
     outcome: ClassVar[int | None] = 0
-    flow: Flow[Any, Any]
     key: Callable[..., Hashable] | None
     ttl_s: float | None
     size_max: int | None
@@ -98,11 +97,6 @@ class MemoizeBody(Body):
     def _key_parameters(self) -> Parameters:
         assert self.key is not None
         return read_parameters(self.key)
-
-    @property
-    def parts(self) -> tuple[Part, ...]:
-        """The flow whose results are cached."""
-        return (Part("", self.flow),)
 
     @property
     def stays_in_engine(self) -> bool:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, ClassVar, overload
 
-from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
+from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring, WrappingBody
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, C, F, FunctionOf
 from holon_actors.flows.combinators.basic import identity
 from holon_actors.flows.combinators.streams import without_items
@@ -111,19 +111,13 @@ def when(
 
 
 @dataclass(frozen=True, eq=False, repr=False)
-class RepeatBody(Body):
+class RepeatBody(WrappingBody):
     """Runs a flow a fixed number of times, each time on the previous result."""
 
     kind: ClassVar[str] = "repeat"
     entry: ClassVar[int | None] = 0
     outcome: ClassVar[int | None] = 0
-    flow: Flow[Any, Any]
     times: int
-
-    @property
-    def parts(self) -> tuple[Part, ...]:
-        """The flow that is repeated."""
-        return (Part("", self.flow),)
 
     def details(self) -> dict[str, Any]:
         return {"times": self.times}

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Any, ClassVar, overload
 
 from holon_actors.errors import ConfigError
-from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
+from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring, WrappingBody
 from holon_actors.flows.clock import current_clock, unix_time
 from holon_actors.flows.combinators._types import (
     A,
@@ -81,22 +81,16 @@ class RetryPolicy:
 
 @covers_first_item
 @dataclass(frozen=True, eq=False, repr=False)
-class RetryBody(Body):
+class RetryBody(WrappingBody):
     """Runs a flow again after a failure."""
 
     kind: ClassVar[str] = "retry"
     entry: ClassVar[int | None] = 0
     outcome: ClassVar[int | None] = 0
-    flow: Flow[Any, Any]
     policy: RetryPolicy
     retry_on: RetryOn = Exception
     log: RetryLog = field(default_factory=RetryLog, init=False, repr=False)
     _layer: object = field(default_factory=object, init=False, repr=False)  # see `give_up`
-
-    @property
-    def parts(self) -> tuple[Part, ...]:
-        """The flow that is retried."""
-        return (Part("", self.flow),)
 
     def details(self) -> dict[str, Any]:
         return {"max_retries": self.policy.max_retries, "backoff": self.policy.backoff}
@@ -462,19 +456,13 @@ class InvalidInput:
 
 @covers_first_item
 @dataclass(frozen=True, eq=False, repr=False)
-class ResultBody(Body):
+class ResultBody(WrappingBody):
     """Returns errors as values instead of raising them."""
 
     kind: ClassVar[str] = "result"
     entry: ClassVar[int | None] = 0
-    flow: Flow[Any, Any]
     # Input that the type hints reject gives an `Err` too: `coerce_input` passes on its error.
     takes_invalid_input: bool = field(default=False, compare=False)
-
-    @property
-    def parts(self) -> tuple[Part, ...]:
-        """The flow whose outcome is wrapped."""
-        return (Part("", self.flow),)
 
     def handles(self, kind: type[Exception]) -> bool:
         return True
@@ -534,18 +522,12 @@ def result(f: Callable[..., Any]) -> Any:
 
 
 @dataclass(frozen=True, eq=False, repr=False)
-class MaybeBody(Body):
+class MaybeBody(WrappingBody):
     """Runs a flow on any input but None."""
 
     kind: ClassVar[str] = "maybe"
     entry: ClassVar[int | None] = 0
     outcome: ClassVar[int | None] = 0
-    flow: Flow[Any, Any]
-
-    @property
-    def parts(self) -> tuple[Part, ...]:
-        """The flow that runs on any input but None."""
-        return (Part("", self.flow),)
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         (call,) = wiring.calls

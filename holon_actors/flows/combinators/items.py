@@ -15,7 +15,7 @@ from gc import get_referents
 from itertools import chain, groupby
 from typing import Any, ClassVar, overload
 
-from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
+from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring, WrappingBody
 from holon_actors.flows._input_search import Search, warn_once
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
 from holon_actors.flows.combinators.group import FailureOrder, gather_all
@@ -79,18 +79,12 @@ def _with_whole_group(item: Any) -> Any:
 
 
 @dataclass(frozen=True, eq=False, repr=False)
-class MapBody(Body):
+class MapBody(WrappingBody):
     """Runs a flow on every item; an async one on at most `concurrency` items at a time."""
 
     kind: ClassVar[str] = "map"
     locates: ClassVar[bool] = True
-    flow: Flow[Any, Any]
     concurrency: int | None = None
-
-    @property
-    def parts(self) -> tuple[Part, ...]:
-        """The flow that runs on each item."""
-        return (Part("", self.flow),)
 
     @property
     def stays_in_engine(self) -> bool:
@@ -245,19 +239,13 @@ def filter(predicate: Callable[..., Any]) -> Any:
 
 
 @dataclass(frozen=True, eq=False, repr=False)
-class ReduceBody(Body):
+class ReduceBody(WrappingBody):
     """Combines all items into one value, from left to right."""
 
     kind: ClassVar[str] = "reduce"
     locates: ClassVar[bool] = True
     outcome: ClassVar[int | None] = 0
-    flow: Flow[Any, Any]
     initial: Any
-
-    @property
-    def parts(self) -> tuple[Part, ...]:
-        """The flow that takes the accumulator and an item."""
-        return (Part("", self.flow),)
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         label = wiring.label

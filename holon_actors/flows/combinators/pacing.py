@@ -16,7 +16,7 @@ from functools import cached_property, partial
 from math import inf
 from typing import TYPE_CHECKING, Any, ClassVar, Protocol, overload
 
-from holon_actors.flows._body import AsyncCall, Body, Part, Wiring
+from holon_actors.flows._body import AsyncCall, Body, Wiring, WrappingBody
 from holon_actors.flows._cache import is_read_once
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
 from holon_actors.flows.decorator import to_flow
@@ -36,13 +36,12 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, eq=False, repr=False)
-class PacedBody(Body):
+class PacedBody(WrappingBody):
     """Base class: one flow, always async, with a state for each event loop.
 
     The state belongs to the body, so that traced and plain runs are paced together.
     """
 
-    flow: Flow[Any, Any]
     _states: PerLoop[Any] = field(init=False)
 
     def __post_init__(self) -> None:
@@ -63,11 +62,6 @@ class PacedBody(Body):
     def is_async(self) -> bool:
         """Always True, as a call may have to wait."""
         return True
-
-    @property
-    def parts(self) -> tuple[Part, ...]:
-        """The flow that is paced."""
-        return (Part("", self.flow),)
 
 
 class _Burst:

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, ClassVar, Protocol, overload
 
-from holon_actors.flows._body import AsyncCall, Body, Part, Wiring
+from holon_actors.flows._body import AsyncCall, Body, Wiring, WrappingBody
 from holon_actors.flows._cache import is_for_one_caller
 from holon_actors.flows.combinators._types import (
     A,
@@ -51,13 +51,12 @@ class _NotSharedError(Exception):
 
 
 @dataclass(frozen=True, eq=False, repr=False)
-class StoredBody(Body):
+class StoredBody(WrappingBody):
     """A flow whose results are in a store."""
 
     kind: ClassVar[str] = "memoize"
     entry: ClassVar[int | None] = 0
     outcome: ClassVar[int | None] = 0
-    flow: Flow[Any, Any]
     key: Callable[..., Hashable] | None
     ttl_s: float | None
     store: ResultStore
@@ -70,11 +69,6 @@ class StoredBody(Body):
     def is_async(self) -> bool:
         """Always True, as a store is asked."""
         return True
-
-    @property
-    def parts(self) -> tuple[Part, ...]:
-        """The flow whose results are kept."""
-        return (Part("", self.flow),)
 
     @property
     def stays_in_engine(self) -> bool:

@@ -12,7 +12,7 @@ from functools import cached_property, partial
 from types import GeneratorType
 from typing import TYPE_CHECKING, Any, ClassVar, overload
 
-from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
+from holon_actors.flows._body import AsyncCall, SyncCall, Wiring, WrappingBody
 from holon_actors.flows._input_kinds import SCALARS
 from holon_actors.flows.clock import current_clock, time_limits
 from holon_actors.flows.combinators._types import (
@@ -28,7 +28,7 @@ from holon_actors.flows.combinators.streams import Streams, resumed, resumed_asy
 from holon_actors.flows.decorator import Several, to_flow
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import FlowTimeout
-from holon_actors.flows.flow import AsyncFlow, AsyncFunction, Flow, SyncFlow, SyncFunction, build
+from holon_actors.flows.flow import AsyncFlow, AsyncFunction, SyncFlow, SyncFunction, build
 from holon_actors.flows.stages import StageCancelled
 from holon_actors.flows.stopping import Stop, main_task
 
@@ -37,19 +37,13 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, eq=False, repr=False)
-class TimeoutBody(Body):
+class TimeoutBody(WrappingBody):
     """A flow that fails if it takes too long."""
 
     kind: ClassVar[str] = "timeout"
     entry: ClassVar[int | None] = 0
     outcome: ClassVar[int | None] = 0
-    flow: Flow[Any, Any]
     limit_s: float
-
-    @property
-    def parts(self) -> tuple[Part, ...]:
-        """The flow that is limited."""
-        return (Part("", self.flow),)
 
     @property
     def stays_in_engine(self) -> bool:

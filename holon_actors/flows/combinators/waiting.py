@@ -19,7 +19,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, Self, Union, overload
 
 from holon_actors.errors import ConfigError
-from holon_actors.flows._body import AsyncCall, Body, Part, Wiring
+from holon_actors.flows._body import AsyncCall, Body, Wiring, WrappingBody
 from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
 from holon_actors.flows.decorator import to_flow
@@ -300,17 +300,11 @@ def wait_for_any(
 
 
 @dataclass(frozen=True, eq=False, repr=False)
-class AroundBody(Body):
+class AroundBody(WrappingBody):
     """Passes its input to one flow, and returns the result of that."""
 
     entry: ClassVar[int | None] = 0
     outcome: ClassVar[int | None] = 0
-    flow: Flow[Any, Any]
-
-    @property
-    def parts(self) -> tuple[Part, ...]:
-        """The one flow."""
-        return (Part("", self.flow),)
 
     @property
     def is_async(self) -> bool:
