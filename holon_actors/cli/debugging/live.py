@@ -7,7 +7,6 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from copy import deepcopy
-from types import TracebackType
 from typing import Any, Self
 
 import click
@@ -39,12 +38,7 @@ class LiveRun:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *exc_info: object) -> None:
         # A function that blocks cannot be cancelled. It ends with the process.
         ending = threading.Thread(target=self._debugger.stop, name="debugger stop", daemon=True)
         ending.start()
