@@ -7,7 +7,7 @@ import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import click
 
@@ -18,21 +18,13 @@ from holon_actors.cli.output.reporting import note, printable
 from holon_actors.cli.output.writing import json_line
 from holon_actors.cli.settings import Settings
 
-F = TypeVar("F", bound=Callable[..., Any])
-
 T = TypeVar("T")
 
-
-# Names the system that a command without ENDPOINT has found, before the command changes it.
-
-
-def yes_option(function: F) -> F:
-    """Add `--yes`. Passed on as `yes`."""
-    return click.option(
-        "--yes",
-        is_flag=True,
-        help="Skip the confirmation prompt that appears if ENDPOINT is omitted.",
-    )(function)
+yes_option = click.option(
+    "--yes",
+    is_flag=True,
+    help="Skip the confirmation prompt that appears if ENDPOINT is omitted.",
+)
 
 
 def confirmed(words: Words, order: str, *, yes: bool, as_json: bool) -> Words:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Any
 
 import click
 
@@ -71,14 +72,7 @@ JSON of `attach statistics`: `actors`, `spawned`, `dead_letters`, `late_answers`
 @node_options
 @click.pass_context
 def command(
-    ctx: click.Context,
-    /,
-    words: tuple[str, ...],
-    timeout: float | None,
-    key: str | None,
-    authorized: str | None,
-    insecure: bool,
-    as_json: bool,
+    ctx: click.Context, /, words: tuple[str, ...], timeout: float | None, as_json: bool, **keys: Any
 ) -> None:
     """Open an interactive prompt for a running system.
 
@@ -90,7 +84,7 @@ def command(
     prompt with its exit code.
     """
     endpoint, verb = _split(words)
-    access = access_of(timeout, key, authorized, insecure)
+    access = access_of(timeout, **keys)
     settings = ctx.ensure_object(Settings)
     given = Words(endpoint, None, ())
     target = find_target(endpoint)

@@ -19,15 +19,12 @@ KEY_OPTIONS = ("key", "authorized", "insecure")
 NOT_WITH_STORE = "is for a coordinator, and has no effect with a store"
 NEEDS_STORE = "requires --store"
 
-
-def store_option(function: F) -> F:
-    """Add `--store`, passed on as `store_address`."""
-    return option(
-        "--store",
-        "store_address",
-        metavar="ADDRESS",
-        help="Store of durable jobs and entities: the path of a SQLite file, or postgresql://...",
-    )(function)
+store_option = option(
+    "--store",
+    "store_address",
+    metavar="ADDRESS",
+    help="Store of durable jobs and entities: the path of a SQLite file, or postgresql://...",
+)
 
 
 def engine_options(function: F) -> F:

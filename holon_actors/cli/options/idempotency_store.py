@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING
 
 import click
 
@@ -17,21 +17,17 @@ if TYPE_CHECKING:
     from holon_actors.serving import IdempotencyStore
 
 
-F = TypeVar("F", bound=Callable[..., Any])
-
 _REDIS = re.compile(r"(rediss?(\+\w+)?|unix)://")
 
-
-def store_option(function: F) -> F:
-    """Add `--idempotency-store`, passed on as the URL of Redis or the members of a group."""
-    return option(
-        "--idempotency-store",
-        "store_members",
-        metavar="URL|NAME=ADDRESS,...",
-        callback=lambda _ctx, _parameter, value: _members_of(value),
-        help="Store the results of calls with an idempotency key in this Redis server or Raft "
-        "group, so that they survive a restart.  [default: in memory]",
-    )(function)
+# Passed on as the URL of Redis, or as the members of a group.
+store_option = option(
+    "--idempotency-store",
+    "store_members",
+    metavar="URL|NAME=ADDRESS,...",
+    callback=lambda _ctx, _parameter, value: _members_of(value),
+    help="Store the results of calls with an idempotency key in this Redis server or Raft "
+    "group, so that they survive a restart.  [default: in memory]",
+)
 
 
 def _members_of(text: str | None) -> dict[str, str] | str | None:

@@ -27,17 +27,14 @@ F = TypeVar("F", bound=Callable[..., Any])
 _FILE = click.Path(exists=True, dir_okay=False)
 _TOKEN_SIZE_MAX = 100_000
 
-
-def heartbeat_option(function: F) -> F:
-    """Add `--heartbeat`. Passed on in seconds."""
-    return option(
-        "--heartbeat",
-        type=DURATION,
-        default="1s",
-        show_default=True,
-        help="Heartbeat interval. A lost peer is detected within two intervals. Increase it on "
-        "heavily loaded machines.",
-    )(function)
+heartbeat_option = option(
+    "--heartbeat",
+    type=DURATION,
+    default="1s",
+    show_default=True,
+    help="Heartbeat interval. A lost peer is detected within two intervals. Increase it on "
+    "heavily loaded machines.",
+)
 
 
 def _registry_options(function: F) -> F:

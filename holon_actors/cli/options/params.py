@@ -83,6 +83,11 @@ DURATION = DurationType()
 HOST_PORT = HostPortType()
 
 
+def duration_option(flag: str, default: str, text: str) -> Callable[[F], F]:
+    """Add an option for a duration that has a default, with `text` as its help."""
+    return click.option(flag, type=DURATION, default=default, show_default=True, help=text)
+
+
 def _note_debug(ctx: click.Context, _parameter: click.Parameter, wanted: bool) -> None:
     ctx.ensure_object(Settings).debug |= wanted
 
@@ -92,28 +97,40 @@ def _note_json(ctx: click.Context, _parameter: click.Parameter, wanted: bool) ->
     return wanted
 
 
-def debug_option(function: F) -> F:
-    """Add `--debug`: tracebacks on stderr, for any error."""
-    return click.option(
-        "--debug",
-        is_flag=True,
-        is_eager=True,
-        expose_value=False,
-        callback=_note_debug,
-        help="Show tracebacks.",
-    )(function)
+debug_option = click.option(
+    "--debug",
+    is_flag=True,
+    is_eager=True,
+    expose_value=False,
+    callback=_note_debug,
+    help="Show tracebacks.",
+)
 
+json_option = click.option(
+    "--json",
+    "as_json",
+    is_flag=True,
+    is_eager=True,
+    callback=_note_json,
+    help="Print JSON to stdout, and errors as JSON to stderr.",
+)
 
-def json_option(function: F) -> F:
-    """Add `--json`: output and errors as JSON. Passed on as `as_json`."""
-    return click.option(
-        "--json",
-        "as_json",
-        is_flag=True,
-        is_eager=True,
-        callback=_note_json,
-        help="Print JSON to stdout, and errors as JSON to stderr.",
-    )(function)
+timeout_option = click.option(
+    "--timeout",
+    type=DURATION,
+    help='Exit with 124 after this long (such as "5s" or "250ms"). Loading a flow file is '
+    "timed separately.",
+)
+
+interval_option = duration_option("--interval", "1s", "Refresh interval.")
+
+input_format_option = click.option(
+    "--input-format",
+    type=click.Choice(FORMATS),
+    help="Format of the input.  [default: from the file extension, otherwise json]",
+)
+
+flow_argument = click.argument("target", metavar="FILE[:FLOW]")
 
 
 def add_options(options: Sequence[Callable[[Any], Any]], function: F) -> F:
@@ -123,38 +140,9 @@ def add_options(options: Sequence[Callable[[Any], Any]], function: F) -> F:
     return function
 
 
-def duration_option(flag: str, default: str, text: str) -> Callable[[F], F]:
-    """Add an option for a duration that has a default, with `text` as its help."""
-    return click.option(flag, type=DURATION, default=default, show_default=True, help=text)
-
-
-def timeout_option(function: F) -> F:
-    """Add `--timeout`. Passed on as `timeout`, in seconds or None."""
-    return click.option(
-        "--timeout",
-        type=DURATION,
-        help='Exit with 124 after this long (such as "5s" or "250ms"). Loading a flow file is '
-        "timed separately.",
-    )(function)
-
-
-def interval_option(function: F) -> F:
-    """Add `--interval`, in seconds, for a view that refreshes."""
-    return duration_option("--interval", "1s", "Refresh interval.")(function)
-
-
 def input_option(text: str = "Input for the flow, as for `holon run`.") -> Callable[[F], F]:
     """Add `--input`, which may be given several times. Passed on as `sources`."""
     return click.option("--input", "sources", metavar="VALUE", multiple=True, help=text)
-
-
-def input_format_option(function: F) -> F:
-    """Add `--input-format`. Passed on as `input_format`, a `Format` or None."""
-    return click.option(
-        "--input-format",
-        type=click.Choice(FORMATS),
-        help="Format of the input.  [default: from the file extension, otherwise json]",
-    )(function)
 
 
 def max_input_option(what: str, default: str = "64MB") -> Callable[[F], F]:
@@ -166,11 +154,6 @@ def max_input_option(what: str, default: str = "64MB") -> Callable[[F], F]:
         show_default=True,
         help=f"Maximum size of the {what}.",
     )
-
-
-def flow_argument(function: F) -> F:
-    """Add the argument `FILE[:FLOW]`, passed on as `target`."""
-    return click.argument("target", metavar="FILE[:FLOW]")(function)
 
 
 def plan_options(function: F) -> F:

@@ -56,7 +56,6 @@ def wait_for_workers_option(option: Callable[..., Callable[[F], F]]) -> Callable
     )
 
 
-def uvloop_option(function: F) -> F:
-    """Add `--no-uvloop`."""
-    text = "Do not use uvloop, even if it is installed."
-    return click.option("--no-uvloop", is_flag=True, help=text)(function)
+uvloop_option = click.option(
+    "--no-uvloop", is_flag=True, help="Do not use uvloop, even if it is installed."
+)
