@@ -5,6 +5,7 @@ from __future__ import annotations
 from bisect import bisect_right, insort
 from collections import deque
 from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
 from math import inf
 from operator import attrgetter
 from typing import Any
@@ -24,15 +25,13 @@ SPARE_S = 5.0
 _NO_LABELS: frozenset[str] = frozenset()
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class JobInput:
     """Input that is kept until its tasks are done."""
 
-    __slots__ = ("_pieces", "size", "total")
-
-    def __init__(self) -> None:
-        self._pieces: list[messages.AddInput] = []
-        self.size = 0  # in bytes
-        self.total: int | None = None  # the number of tasks, once it is known
+    _pieces: list[messages.AddInput] = field(default_factory=list)
+    size: int = 0  # in bytes
+    total: int | None = None  # the number of tasks, once it is known
 
     def add(self, piece: messages.AddInput) -> None:
         """Keep a piece. Pieces do not overlap."""
@@ -74,15 +73,13 @@ class JobInput:
 # What the tasks of a job log and print.
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class JobLog:
     """The last lines of a job."""
 
-    __slots__ = ("_size", "count", "lines")
-
-    def __init__(self) -> None:
-        self.lines: deque[LogLine] = deque()
-        self.count = 0  # also those that are gone
-        self._size = 0
+    lines: deque[LogLine] = field(default_factory=deque)
+    count: int = 0  # also those that are gone
+    _size: int = 0
 
     def add(self, worker: str, lines: Iterable[LogLine]) -> None:
         """Keep lines of a worker."""
@@ -101,18 +98,16 @@ def lines_from(first: int, lines: Iterable[LogLine], count: int) -> list[LogLine
     return kept[max(0, first - (count - len(kept))) :]
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class JobTimes:
     """Sums over the batches of a job. It is made when the first one is sent, so that jobs that wait
     take no space.
     """
 
-    __slots__ = ("_shares", "_transfer_s", "retries", "started")
-
-    def __init__(self, now: float) -> None:
-        self.started = now
-        self.retries = 0  # tasks that were lost with a worker
-        self._transfer_s = 0.0
-        self._shares: dict[str, tuple[int, float]] = {}  # by worker: tasks, and seconds
+    started: float
+    retries: int = 0  # tasks that were lost with a worker
+    _transfer_s: float = 0.0
+    _shares: dict[str, tuple[int, float]] = field(default_factory=dict)  # by worker: tasks, seconds
 
     def note_batch(self, worker: str, tasks: int, held_s: float, took_s: float) -> None:
         """Count a batch. `held_s` is the time from when it was sent until its last result came, and
@@ -131,47 +126,34 @@ class JobTimes:
         return JobTrace(queued_s, running_s, self._transfer_s, self.retries, shares)
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class RunningJob:
     """Input and listeners of a job. Which tasks are done is known to the scheduler."""
 
-    __slots__ = (
-        "client",
-        "code",
-        "failure",
-        "followers",
-        "input",
-        "is_accepted",
-        "log",
-        "opened",
-        "opened_at",
-        "slots",
-        "submitter",
-        "tasks",
-        "times",
-        "told",
-        "until",
-        "warning",
-    )
+    opened: messages.OpenJob
+    client: ActorRef[Any] | None  # which the job needs; None for a durable one with all its input
+    opened_at: float
+    submitter: ActorRef[Any] | None = field(init=False)
+    is_accepted: bool = field(init=False)
+    until: float = field(init=False)
+    input: JobInput = field(default_factory=JobInput)
+    followers: list[ActorRef[Any]] = field(default_factory=list)
+    told: int = 0  # tasks whose results are kept, and were sent to the followers
+    times: JobTimes | None = None  # once a worker has had a batch
+    tasks: JobTasks | None = None  # once the scheduler has it
+    log: JobLog | None = None
+    code: str | None = None  # of the worker that had the last batch
+    warning: str | None = None  # the last one
+    slots: int = 0  # of its workers, as reported to its client
+    failure: messages.JobEnded | None = None  # it ends so, once the tasks before are done
 
-    def __init__(self, opened: messages.OpenJob, client: ActorRef[Any] | None, now: float) -> None:
-        self.opened = opened
-        self.client = client  # which the job needs; None for a durable one that has all its input
-        self.submitter = client
-        self.opened_at = now
-        self.input = JobInput()
-        self.followers: list[ActorRef[Any]] = []
-        self.told = 0  # tasks whose results are kept, and were sent to the followers
+    def __post_init__(self) -> None:
+        opened = self.opened
+        self.submitter = self.client
         self.is_accepted = not opened.durable
-        self.until = inf if opened.timeout_s is None else now + opened.timeout_s
-        self.times: JobTimes | None = None  # once a worker has had a batch
-        self.tasks: JobTasks | None = None  # once the scheduler has it
-        self.log: JobLog | None = None
-        self.code: str | None = None  # of the worker that had the last batch
-        self.warning: str | None = None  # the last one
-        self.slots = 0  # of its workers, as reported to its client
-        self.failure: messages.JobEnded | None = None  # it ends so, once the tasks before are done
-        if client is not None and not opened.durable:
-            self.followers.append(client)
+        self.until = inf if opened.timeout_s is None else self.opened_at + opened.timeout_s
+        if self.client is not None and not opened.durable:
+            self.followers.append(self.client)
 
     @property
     def needs(self) -> Needs:

@@ -85,52 +85,38 @@ class Offer:
     is_current: bool = False  # it builds compositions, and gives back batches that have not started
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class WorkerLoad:
     """A worker, and what it has to do.
 
     Invariant: its members are usable just when `has_capacity` is true.
     """
 
-    __slots__ = (
-        "alone",
-        "backing_off",
-        "busy",
-        "code",
-        "draining",
-        "extra",
-        "flows",
-        "has_ended",
-        "leases",
-        "least_weight",
-        "load",
-        "members",
-        "name",
-        "offer",
-        "reserved",
-        "slots",
-        "used",
-    )
+    name: str
+    slots: int  # calls that it runs at a time
+    flows: Mapping[FlowKey, bool]
+    offer: Offer
+    code: Mapping[FlowKey, str] = field(init=False)
+    least_weight: int = field(init=False)
+    used: int = 0  # slots of all leases; more than `slots` if some wait there
+    load: int = 0  # the weights of all leases
+    extra: int = 0  # slots that waiting tasks have freed, less those that others block
+    leases: dict[int, Lease] = field(default_factory=dict)
+    alone: set[int] = field(default_factory=set)  # the leases beside which nothing else may run
+    # Its place among the workers that can do a job.
+    members: dict[FlowWork, PoolMember] = field(default_factory=dict)
+    has_ended: bool = False  # a lease, since the scheduler has last looked for slow ones
+    draining: bool = False
+    reserved: bool = False  # for a task that has to run alone
+    backing_off: bool = False  # it has rejected a batch
+    busy: bool = False  # its process lives, but does not respond
 
-    def __init__(self, name: str, slots: int, flows: Mapping[FlowKey, bool], offer: Offer) -> None:
-        self.name = name
-        self.change(slots, flows, offer)
-        self.used = 0  # slots of all leases; more than `slots` if some wait there
-        self.load = 0  # the weights of all leases
-        self.extra = 0  # slots that waiting tasks have freed, less those that others block
-        self.leases: dict[int, Lease] = {}
-        self.alone: set[int] = set()  # the leases beside which nothing else may run
-        self.members: dict[
-            FlowWork, PoolMember
-        ] = {}  # its place among the workers that can do a job
-        self.has_ended = False  # a lease, since the scheduler has last looked for slow ones
-        self.draining = False
-        self.reserved = False  # for a task that has to run alone
-        self.backing_off = False  # it has rejected a batch
-        self.busy = False  # its process lives, but does not respond
+    def __post_init__(self) -> None:
+        self.change(self.slots, self.flows, self.offer)
 
     def change(self, slots: int, flows: Mapping[FlowKey, bool], offer: Offer) -> None:
         """Have other slots, flows or labels from now on."""
-        self.slots = slots  # calls that it runs at a time
+        self.slots = slots
         self.flows = _by_any_version(flows)
         self.code = _by_any_version(offer.code)
         self.offer = offer

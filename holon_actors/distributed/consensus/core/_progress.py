@@ -12,6 +12,7 @@ offset <= offered.
 from __future__ import annotations
 
 from collections import deque
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final
 
@@ -36,60 +37,35 @@ REPLICATE: Final = Sending.REPLICATE
 SNAPSHOT: Final = Sending.SNAPSHOT
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Progress:
     """A leader's record of another member."""
 
-    __slots__ = (
-        "_inflight",
-        "active",
-        "chunk_bytes",
-        "chunk_sent_at",
-        "idle_index",
-        "idle_replies",
-        "inflight_bytes",
-        "known_commit",
-        "match",
-        "meta",
-        "next",
-        "offered",
-        "offset",
-        "paused",
-        "pipelining",
-        "probed_at",
-        "proof_index",
-        "round",
-        "snapshot_reply_at",
-        "state",
-        "timed_at",
-        "timed_end",
-        "window",
-    )
-
-    def __init__(self, next_index: int, proof_index: int = 0) -> None:
-        self.match = 0  # up to this index the member's log is durable and matches the leader's
-        self.proof_index = proof_index  # `match` is proven from this index on
-        self.next = next_index  # the index of the next entry to send
-        self.state = PROBE
-        self.paused = False  # a probe has no reply yet
-        self.probed_at = -1  # the tick of the last probe that a heartbeat reply has caused
-        self.active = True  # it has replied since the last check of the quorum
-        self.round = 0  # the last heartbeat round that it has replied to
-        self.known_commit = 0  # the highest commit index sent to it
-        self.inflight_bytes = 0
-        self._inflight: deque[tuple[int, int]] = deque()  # last index and bytes of each request
-        self.window = _WINDOW_MAX  # the most requests in flight: 1 after a rejection, then more
-        self.meta: SnapshotMeta | None = None  # the snapshot that is being sent
-        self.offset = 0  # the member has the snapshot up to this byte
-        self.offered = 0  # the snapshot was sent up to this byte
-        # The congestion control of snapshots (see `_snapshots.py`):
-        self.pipelining = False  # the member has confirmed a chunk, so several may be in flight
-        self.chunk_sent_at = 0  # the tick in which the last chunk was sent
-        self.chunk_bytes = _CHUNK_FIRST  # the largest chunk, adapted to the time until replies come
-        self.timed_end = 0  # the end of the chunk whose reply is being timed; 0: none is
-        self.timed_at = 0  # the tick in which the timed chunk was sent
-        self.idle_replies = 0  # replies in a row between which no command came
-        self.idle_index = 0  # the leader's last index at the latest of these replies
-        self.snapshot_reply_at = 0  # the tick of the last reply about the snapshot, or of its start
+    next: int  # the index of the next entry to send
+    proof_index: int = 0  # `match` is proven from this index on
+    match: int = 0  # up to this index the member's log is durable and matches the leader's
+    state: Sending = PROBE
+    paused: bool = False  # a probe has no reply yet
+    probed_at: int = -1  # the tick of the last probe that a heartbeat reply has caused
+    active: bool = True  # it has replied since the last check of the quorum
+    round: int = 0  # the last heartbeat round that it has replied to
+    known_commit: int = 0  # the highest commit index sent to it
+    inflight_bytes: int = 0
+    # The last index and the bytes of each request.
+    _inflight: deque[tuple[int, int]] = field(default_factory=deque)
+    window: int = _WINDOW_MAX  # the most requests in flight: 1 after a rejection, then more
+    meta: SnapshotMeta | None = None  # the snapshot that is being sent
+    offset: int = 0  # the member has the snapshot up to this byte
+    offered: int = 0  # the snapshot was sent up to this byte
+    # The congestion control of snapshots (see `_snapshots.py`):
+    pipelining: bool = False  # the member has confirmed a chunk, so several may be in flight
+    chunk_sent_at: int = 0  # the tick in which the last chunk was sent
+    chunk_bytes: int = _CHUNK_FIRST  # the largest chunk, adapted to the time until replies come
+    timed_end: int = 0  # the end of the chunk whose reply is being timed; 0: none is
+    timed_at: int = 0  # the tick in which the timed chunk was sent
+    idle_replies: int = 0  # replies in a row between which no command came
+    idle_index: int = 0  # the leader's last index at the latest of these replies
+    snapshot_reply_at: int = 0  # the tick of the last reply about the snapshot, or of its start
 
     @property
     def proven_match(self) -> int:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from math import inf
 
 from holon_actors.actors.kernel.reply import DeferredReply
@@ -23,53 +23,32 @@ from holon_actors.distributed.consensus.member.pending_calls import PendingCalls
 _ASKED_AT_ONCE = 256
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class PendingReads:
-    """The reads of a member. `ask_soon` schedules a call of `ask_again` in a later turn of the
+    """The reads of a member. `_ask_soon` schedules a call of `ask_again` in a later turn of the
     loop. At most `reads_max` reads are kept, the same limit as for reads that wait for a round of
     heartbeats.
     """
 
-    __slots__ = (
-        "_applier",
-        "_ask_soon",
-        "_asking",
-        "_calls",
-        "_due",
-        "_ends_at",
-        "_kept",
-        "_kept_max",
-        "_lengths",
-        "_make_reply",
-        "_topics",
-        "_withdrawn",
-    )
-
-    def __init__(
-        self,
-        member_state: MemberState,
-        calls: PendingCalls[MemberCall],
-        ask_soon: Callable[[], None],
-    ) -> None:
-        self._applier = member_state.applier
-        self._make_reply = member_state.make_reply
-        self._kept_max = member_state.settings.core.reads_max
-        self._calls = calls
-        self._ask_soon = ask_soon
-        self._kept: dict[_Kept, None] = {}  # each is also in `_topics` or in `_due`
-        self._topics: dict[str | None, dict[_Kept, None]] = {}
-        self._lengths: Counter[int] = Counter()  # of the strings in `_topics`
-        self._due: OrderedDict[_Kept, None] = OrderedDict()
-        self._asking = False  # a call of `ask_again` is scheduled
-        self._ends_at = inf  # no kept read expires before this time
-        self._withdrawn: set[int] = set()  # numbers of the reads withdrawn since the last tick
+    _member_state: MemberState
+    _calls: PendingCalls[MemberCall]
+    _ask_soon: Callable[[], None]
+    _kept: dict[_Kept, None] = field(default_factory=dict)  # each is also in `_topics` or in `_due`
+    _topics: dict[str | None, dict[_Kept, None]] = field(default_factory=dict)
+    _lengths: Counter[int] = field(default_factory=Counter)  # of the strings in `_topics`
+    _due: OrderedDict[_Kept, None] = field(default_factory=OrderedDict)
+    _asking: bool = False  # a call of `ask_again` is scheduled
+    _ends_at: float = inf  # no kept read expires before this time
+    _withdrawn: set[int] = field(default_factory=set)  # numbers of the reads, since the last tick
 
     def __len__(self) -> int:
         return len(self._kept)
 
     def serve(self) -> None:
         """Serve the reads whose results are ready."""
-        query, make_reply = self._applier.query, self._make_reply
-        for call in self._calls.due(self._applier.index):
+        applier = self._member_state.applier
+        query, make_reply = applier.query, self._member_state.make_reply
+        for call in self._calls.due(applier.index):
             assert isinstance(call, ReadCall)
             for reply, commands in call.reads:
                 if isinstance(call, WaitingCall):
@@ -79,7 +58,7 @@ class PendingReads:
 
     def applied(self) -> None:
         """Schedule the kept reads that the applied entries concern."""
-        changed = self._applier.changed_topics()
+        changed = self._member_state.applier.changed_topics()
         if not self._topics:
             return
         if changed is None:
@@ -135,17 +114,17 @@ class PendingReads:
             self._ask_soon()
 
     def _try(self, read: _Kept) -> None:
-        outcomes = [self._applier.query(value) for _, value in read.commands]
+        outcomes = [self._member_state.applier.query(value) for _, value in read.commands]
         if not any(_is_open(outcome) for outcome in outcomes):
-            read.reply.send(self._make_reply(outcomes))
-        elif len(self._kept) >= self._kept_max:
+            read.reply.send(self._member_state.make_reply(outcomes))
+        elif len(self._kept) >= self._member_state.settings.core.reads_max:
             self._reject([read], BUSY)
         else:
             self._keep(read)
 
     def _keep(self, read: _Kept) -> None:
         if len(read.commands) == 1:  # as clients send them
-            read.topic = self._applier.wait_topic(read.commands[0][1])
+            read.topic = self._member_state.applier.wait_topic(read.commands[0][1])
         if read.topic is not None and read.topic not in self._topics:
             self._lengths[len(read.topic)] += 1
         self._topics.setdefault(read.topic, {})[read] = None
@@ -175,7 +154,7 @@ class PendingReads:
     def _reject(self, reads: Iterable[_Kept], reason: str) -> None:
         for read in reads:
             refusal = Refusal(reason, "", unknown=False)
-            read.reply.send(self._make_reply([refusal] * len(read.commands)))
+            read.reply.send(self._member_state.make_reply([refusal] * len(read.commands)))
 
 
 @dataclass(slots=True, eq=False, repr=False)
